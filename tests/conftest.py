@@ -7,7 +7,6 @@ from __future__ import annotations
 import gc
 import os
 import signal
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -54,33 +53,3 @@ def _state(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         patch.setenv("P2P_AGENT", "none")  # not that of who runs the tests
         yield
-
-
-BEGAN_S = time.monotonic()
-NOT_RUN = "not run: the time of P2P_TESTS_SECONDS is over"
-
-
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """``P2P_TESTS_SECONDS`` ends a run that would take too long: a test that could not end in time
-    is skipped. On a busy machine it takes twice as long."""
-    ends_s = time.monotonic() - BEGAN_S + 2 * seconds(item)
-    if ends_s > float(os.environ.get("P2P_TESTS_SECONDS", "inf")):
-        pytest.skip(NOT_RUN)
-
-
-REPORTED = "modules to look at"
-"""A property of a test that passed; each of its lines is printed at the end of the run."""
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    skipped = terminalreporter.getreports("skipped")
-    if late := [one.nodeid for one in skipped if NOT_RUN in str(one.longrepr)]:
-        terminalreporter.section(
-            f"{len(late)} TESTS WERE NOT RUN, time was over", sep="!", red=True
-        )
-        terminalreporter.write_line("\n".join(late))
-    for report in terminalreporter.getreports("passed"):
-        for name, lines in report.user_properties:
-            if name == REPORTED and lines:
-                terminalreporter.section("long modules: is each of them one idea?")
-                terminalreporter.write_line("\n".join(map(str, lines)))

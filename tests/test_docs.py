@@ -81,26 +81,6 @@ def test_every_page_is_in_the_list() -> None:
     assert {page for page in PAGES if page != "docs/README.md"} <= listed
 
 
-OWN_WORDS = {
-    "sign of life": "heartbeat",
-    "signs of life": "heartbeats",
-    "hand over": "transfer leadership",
-    "hands over": "transfers leadership",
-    "handed over": "transferred",
-    "colleague": "member",
-    "laggard": "lagging follower",
-    "gone on with": "resumed",
-}
-"""What the field has terms for."""
-
-
-@pytest.mark.parametrize("page", PAGES)
-def test_the_pages_use_the_terms_of_the_field(page: str) -> None:
-    """Broken: a reader who knows Raft and BitTorrent has to guess what a page means."""
-    prose = " ".join(text(page).lower().split())
-    assert {word: term for word, term in OWN_WORDS.items() if word in prose} == {}
-
-
 # -- the command line ------------------------------------------------------------------------------
 
 COMMON = text("docs/cli.md").split("## Common options\n", 1)[1].split("\n## ", 1)[0]

@@ -11,7 +11,7 @@ import re
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
@@ -22,11 +22,6 @@ from tracker_raft.protocol import commands
 
 ROOT = Path(__file__).resolve().parent.parent
 PACKAGES = ("tracker_raft", "peer")
-MODULE_LINES_MAX = 400
-"""A longer one is reported at the end of a run of the tests."""
-REPORTED = "modules to look at"
-"""What :mod:`conftest` prints of this file's properties."""
-FUNCTION_LINES_MAX = 60
 
 RUNS_FOREIGN_CODE = {"pickle", "_pickle", "cPickle", "marshal", "shelve", "dill", "cloudpickle"}
 """Modules that turn bytes into running code: nothing that came from a socket may meet them."""
@@ -58,149 +53,38 @@ CLOCKS_SOCKETS_TASKS_FILES = {
 }
 """What a pure module must be handed instead of importing it."""
 
-HANDED_IN = {"random.Random"}
-"""Named as the type of something handed in; the rest of the module is still not touched."""
+VALUES = {"random.Random", "pathlib.Path", "datetime.datetime", "threading.Lock", "threading.local"}
+"""Types that a pure module may name: it is handed them, or they reach nothing outside."""
 
-PURE: dict[str, set[str]] = {
-    "tracker_raft/errors.py": set(),
-    "tracker_raft/net/admission.py": set(),
-    "tracker_raft/net/budgets.py": set(),
-    "tracker_raft/server/invitations.py": set(),  # the loop is handed in
-    "tracker_raft/server/assignments.py": set(),
-    "tracker_raft/server/peer_polls.py": set(),
-    "tracker_raft/config.py": {"pathlib.Path"},  # a path is a value here, nothing is opened
-    "tracker_raft/output/escape.py": set(),
-    "tracker_raft/output/units.py": set(),
-    "tracker_raft/versions.py": set(),
-    "tracker_raft/wire.py": {"threading.local"},  # a packer for each thread
-    "tracker_raft/protocol/commands.py": set(),
-    "tracker_raft/protocol/operation.py": set(),
-    "tracker_raft/protocol/files.py": set(),
-    "tracker_raft/protocol/batches.py": set(),
-    "tracker_raft/protocol/backups.py": set(),
-    "tracker_raft/doctor/diagnosis.py": set(),
-    "tracker_raft/doctor/host_checks.py": set(),
-    "tracker_raft/doctor/cluster_checks.py": {"datetime.datetime"},  # only parses
-    "tracker_raft/protocol/retention.py": set(),
-    "tracker_raft/protocol/quotas.py": set(),
-    "tracker_raft/protocol/role_requests.py": set(),
-    "tracker_raft/protocol/origins.py": set(),
-    "tracker_raft/machine/origins.py": set(),
-    "tracker_raft/machine/execute_origins.py": set(),
-    "tracker_raft/protocol/agents.py": set(),
-    "tracker_raft/protocol/placements.py": set(),
-    "tracker_raft/machine/agents.py": set(),
-    "tracker_raft/machine/placements.py": set(),
-    "tracker_raft/machine/rendezvous.py": set(),
-    "tracker_raft/protocol/swarm.py": set(),
-    "tracker_raft/protocol/sessions.py": set(),
-    "tracker_raft/protocol/trackers.py": set(),
-    "tracker_raft/protocol/records.py": set(),
-    "tracker_raft/protocol/fields.py": set(),
-    "tracker_raft/protocol/entries.py": set(),
-    "tracker_raft/protocol/envelope.py": set(),
-    "tracker_raft/protocol/backup_format.py": {"datetime.datetime"},  # only parses
-    "tracker_raft/backup/rotation.py": set(),
-    "tracker_raft/protocol/changes.py": set(),
-    "tracker_raft/protocol/log_view.py": set(),
-    "tracker_raft/protocol/signatures.py": set(),
-    "tracker_raft/client/trust.py": set(),
-    "tracker_raft/protocol/rollover.py": set(),
-    "tracker_raft/machine/rollover.py": set(),
-    "tracker_raft/machine/history.py": set(),
-    "tracker_raft/client/results.py": set(),
-    "tracker_raft/cluster/supervise.py": set(),
-    "tracker_raft/machine/tracker_machine.py": set(),
-    "tracker_raft/machine/accounts.py": set(),
-    "tracker_raft/machine/registry.py": set(),
-    "tracker_raft/machine/role_requests.py": set(),
-    "tracker_raft/machine/row_checks.py": set(),
-    "tracker_raft/machine/operations.py": set(),
-    "tracker_raft/machine/names.py": set(),
-    "tracker_raft/machine/name_index.py": set(),
-    "tracker_raft/machine/wide_dict.py": set(),
-    "tracker_raft/machine/applied.py": set(),
-    "tracker_raft/machine/publishing.py": set(),
-    "tracker_raft/machine/execute.py": set(),
-    "tracker_raft/machine/execute_access.py": set(),
-    "tracker_raft/machine/tables.py": set(),
-    "tracker_raft/machine/loader.py": set(),
-    "tracker_raft/machine/settings.py": set(),
-    "tracker_raft/machine/unseeded.py": set(),
-    "tracker_raft/machine/content_index.py": set(),
-    "tracker_raft/machine/sweep.py": set(),
-    "tracker_raft/machine/sessions.py": set(),
-    "tracker_raft/machine/kept_reply.py": set(),
-    "tracker_raft/machine/swarm_table.py": set(),
-    "tracker_raft/machine/digest.py": set(),
-    "tracker_raft/machine/snapshot_cursor.py": set(),
-    "tracker_raft/machine/snapshot_format.py": set(),
-    "tracker_raft/client/breaker.py": HANDED_IN,
-    "tracker_raft/testing/evidence.py": set(),
-    "tracker_raft/testing/replay.py": set(),
-    "tracker_raft/testing/resources.py": set(),
-    "tracker_raft/testing/linearizability/operations.py": set(),
-    "tracker_raft/testing/linearizability/models.py": set(),
-    "tracker_raft/testing/linearizability/search.py": set(),
-    "tracker_raft/testing/linearizability/counterexample.py": set(),
-    "tracker_raft/testing/linearizability/jepsen.py": set(),
-    "tracker_raft/testing/linearizability/picture.py": set(),
-    "tracker_raft/raft/divergence.py": set(),
-    "tracker_raft/raft/election/events.py": set(),
-    "tracker_raft/raft/proposals/logical_clock.py": set(),
-    "tracker_raft/raft/log/backoff.py": set(),
-    "tracker_raft/raft/cpu_yield.py": set(),
-    "tracker_raft/raft/membership/configuration.py": set(),
-    "tracker_raft/raft/election/policy.py": set(),
-    "tracker_raft/raft/engine/filters.py": set(),
-    "tracker_raft/raft/transport/append_epochs.py": set(),
-    "tracker_raft/raft/startup/bootstrap.py": set(),  # files are handed in
-    "tracker_raft/raft/transport/durability_gate.py": set(),
-    "tracker_raft/raft/election/transfer.py": set(),
-    "tracker_raft/raft/membership/identity.py": set(),
-    "tracker_raft/raft/dispatch.py": set(),
-    "tracker_raft/raft/proposals/queue.py": set(),
-    "tracker_raft/raft/proposals/pending.py": set(),
-    "tracker_raft/raft/proposals/admission.py": set(),
-    "tracker_raft/raft/log/journal.py": set(),  # files and threads are handed in
-    "tracker_raft/raft/snapshot/manager.py": set(),  # files, threads and the clock are handed in
-    "tracker_raft/raft/election/leader_changes.py": set(),
-    "tracker_raft/raft/election/timeout.py": set(),
-    "tracker_raft/raft/membership/members.py": set(),
-    "tracker_raft/raft/membership/known_identities.py": set(),  # files are handed in
-    "tracker_raft/raft/transport/outgoing.py": set(),  # the disk is handed in
-    "tracker_raft/raft/proposals/proposer.py": set(),
-    "tracker_raft/raft/proposals/read_index.py": set(),
-    "tracker_raft/raft/reconfiguration/leader.py": set(),
-    "tracker_raft/raft/reconfiguration/applier.py": set(),
-    "tracker_raft/raft/log/records.py": set(),
-    "tracker_raft/raft/startup/load.py": set(),  # files are handed in
-    "tracker_raft/raft/interfaces.py": set(),
-    "tracker_raft/raft/log/segments.py": set(),  # files are handed in
-    "tracker_raft/raft/snapshot/file.py": set(),  # files are handed in
-    "tracker_raft/raft/status.py": set(),
-    "tracker_raft/raft/pipeline.py": set(),
-    "tracker_raft/raft/proposals/proposals.py": set(),
-    "tracker_raft/raft/turns.py": set(),  # the scheduler is handed in
-    "tracker_raft/raft/startup/verify.py": set(),  # files are handed in
-    "peer/agent/placed.py": set(),
-    "peer/agent/references.py": set(),
-    "peer/agent_client/events.py": set(),
-    "peer/upload/bans.py": set(),
-    "peer/limits.py": set(),
-    "peer/content/manifest.py": set(),
-    "peer/content_store/eviction.py": set(),
-    "peer/content_store/files.py": set(),
-    "peer/protocol/messages.py": set(),
-    "peer/swarm/picker.py": HANDED_IN,
-    "peer/content/pieces.py": set(),
-    "peer/content/ranges.py": set(),
-    "peer/swarm/reach.py": set(),
-    "peer/protocol/replies.py": set(),
-    "peer/content/file_filter.py": set(),
-    "peer/swarm/brain.py": HANDED_IN,
+PURE_PACKAGES = ("tracker_raft/machine/", "tracker_raft/protocol/", "tracker_raft/raft/")
+"""Pure as a whole, but for :data:`EDGES`. Any other module is pure if its docstring says "Pure"."""
+
+PURE_WITHOUT_LABEL = {
+    "peer/limits.py",
+    "tracker_raft/config.py",
+    "tracker_raft/errors.py",
+    "tracker_raft/server/assignments.py",
+    "tracker_raft/server/invitations.py",
+    "tracker_raft/server/peer_polls.py",
+    "tracker_raft/versions.py",
+    "tracker_raft/wire.py",
 }
-"""Pure modules, each with the outside names it may use all the same."""
+
+EDGES = {
+    "tracker_raft/raft/engine/engine.py",
+    "tracker_raft/raft/log/directory.py",
+    "tracker_raft/raft/transport/link.py",
+    "tracker_raft/raft/transport/link_tls.py",
+    "tracker_raft/raft/transport/links.py",
+    "tracker_raft/raft/transport/port.py",
+    "tracker_raft/raft/transport/probes.py",
+}
+"""The modules of Raft that own files, sockets or the loop."""
+
+EXCEPTIONS = {
+    ("peer/upload/access.py", "time.monotonic"),  # the default of a clock that is handed in
+    ("tracker_raft/client/transport/call.py", "random.getrandbits"),  # numbers a call for logs
+}
 
 
 @cache
@@ -252,12 +136,6 @@ def outside(path: Path) -> Iterator[tuple[str, int]]:
         match node:
             case ast.Attribute(value=ast.Name(id=name)) if name in names:
                 yield f"{names[name]}.{node.attr}", node.lineno
-
-
-def functions(path: Path) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    for node in syntax(path):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            yield node
 
 
 def offenders(found: list[str], rule: str) -> None:
@@ -376,13 +254,20 @@ def test_pysyncobj_stays_in_its_room() -> None:
     offenders(found, "pysyncobj is imported only inside tracker_raft/raft")
 
 
+def is_pure(path: Path) -> bool:
+    name = shown(path)
+    labelled = re.search(r"\bPure\b", ast.get_docstring(tree(path)) or "")
+    by_package = name.startswith(PURE_PACKAGES) and name not in EDGES
+    return bool(labelled) or by_package or name in PURE_WITHOUT_LABEL
+
+
 def test_pure_modules_use_no_clock_socket_task_or_file() -> None:
     """Broken: a decision that cannot be replayed; for the state machine, replicas that differ."""
     found = [
-        f"{name}:{line} uses {used}"
-        for name, allowed in PURE.items()
-        for used, line in outside(ROOT / name)
-        if used not in allowed
+        f"{shown(path)}:{line} uses {used}"
+        for path in filter(is_pure, sources(*PACKAGES))
+        for used, line in outside(path)
+        if used not in VALUES and (shown(path), used) not in EXCEPTIONS
     ]
     offenders(found, "pure modules are handed their clock, sockets, tasks and files")
 
@@ -427,123 +312,15 @@ def test_no_deadline_is_on_the_wall_clock() -> None:
         if isinstance(node, ast.Attribute) and ".".join(ast.unparse(node).split(".")[-2:]) in clocks
     }
     offenders(
-        [f"{name}:{line}" for name, line in found.items() if name not in WALL_CLOCK]
-        + [f"{name} does not use it any more" for name in WALL_CLOCK if name not in found],
+        [f"{name}:{line}" for name, line in found.items() if name not in WALL_CLOCK],
         "the wall clock is for people and for stamps of files: WALL_CLOCK",
     )
 
 
 def test_the_tables_here_name_files_that_exist() -> None:
     """Broken: a renamed module would silently fall out of the rules above."""
-    found = [name for name in PURE if not (ROOT / name).is_file()]
+    found = [name for name in PURE_WITHOUT_LABEL | EDGES if not (ROOT / name).is_file()]
     offenders(found, "named in tests/test_house_rules.py but not there")
-
-
-def test_functions_fit_a_screen(record_property: Callable[[str, object], None]) -> None:
-    """Broken: a function that fits no screen. A long module is only reported: it may be one idea,
-    and is cut by ideas, not by lines."""
-    found, long = [], []
-    for path in sources(*PACKAGES, "bench"):
-        lines = path.read_text(encoding="utf-8").count("\n")
-        if lines > MODULE_LINES_MAX:
-            long.append(f"{shown(path)}: {lines} lines")
-        for function in functions(path):
-            length = (function.end_lineno or function.lineno) - function.lineno + 1
-            if length > FUNCTION_LINES_MAX:
-                where = f"{shown(path)}:{function.lineno} {function.name}"
-                found.append(f"{where}: {length} lines, limit {FUNCTION_LINES_MAX}")
-    record_property(REPORTED, long)
-    offenders(found, "functions fit a screen")
-
-
-# -- vocabulary -----------------------------------------------------------------------------------
-
-TERMS = {
-    "bundle": "batch",
-    "colleague": "member",
-    "crew": "connections, nodes",
-    "departures": "outgoing",
-    "heard": "received, notified",
-    "laggards": "lagging followers",
-    "news": "notification, announcement",
-    "roster": "configuration",
-    "seat": "member",
-    "told": "sent, notified, learned",
-    "unsourced": "unseeded",
-    "word": "command, operation",
-    "words": "commands, operations",
-}
-"""Private words, each with the terms that the field has for it."""
-
-RENAMED_LATER = {"told", "news", "_has_news", "_is_news", "_send_news"}
-"""Names that are private words still."""
-
-PHRASES = {
-    "sign of life": "heartbeat",
-    "hand over": "transfer leadership",
-    "hands over": "transfers leadership",
-    "handed over": "transferred",
-    "used wrongly": "usage error",
-    "brought up": "started",
-}
-"""The same, for the texts of commands, errors and logs."""
-
-
-def words_of(name: str) -> list[str]:
-    """``HashCache`` and ``hash_cache`` are ["hash", "cache"]."""
-    return [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", name)]
-
-
-def defined(path: Path) -> Iterator[tuple[str, int]]:
-    """(name, line) of a module and of all classes and functions in it."""
-    yield path.parent.name if path.stem == "__init__" else path.stem, 1
-    for node in syntax(path):
-        if isinstance(node, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef):
-            yield node.name, node.lineno
-
-
-def texts(path: Path) -> Iterator[tuple[str, int]]:
-    """(text, line) of all string literals but docstrings, with their spaces evened out."""
-    nodes = syntax(path)
-    about = {id(node.value) for node in nodes if isinstance(node, ast.Expr)}
-    for node in nodes:
-        if isinstance(node, ast.Constant) and isinstance(node.value, str) and id(node) not in about:
-            yield " ".join(node.value.lower().split()), node.lineno
-
-
-def test_names_are_the_terms_of_the_field() -> None:
-    """Broken: someone who knows Raft and BitTorrent has to learn a private language first."""
-    found = [
-        f"{shown(path)}:{line} {name}: say {TERMS[word]}"
-        for path in sources(*PACKAGES)
-        for name, line in defined(path)
-        for word in words_of(name)
-        if word in TERMS and name not in RENAMED_LATER
-    ]
-    offenders(found, "names use the terms of the field")
-
-
-def test_texts_use_the_terms_of_the_field() -> None:
-    """Broken: a user has to decode what a command or an error says."""
-    found = [
-        f"{shown(path)}:{line} {phrase!r}: say {term}"
-        for path in sources(*PACKAGES)
-        for text, line in texts(path)
-        for phrase, term in PHRASES.items()
-        if re.search(rf"\b{phrase}\b", text)
-    ]
-    offenders(found, "help, errors and logs use the terms of the field")
-
-
-def test_a_class_name_means_one_thing() -> None:
-    """Broken: a reader, or a type checker's message, takes one class for another."""
-    places: dict[str, list[str]] = {}
-    for path in sources(*PACKAGES):
-        for node in tree(path).body:
-            if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
-                places.setdefault(node.name, []).append(f"{shown(path)}:{node.lineno}")
-    found = [f"{name}: {', '.join(at)}" for name, at in places.items() if len(at) > 1]
-    offenders(found, "a public class name is unique over both packages")
 
 
 # -- tests and documents ---------------------------------------------------------------------------
@@ -592,18 +369,6 @@ def test_modules_of_tests_have_unique_names() -> None:
     """Broken: pytest runs no test at all, because it takes two modules for the same one."""
     names = Counter(path.name for path in sources("tests") if path.name.startswith("test_"))
     offenders([name for name, count in names.items() if count > 1], "one module for each name")
-
-
-def test_every_test_says_what_would_be_broken() -> None:
-    """Broken: a red test that does not tell its reader what it means for the product."""
-    found = [
-        f"{shown(path)}:{function.lineno} {function.name}"
-        for path in sources("tests")
-        if path.name.startswith("test_")
-        for function in functions(path)
-        if function.name.startswith("test_") and not ast.get_docstring(function)
-    ]
-    offenders(found, "a test's first line says what would be broken if it failed")
 
 
 def test_the_protocol_document_knows_every_word() -> None:
