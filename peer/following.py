@@ -15,7 +15,7 @@ from peer.progress import Fetched, Progress
 from peer.storage.destination import partials_of_others
 from peer.storage.partial import remove_left
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.trust import ANYBODY, signers_of
+from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.errors import BadRequest, LocalError, NotFound, NotTrusted, P2PError
 from tracker_raft.protocol.commands import FileRecord
 

@@ -49,8 +49,8 @@ from peer.storage.destination import place_for
 from peer.storage.local_copy import LocalCopy
 from peer.storage.resume import LocalPieces
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.trust import signers_of
-from tracker_raft.client.verification import Verification
+from tracker_raft.client.trust.decision import signers_of
+from tracker_raft.client.trust.verification import Verification
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, NotFound, NotTrusted, P2PError
 from tracker_raft.identity.credentials import Credentials
@@ -327,7 +327,7 @@ class Peer:
         waited for. Other content there is an error, unless ``update`` replaces it at the end.
 
         ``signed_by``: keys or names of publishers, of which one must have signed the name; default:
-        who signed it first (:mod:`tracker_raft.client.trust`). ``include``: patterns for the files
+        who signed it first (:mod:`~client.trust.decision`). ``include``: patterns for the files
         of a directory (:mod:`peer.content.file_filter`). ``sequential``: fetch the pieces in order.
         ``seed``: serve the content until :meth:`close`; ``on_withdrawn`` as in :meth:`share`.
         ``progress`` is called in this thread. ``durable``: sync to disk before the content gets its

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from peer.announce.lease import LEASE_S, RENEWALS_PER_LEASE
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine.digest import Digest
-from tracker_raft.machine.swarm_table import SwarmTable
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.commands import Complete, Join, Leave, PeerRecord, Peers
 
 LEASE_MS = int(LEASE_S * 1000)

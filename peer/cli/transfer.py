@@ -43,7 +43,7 @@ from tracker_raft.cli.common import (
     prefix_argument,
     trackers_option,
 )
-from tracker_raft.client.trust import KEY_CHARS_MIN
+from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import BadRequest, Conflict
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import size

@@ -17,7 +17,7 @@ import pytest
 from waiting import wait_until
 
 from tracker_raft import Cluster, TrackerClient
-from tracker_raft.client.joining import join_cluster
+from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.errors import Conflict, Forbidden, UnknownOperation, Unsupported
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.join_line import JoinLine

@@ -10,7 +10,7 @@ import pytest
 from waiting import wait_until
 
 from tracker_raft import Cluster, RotateMode, TrackerClient
-from tracker_raft.client.joining import join_cluster
+from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import JoinLine

@@ -19,11 +19,13 @@ from tests.sim.mutants import Patch
 from tracker_raft.backup import recover as backup_recovery
 from tracker_raft.backup import restore
 from tracker_raft.boundary import Boundary
-from tracker_raft.client.call import Call
-from tracker_raft.client.known_trackers import KnownTrackers
-from tracker_raft.client.requester import Requester
+from tracker_raft.client.transport.call import Call
+from tracker_raft.client.transport.known_trackers import KnownTrackers
+from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, RaftTiming
-from tracker_raft.machine import history, row_checks, tracker_machine
+from tracker_raft.machine import tracker_machine
+from tracker_raft.machine.names import history
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.net import sockets
 from tracker_raft.net.admission import Admission, Holder, Place
 from tracker_raft.net.budgets import Budget

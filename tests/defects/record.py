@@ -10,7 +10,8 @@ from tests.defects.corrections import both, instead, never
 from tests.defects.defect import BySimulation, ByTest, Covered, Defect
 from tests.sim.mutations import consensus, members
 from tracker_raft import node
-from tracker_raft.machine import row_checks, sessions, tracker_machine, wide_dict
+from tracker_raft.machine import sessions, tracker_machine, wide_dict
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.net import sockets
 from tracker_raft.net.budgets import Budget, SessionShares
 from tracker_raft.output.rare_log import RareLog

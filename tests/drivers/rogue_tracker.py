@@ -16,7 +16,7 @@ from tracker_raft.errors import from_wire
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.tickets import TicketSigner
-from tracker_raft.machine.history import unpack
+from tracker_raft.machine.names.history import unpack
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.versions import NEWEST

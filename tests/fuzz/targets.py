@@ -37,7 +37,8 @@ from tracker_raft.backup.restore import read_backup
 from tracker_raft.cluster.state import Layout, ProcessMark
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, Damaged, LocalError, P2PError, Refused, Unsupported
-from tracker_raft.machine import TrackerMachine, snapshot_format
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.snapshot import blocks as snapshot_format
 from tracker_raft.protocol import commands, log_view
 from tracker_raft.protocol.backup_format import BackupHead
 from tracker_raft.protocol.changes import Change

@@ -17,7 +17,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from tracker_raft.client.dial import PinnedTls
+from tracker_raft.client.transport.dial import PinnedTls
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.credentials import Credentials, Trust

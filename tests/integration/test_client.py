@@ -15,8 +15,9 @@ import fake_tracker as fake
 import pytest
 from fake_tracker import FakeCluster, FakeTracker, dead_address
 
-from tracker_raft.client import Published, TrackerClient, requester
-from tracker_raft.client.requester import CLOSE_SESSION_S, REST_JITTER
+from tracker_raft.client import Published, TrackerClient
+from tracker_raft.client.transport import requester
+from tracker_raft.client.transport.requester import CLOSE_SESSION_S, REST_JITTER
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import (
     BadRequest,
@@ -512,7 +513,7 @@ def test_a_forked_child_uses_nothing_of_its_parent(monkeypatch: pytest.MonkeyPat
     """Broken: parent and child share a session and are answered with each other's replies."""
     with FakeTracker() as one, client(one) as tracker:
         publish(tracker)
-        monkeypatch.setattr("tracker_raft.client.requester.os.getpid", lambda: -1)
+        monkeypatch.setattr("tracker_raft.client.transport.requester.os.getpid", lambda: -1)
         publish(tracker, "models/b")
         sent = [(r["session"], r["seq"]) for r in one.requests if r["op"] == "publish"]
         assert sent == [(1, 1), (2, 1)] and one.connections == 2
@@ -553,7 +554,7 @@ def test_a_name_that_is_not_known_is_told_like_any_other_trouble(
     def unknown(*args: object, **options: object) -> object:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
-    monkeypatch.setattr("tracker_raft.client.connection.socket.getaddrinfo", unknown)
+    monkeypatch.setattr("tracker_raft.client.transport.connection.socket.getaddrinfo", unknown)
     text = "tracker.test:7001 has no known address .*Name or service not known"
     with client(Address("tracker.test", 7001)) as tracker, pytest.raises(NoTracker, match=text):
         tracker.lookup("a", deadline_s=0.1)

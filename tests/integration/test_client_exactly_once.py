@@ -13,9 +13,9 @@ from fake_tracker import FakeCluster, FakeTracker
 from test_client import CONTENT, QUICK, client, publish
 
 from tracker_raft import wire
-from tracker_raft.client.call import Call
-from tracker_raft.client.deadline import Deadline
-from tracker_raft.client.request_session import RequestSession
+from tracker_raft.client.transport.call import Call
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.config import Address
 from tracker_raft.errors import (
     Busy,
@@ -208,7 +208,7 @@ def test_a_definite_failure_is_not_spoiled_by_a_last_attempt_sent_too_late(
 ) -> None:
     """Broken: a cluster without a leader answers "not run" all along, and the caller hears
     "unknown" because one more attempt was sent when there was no time left to answer it."""
-    monkeypatch.setattr("tracker_raft.client.requester.LAST_ATTEMPT_S", 1.0)
+    monkeypatch.setattr("tracker_raft.client.transport.requester.LAST_ATTEMPT_S", 1.0)
     with FakeTracker() as one, client(one) as tracker:
         publish(tracker, "first")
 

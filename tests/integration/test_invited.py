@@ -23,7 +23,7 @@ from peer.download.downloader import LISTEN
 from peer.progress import Progress
 from peer.protocol.messages import Have, Invited
 from tracker_raft import wire
-from tracker_raft.client.invitations import Invitation
+from tracker_raft.client.calls.invitations import Invitation
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import token_for

@@ -15,9 +15,9 @@ from ports import free_port
 from waiting import wait_until
 
 from tracker_raft import TrackerClient
-from tracker_raft.client import joining
-from tracker_raft.client.deadline import Deadline
-from tracker_raft.client.joining import join_cluster
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.trust import joining
+from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster.launch import NODE_COMMAND
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest, Conflict, Forbidden, LocalError, NotFound, P2PError

@@ -19,8 +19,8 @@ from waiting import wait_until
 from peer.protocol.channel import Channel
 from peer.protocol.tls import PeerTls
 from tracker_raft import Cluster, Conflict, Forbidden, RotateMode, TrackerClient
-from tracker_raft.client.joining import join_cluster
-from tracker_raft.client.verification import Verification
+from tracker_raft.client.trust.joining import join_cluster
+from tracker_raft.client.trust.verification import Verification
 from tracker_raft.errors import P2PError
 from tracker_raft.identity import credentials
 from tracker_raft.identity.authority import Authority

@@ -16,7 +16,7 @@ from tracker_driver import WAIT_S, Client, Serving, serving
 
 from tracker_raft import errors, wire
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.history import ChangeHistory
+from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.protocol import commands, envelope
 from tracker_raft.protocol.signatures import HASH_BYTES, SIGNER_BYTES, VALUE_BYTES, Signature
 from tracker_raft.raft.replica import Replica

@@ -10,7 +10,7 @@ import pytest
 from fake_tracker import FakeTracker
 from test_client import client, publish
 
-from tracker_raft.client import spans
+from tracker_raft.client.transport import spans
 from tracker_raft.errors import NotFound
 
 pytestmark = pytest.mark.full

@@ -9,8 +9,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from tracker_raft.machine import name_index
-from tracker_raft.machine.name_index import NameIndex
+from tracker_raft.machine.names import name_index
+from tracker_raft.machine.names.name_index import NameIndex
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from signer import NUMBERS, Signer
 
-from tracker_raft.client.trust import signed_in
+from tracker_raft.client.trust.decision import signed_in
 from tracker_raft.identity.signing import is_signed
 from tracker_raft.protocol.commands import FileRecord
 

@@ -17,7 +17,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from machine_logs import LIMITS, OPEN, RISE_3, Logged, as_array, rows, run, valid_bodies
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import SnapshotCursor, TrackerMachine, snapshot_format
+from tracker_raft.machine import SnapshotCursor, TrackerMachine
+from tracker_raft.machine.snapshot import blocks as snapshot_format
 
 
 @pytest.fixture(scope="module", autouse=True)

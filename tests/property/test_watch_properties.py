@@ -17,8 +17,9 @@ from machine_logs import LIMITS, NAMES, Logged, logs, run
 from tracker_raft.boundary import Boundary
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.errors import Compacted
-from tracker_raft.machine import TrackerMachine, history
-from tracker_raft.machine.history import unpack
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.names import history
+from tracker_raft.machine.names.history import unpack
 from tracker_raft.protocol.changes import Change, Place
 from tracker_raft.protocol.commands import FileRecord, WatchChanges
 from tracker_raft.server.watches import Watches

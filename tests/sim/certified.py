@@ -14,7 +14,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.invariants import Watch
 from tests.sim.operations import CLIENTS, content_of, draw_team_write
 from tests.sim.workload import PAUSE_S, TEAM_SHARE, Call, SimClient
-from tracker_raft.client.request_session import RequestSession
+from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.errors import Forbidden, P2PError, Unsupported
 from tracker_raft.identity import rights
 from tracker_raft.identity.principal import AccessRole, Principal

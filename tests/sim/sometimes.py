@@ -15,9 +15,9 @@ from unittest.mock import patch
 
 from tests.sim.faults import DAMAGE, PROFILES
 from tests.sim.members import KINDS
-from tracker_raft.machine.role_requests import RoleRequestTable
+from tracker_raft.machine.access.role_requests import RoleRequestTable
 from tracker_raft.machine.sessions import SessionTable
-from tracker_raft.machine.swarm_table import SwarmTable
+from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.raft.election.policy import Elections
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.log.journal import SegmentJournal

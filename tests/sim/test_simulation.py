@@ -23,7 +23,7 @@ from tests.sim.run import FAULTY_S, ids_of, run, shrink  # noqa: E402
 from tests.sim.sometimes import counting, expected  # noqa: E402
 from tests.sim.stale_acknowledgements import Story  # noqa: E402
 from tests.sim.violations import Rule, Violation  # noqa: E402
-from tracker_raft.machine.registry import Registry  # noqa: E402
+from tracker_raft.machine.names.registry import Registry  # noqa: E402
 from tracker_raft.raft.proposals.read_index import ReadBarrier  # noqa: E402
 
 PLAIN_SEEDS = 40

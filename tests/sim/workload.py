@@ -23,8 +23,8 @@ from tests.sim.operations import (
 from tests.sim.origins import OriginReader
 from tests.sim.violations import Rule, Violation
 from tests.sim.world import Process
-from tracker_raft.client.deadline import Deadline
-from tracker_raft.client.request_session import RequestSession
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.errors import P2PError
 from tracker_raft.machine.operations import OUTSIDE_SESSIONS
 from tracker_raft.protocol import commands

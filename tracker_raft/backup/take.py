@@ -24,10 +24,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from tracker_raft.client.call import Reply
-from tracker_raft.client.deadline import Deadline
-from tracker_raft.client.requester import Requester
 from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address
 from tracker_raft.errors import (
     BadRequest,

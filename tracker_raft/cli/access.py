@@ -20,10 +20,10 @@ from tracker_raft.cli.common import (
     tracker_options,
 )
 from tracker_raft.client import AuthorityState, KeyState, OpenJoinLine, TrackerClient
-from tracker_raft.client.access import JOIN_LINE_S
-from tracker_raft.client.authorities import ROTATE_S
-from tracker_raft.client.joining import join_cluster
-from tracker_raft.client.users import invited_by, joined_like, keys_of
+from tracker_raft.client.calls.access import JOIN_LINE_S
+from tracker_raft.client.calls.authorities import ROTATE_S
+from tracker_raft.client.calls.users import invited_by, joined_like, keys_of
+from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.config import NODE_ID, MachineLimits
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity.credentials import Credentials

@@ -8,7 +8,7 @@ import click
 
 from tracker_raft.cli.common import cluster_meant, tracker_options
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.introduction import INTRODUCTION_S
+from tracker_raft.client.calls.introduction import INTRODUCTION_S
 from tracker_raft.output.printing import echo
 from tracker_raft.protocol.access import IdentityMode
 from tracker_raft.settings import NO_IDENTITY

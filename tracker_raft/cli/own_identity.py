@@ -72,7 +72,7 @@ def prepare(directory: Path, node: str, line: JoinLine | None, advertised: Addre
             log.info("made the authorities of a new cluster in %s", directory)
         else:
             # Imported here: it loads the client, which a running tracker does not need.
-            from tracker_raft.client.joining import join_as_tracker
+            from tracker_raft.client.trust.joining import join_as_tracker
 
             log.info("joined the cluster as %s", join_as_tracker(line, directory, node).principal)
         found = Credentials(directory)

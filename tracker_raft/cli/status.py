@@ -23,8 +23,8 @@ from tracker_raft.cli.common import (
 )
 from tracker_raft.cli.target import attach
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.authorities import authority_state
-from tracker_raft.client.deadline import Deadline
+from tracker_raft.client.calls.authorities import authority_state
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.status import NodeReport, leader_of
 from tracker_raft.config import Address, WireLimits, is_loopback

@@ -11,7 +11,7 @@ import click
 from tracker_raft.cli.access import ID_CHARS, certs, revoke
 from tracker_raft.cli.common import cluster_meant, emit_json, json_option, tracker_options
 from tracker_raft.client import Quota, QuotaUse, TrackerClient, UserState
-from tracker_raft.client.users import keys_of
+from tracker_raft.client.calls.users import keys_of
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import print_table
 from tracker_raft.output.units import duration

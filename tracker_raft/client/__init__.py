@@ -2,17 +2,10 @@
 
 In the order to read it:
 
-* :mod:`tracker_client`: the operations as methods, with :mod:`publishing`, :mod:`retention`,
-  :mod:`membership`, :mod:`access`, :mod:`authorities`, :mod:`introduction`, :mod:`namespaces`,
-  :mod:`users`, :mod:`placements`, :mod:`origins` and :mod:`invitations`; :mod:`watch`: changes
-  as an iterator
-* :mod:`joining`: turns a join line into credentials; :mod:`renewing`: renews its certificate
-* :mod:`requester`: failover, and running each write once; :mod:`call`: the state of one call
-* :mod:`rotation`, :mod:`breaker`: selects the next tracker; :mod:`known_trackers`: their addresses;
-  :mod:`leadership`: finds the leader; :mod:`spans`: calls in traces
-* :mod:`request_session`: numbers of writes; :mod:`connection`: one connection; :mod:`dial`,
-  :mod:`deadline`
-* :mod:`results`, :mod:`decode`, :mod:`pages`: what the methods return
+* :mod:`tracker_client`: the class; :mod:`results`: what its methods return
+* :mod:`calls`: the operations as methods, by subject
+* :mod:`transport`: connections, failover, and running each write once
+* :mod:`trust`: who signed a name, and the client's own certificate
 
 Nothing here depends on the code of trackers.
 """
@@ -22,8 +15,8 @@ from typing import TYPE_CHECKING
 from tracker_raft import exports
 
 if TYPE_CHECKING:
-    from tracker_raft.client.call import Reply as Reply
-    from tracker_raft.client.membership import MemberState as MemberState
+    from tracker_raft.client.calls.membership import MemberState as MemberState
+    from tracker_raft.client.calls.watch import Watch as Watch
     from tracker_raft.client.results import AgentRecord as AgentRecord
     from tracker_raft.client.results import Assignment as Assignment
     from tracker_raft.client.results import Assignments as Assignments
@@ -49,18 +42,18 @@ if TYPE_CHECKING:
     from tracker_raft.client.results import Tagged as Tagged
     from tracker_raft.client.results import UserState as UserState
     from tracker_raft.client.tracker_client import TrackerClient as TrackerClient
-    from tracker_raft.client.watch import Watch as Watch
+    from tracker_raft.client.transport.call import Reply as Reply
 else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
         {
-            "call": "Reply",
-            "membership": "MemberState",
+            "transport.call": "Reply",
+            "calls.membership": "MemberState",
             "results": "AgentRecord Assignment Assignments AuditedChange AuthorityState KeyState "
             "NamespaceMember NamespaceState OpenJoinLine OriginState OriginUpdate Page "
             "PartClaim PeerPage Placement Published Quota QuotaUse RequestedRole "
             "RetentionPolicy Rollout RolloutHost Tagged UserState",
             "tracker_client": "TrackerClient",
-            "watch": "Watch",
+            "calls.watch": "Watch",
         },
     )

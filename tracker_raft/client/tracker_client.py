@@ -37,11 +37,9 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, Self
 
-from tracker_raft.client import leadership
-from tracker_raft.client.authorities import AuthorityCalls
-from tracker_raft.client.call import Reply
-from tracker_raft.client.deadline import Clock, Deadline
-from tracker_raft.client.decode import (
+from tracker_raft.client.calls import leadership
+from tracker_raft.client.calls.authorities import AuthorityCalls
+from tracker_raft.client.calls.decode import (
     address_of,
     count_of,
     files_of,
@@ -54,21 +52,23 @@ from tracker_raft.client.decode import (
     read_reply,
     swarm_of,
 )
-from tracker_raft.client.dial import TlsClient
-from tracker_raft.client.introduction import IntroductionCalls
-from tracker_raft.client.invitations import InvitingCalls
-from tracker_raft.client.membership import MemberCalls
-from tracker_raft.client.origins import OriginCalls
-from tracker_raft.client.pages import pages
-from tracker_raft.client.placements import PlacementCalls
-from tracker_raft.client.publishing import PublishingCalls
-from tracker_raft.client.renewing import CertificateRenewal
-from tracker_raft.client.requester import Requester
+from tracker_raft.client.calls.introduction import IntroductionCalls
+from tracker_raft.client.calls.invitations import InvitingCalls
+from tracker_raft.client.calls.membership import MemberCalls
+from tracker_raft.client.calls.origins import OriginCalls
+from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.calls.placements import PlacementCalls
+from tracker_raft.client.calls.publishing import PublishingCalls
+from tracker_raft.client.calls.retention import RetentionCalls
+from tracker_raft.client.calls.users import UserCalls
+from tracker_raft.client.calls.watch import Watch
 from tracker_raft.client.results import Page, PeerPage
-from tracker_raft.client.retention import RetentionCalls
-from tracker_raft.client.signed_writes import SignedWrites, Write
-from tracker_raft.client.users import UserCalls
-from tracker_raft.client.watch import Watch
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Clock, Deadline
+from tracker_raft.client.transport.dial import TlsClient
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.client.trust.renewing import CertificateRenewal
+from tracker_raft.client.trust.signed_writes import SignedWrites, Write
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.identity.credentials import Credentials
@@ -249,7 +249,7 @@ class TrackerClient(
         ``index`` of a listing + 1 to see all changes after it, or the ``place`` of a watch to
         continue it. ``idle_s``: end after this time without a change; None: never. ``deadline_s``:
         fail after this time without an answer from any tracker. Close the returned
-        :class:`~tracker_raft.client.watch.Watch` or use it as a context manager. Closing this
+        :class:`~tracker_raft.client.calls.watch.Watch` or use it as a context manager. Closing this
         client closes it too.
         """
         if from_index is None:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.dial import ConnectionLost
+from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import P2PError

@@ -1,6 +1,6 @@
 """How one tracker replaces its authorities: what to do next, and the files.
 
-:mod:`tracker_raft.machine.rollover` has the steps that all trackers go together. The new
+:mod:`tracker_raft.machine.access.rollover` has the steps that all trackers go together. The new
 authorities wait in the directory ``next`` of the credentials until they issue certificates. Each
 step can be interrupted and repeated.
 """

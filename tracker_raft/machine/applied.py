@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from tracker_raft.machine.names import NewName, bound
+from tracker_raft.machine.names.record import NewName, bound
 
 Outcome = dict[str, Any] | NewName
 """A reply, or a newly bound name from which :func:`bound` makes the reply. Only the tracker that

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tracker_raft.errors import Conflict, Forbidden, NotFound, Unsupported
-from tracker_raft.machine.namespaces import is_within, rules
+from tracker_raft.machine.access.namespaces import is_within, rules
 from tracker_raft.machine.operations import AccessWrite
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol.access import Actor

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from tracker_raft.machine.names.origins import not_bound
 from tracker_raft.machine.operations import OriginWrite
-from tracker_raft.machine.origins import not_bound
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (

@@ -13,7 +13,7 @@ from zlib import crc32
 import msgpack
 
 from tracker_raft.errors import P2PError
-from tracker_raft.machine.names import NewName
+from tracker_raft.machine.names.record import NewName
 from tracker_raft.machine.operations import parse
 from tracker_raft.protocol.commands import Operation, Publish
 from tracker_raft.protocol.entries import Body

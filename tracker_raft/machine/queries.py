@@ -6,9 +6,9 @@ from functools import partial
 from typing import Any
 
 from tracker_raft.errors import BadRequest, Forbidden, NotFound
-from tracker_raft.machine.names import VersionHistory
-from tracker_raft.machine.namespaces import View, rules
-from tracker_raft.machine.origins import not_bound
+from tracker_raft.machine.access.namespaces import View, rules
+from tracker_raft.machine.names.origins import not_bound
+from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (

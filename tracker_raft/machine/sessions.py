@@ -28,7 +28,7 @@ Reporting to the digest
 -----------------------
 Every write changes its session, and most replies are dropped at the next write. So changes are
 reported to the digest later, for all sessions *touched* since the last report
-(:class:`~tracker_raft.machine.digest.Part`). Until then :attr:`SessionTable._by_use` has an earlier
+(:class:`~machine.snapshot.digest.Part`). Until then :attr:`SessionTable._by_use` has an earlier
 time of use for them, and expiry reports before it relies on that.
 
 The digest covers the error code of a recorded refusal but not its text. So releases with different
@@ -47,8 +47,7 @@ from sortedcontainers import SortedDict
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, LimitReached, OutcomeUnknown, P2PError, SessionExpired
-from tracker_raft.machine.accounts import Account, AccountTable
-from tracker_raft.machine.digest import Digest
+from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.kept_reply import (
     KeptReply,
     PlacedReply,
@@ -57,8 +56,9 @@ from tracker_raft.machine.kept_reply import (
     tail_of,
     units_of,
 )
-from tracker_raft.machine.names import NewName, bound
-from tracker_raft.machine.snapshot_cursor import Row, Table
+from tracker_raft.machine.names.record import NewName, bound
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.protocol.access import Actor, check_actor
 from tracker_raft.protocol.commands import INTEGER_MAX, OpenSession
 from tracker_raft.protocol.entries import Body

@@ -14,8 +14,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from tracker_raft.errors import Conflict
-from tracker_raft.machine.digest import Digest
-from tracker_raft.machine.snapshot_cursor import Row, Table
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.protocol.access import IdentityMode
 from tracker_raft.protocol.commands import SetRetention
 

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from tracker_raft.machine.access import AccessTable
-from tracker_raft.machine.accounts import AccountTable
-from tracker_raft.machine.audit import AuditTrail
-from tracker_raft.machine.namespaces import NamespaceTable
-from tracker_raft.machine.origins import OriginTable
-from tracker_raft.machine.placements import PlacementTable
-from tracker_raft.machine.registry import Registry
-from tracker_raft.machine.role_requests import RoleRequestTable
+from tracker_raft.machine.access.accounts import AccountTable
+from tracker_raft.machine.access.audit import AuditTrail
+from tracker_raft.machine.access.keys import AccessTable
+from tracker_raft.machine.access.namespaces import NamespaceTable
+from tracker_raft.machine.access.role_requests import RoleRequestTable
+from tracker_raft.machine.names.origins import OriginTable
+from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.placement.placements import PlacementTable
 from tracker_raft.machine.sessions import SessionTable
 from tracker_raft.machine.settings import ReplicatedSettings
-from tracker_raft.machine.swarm_table import SwarmTable
-from tracker_raft.machine.sweep import Sweep
-from tracker_raft.machine.unseeded import UnseededContents
+from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.machine.swarm.sweep import Sweep
+from tracker_raft.machine.swarm.unseeded import UnseededContents
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ Rules
   either, which differs after loading a snapshot.
 * :meth:`TrackerMachine.apply` never raises, whatever the bytes. A refusal is a reply.
 * An entry first advances time, then ends expired leases and sessions, then runs its operations in
-  order, then a slice of the sweep (:mod:`~tracker_raft.machine.sweep`). Time never goes back: an
+  order, then a slice of the sweep (:mod:`~machine.swarm.sweep`). Time never goes back: an
   older time in an entry is ignored.
 * An unknown operation or a newer cluster version (:mod:`tracker_raft.versions`) stops the node
   **before** anything of the entry is applied. Skipping it would make this replica diverge.
@@ -36,33 +36,33 @@ from tracker_raft.errors import (
     P2PError,
     Unsupported,
 )
-from tracker_raft.machine import row_checks
-from tracker_raft.machine.access import AccessTable
-from tracker_raft.machine.accounts import AccountTable
+from tracker_raft.machine.access.accounts import AccountTable
+from tracker_raft.machine.access.audit import AuditTrail
+from tracker_raft.machine.access.keys import AccessTable
+from tracker_raft.machine.access.namespaces import NamespaceTable, View
+from tracker_raft.machine.access.role_requests import RoleRequestTable
+from tracker_raft.machine.access.rollover import Rollover, RolloverTable
 from tracker_raft.machine.applied import Applied, Outcome
-from tracker_raft.machine.audit import AuditTrail
-from tracker_raft.machine.digest import Digest
 from tracker_raft.machine.execute import execute
-from tracker_raft.machine.history import RUNS_SINCE, ChangeHistory
 from tracker_raft.machine.kept_reply import UNREADABLE, mark_of
-from tracker_raft.machine.loader import SnapshotLoader
-from tracker_raft.machine.namespaces import NamespaceTable, View
+from tracker_raft.machine.names.history import RUNS_SINCE, ChangeHistory
+from tracker_raft.machine.names.origins import OriginTable
+from tracker_raft.machine.names.publishing import are_alike, kind_of, run_together
+from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.operations import OUTSIDE_SESSIONS, parse, unknown, width
-from tracker_raft.machine.origins import OriginTable
-from tracker_raft.machine.overview import Overview
-from tracker_raft.machine.placements import PlacementTable
-from tracker_raft.machine.publishing import are_alike, kind_of, run_together
+from tracker_raft.machine.placement.placements import PlacementTable
 from tracker_raft.machine.queries import query
-from tracker_raft.machine.registry import Registry
-from tracker_raft.machine.role_requests import RoleRequestTable
-from tracker_raft.machine.rollover import Rollover, RolloverTable
 from tracker_raft.machine.sessions import SessionTable
 from tracker_raft.machine.settings import ReplicatedSettings
-from tracker_raft.machine.snapshot_cursor import SnapshotCursor
-from tracker_raft.machine.swarm_table import SwarmCapacity, SwarmTable
-from tracker_raft.machine.sweep import Sweep
+from tracker_raft.machine.snapshot import row_checks
+from tracker_raft.machine.snapshot.cursor import SnapshotCursor
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.loader import SnapshotLoader
+from tracker_raft.machine.swarm.overview import Overview
+from tracker_raft.machine.swarm.swarm_table import SwarmCapacity, SwarmTable
+from tracker_raft.machine.swarm.sweep import Sweep
+from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.machine.tables import Tables
-from tracker_raft.machine.unseeded import UnseededContents
 from tracker_raft.protocol.access import AccessRole, Actor
 from tracker_raft.protocol.commands import (
     RENEW_MANY,

@@ -16,8 +16,8 @@ from itertools import accumulate
 from typing import Any, Final
 
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.progress import DueVersion
-from tracker_raft.machine.rendezvous import PlacementKey
+from tracker_raft.machine.placement.progress import DueVersion
+from tracker_raft.machine.placement.rendezvous import PlacementKey
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.system.tasks import Slices
 

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from tracker_raft.histogram import Histogram
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.history import unpack
+from tracker_raft.machine.names.history import unpack
 from tracker_raft.monitoring import warnings
 from tracker_raft.monitoring.actions import sentence
 from tracker_raft.monitoring.hosts import PlacedHosts

@@ -14,8 +14,8 @@ from itertools import accumulate
 from typing import Any, Final
 
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.overview import NamedSwarm, Overview, VersionHolder
-from tracker_raft.machine.swarm_table import SwarmSize
+from tracker_raft.machine.swarm.overview import NamedSwarm, Overview, VersionHolder
+from tracker_raft.machine.swarm.swarm_table import SwarmSize
 from tracker_raft.system.tasks import Slices
 
 SLICE: Final = 50

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from tracker_raft.machine.overview import Overview
+from tracker_raft.machine.swarm.overview import Overview
 
 SLICE: Final = 50
 """Names examined by one call, which takes about 0.2 ms."""

@@ -1,6 +1,6 @@
 """Operations that replace the authorities of a cluster. Pure.
 
-An authority is named by the SHA-256 of its certificate. :mod:`tracker_raft.machine.rollover` has
+An authority is named by the SHA-256 of its certificate. :mod:`~machine.access.rollover` has
 the steps.
 """
 

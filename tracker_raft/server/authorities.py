@@ -8,7 +8,7 @@ Rules
 * What arrives is compared with the hashes in the log, so it does not matter who sent it.
 * A step that fails is repeated a second later, by this run of the process or by the next.
 
-:mod:`tracker_raft.machine.rollover` has the steps of all trackers together,
+:mod:`tracker_raft.machine.access.rollover` has the steps of all trackers together,
 :mod:`tracker_raft.identity.rollover` those of one.
 """
 
@@ -28,7 +28,7 @@ from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.renewal import renew_own
 from tracker_raft.identity.rollover import Ids, RolloverTask
-from tracker_raft.machine.rollover import ACCEPTED_MS, Rollover
+from tracker_raft.machine.access.rollover import ACCEPTED_MS, Rollover
 from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.protocol.operation import Operation

@@ -164,7 +164,7 @@ class OwnIdentity:
 
 def _obtain(directory: Path, links: TcpLinks, line: JoinLine | None) -> Credentials:
     """For a thread, also because of the imports, which are slow."""
-    from tracker_raft.client.joining import join_as_tracker
+    from tracker_raft.client.trust.joining import join_as_tracker
     from tracker_raft.identity.issuer import found_identity
 
     node = links.config.node

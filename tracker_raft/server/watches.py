@@ -40,7 +40,7 @@ from tracker_raft.boundary import Boundary
 from tracker_raft.config import WireLimits
 from tracker_raft.errors import LimitReached, NoLeader, P2PError, ShuttingDown
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.history import unpack
+from tracker_raft.machine.names.history import unpack
 from tracker_raft.net.budgets import Reservation, Reservations
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.changes import Place

@@ -129,7 +129,7 @@ def _place(given: Path | None, plan: Plan) -> Path:
 @contextmanager
 def _silent_clients() -> Iterator[None]:
     """Clients do not log that they wait for the trackers: outages are what this command makes."""
-    log = logging.getLogger("tracker_raft.client.requester")
+    log = logging.getLogger("tracker_raft.client.transport.requester")
     before = log.level
     log.setLevel(logging.ERROR)
     try:

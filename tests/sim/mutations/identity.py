@@ -7,10 +7,10 @@ from contextlib import ExitStack
 from typing import Any
 from unittest.mock import patch
 
-from tracker_raft.machine.access import AccessTable
-from tracker_raft.machine.audit import AuditTrail
-from tracker_raft.machine.namespaces import NamespaceTable, Space
-from tracker_raft.machine.rollover import RolloverTable
+from tracker_raft.machine.access.audit import AuditTrail
+from tracker_raft.machine.access.keys import AccessTable
+from tracker_raft.machine.access.namespaces import NamespaceTable, Space
+from tracker_raft.machine.access.rollover import RolloverTable
 from tracker_raft.protocol.audit import NoteAction
 from tracker_raft.protocol.commands import UseToken
 

@@ -18,7 +18,7 @@ import tracker_raft
 from peer import FileEntry, Kind, Manifest, Symlink
 from peer.protocol.messages import Answered
 from tracker_raft import Address, ContentId, FileRecord, NewFile, PeerRecord, errors
-from tracker_raft.client.dial import ConnectionLost
+from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.testing.linearizability import NotLinearizable, Register, check
 
 PACKAGES = (tracker_raft, peer)

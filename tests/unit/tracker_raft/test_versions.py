@@ -75,7 +75,7 @@ def test_a_snapshot_of_a_newer_cluster_is_refused(monkeypatch: pytest.MonkeyPatc
     driver = Driver()
     driver.ok(raised(2))
     blocks = list(driver.machine.snapshot())
-    monkeypatch.setattr("tracker_raft.machine.snapshot_format.NEWEST", 1)
+    monkeypatch.setattr("tracker_raft.machine.snapshot.blocks.NEWEST", 1)
     with pytest.raises(Unsupported, match="the cluster is at version 2, this software"):
         TrackerMachine.restore(blocks, MachineLimits())
 

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracker_raft.client.breaker import Breaker, JitteredBackoff
-from tracker_raft.client.rotation import ENDPOINTS_MAX, Choice, Rotation
+from tracker_raft.client.transport.breaker import Breaker, JitteredBackoff
+from tracker_raft.client.transport.rotation import ENDPOINTS_MAX, Choice, Rotation
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest
 

@@ -12,12 +12,14 @@ from typing import Any
 import msgpack
 import pytest
 
-from tracker_raft.client import joining, membership, placements, retention, tracker_client, watch
-from tracker_raft.client.call import Reply
-from tracker_raft.client.decode import files_of, read_reply
-from tracker_raft.client.known_trackers import KnownTrackers
-from tracker_raft.client.requester import Requester
-from tracker_raft.client.rotation import ENDPOINTS_MAX, Rotation
+from tracker_raft.client import tracker_client
+from tracker_raft.client.calls import membership, placements, retention, watch
+from tracker_raft.client.calls.decode import files_of, read_reply
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.known_trackers import KnownTrackers
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.client.transport.rotation import ENDPOINTS_MAX, Rotation
+from tracker_raft.client.trust import joining
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest, OutcomeUnknown, P2PError
 from tracker_raft.protocol.commands import INTEGER_MAX, AwaitAssignments, NewFile, WatchChanges

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tracker_raft.client import known_signers
-from tracker_raft.client.known_signers import FILE_NAME, KnownSigners
-from tracker_raft.client.trust import Known
+from tracker_raft.client.trust import known_signers
+from tracker_raft.client.trust.decision import Known
+from tracker_raft.client.trust.known_signers import FILE_NAME, KnownSigners
 from tracker_raft.errors import Damaged, LocalError
 
 CLUSTER, OTHER = "00" * 16, "01" * 16

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from tracker_raft.client.trust import ANYBODY, Known, judge
+from tracker_raft.client.trust.decision import ANYBODY, Known, judge
 from tracker_raft.errors import BadRequest, NotTrusted
 from tracker_raft.protocol.commands import FileRecord
 

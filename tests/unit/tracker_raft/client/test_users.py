@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from tracker_raft import KeyState
-from tracker_raft.client.users import invited_by, joined_like, keys_of
+from tracker_raft.client.calls.users import invited_by, joined_like, keys_of
 
 ANN, DESK, BOB, EVE, ZOE, SUE = (letter * 64 for letter in "abcdef")
 

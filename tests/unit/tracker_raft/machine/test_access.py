@@ -9,7 +9,7 @@ from machine_driver import Driver, content, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.access import DAY_MS, ENDED_MAX, KEPT_MS
+from tracker_raft.machine.access.keys import DAY_MS, ENDED_MAX, KEPT_MS
 from tracker_raft.protocol.access import TRACKER_DAYS
 from tracker_raft.protocol.commands import Keys, Tokens
 

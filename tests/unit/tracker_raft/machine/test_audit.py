@@ -9,7 +9,7 @@ from machine_driver import Driver, content, join, publish, publish_many
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.audit import PAGE_ROWS
+from tracker_raft.machine.access.audit import PAGE_ROWS
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import Audit, NoteAction
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tracker_raft.machine.digest import WAITING_MAX, Digest
+from tracker_raft.machine.snapshot.digest import WAITING_MAX, Digest
 
 
 def test_what_came_and_went_leaves_no_trace() -> None:

@@ -11,7 +11,7 @@ from machine_driver import Driver, content, join, publish
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.machine import LOG_OPERATIONS, Applied, TrackerMachine
-from tracker_raft.machine.digest import Digest
+from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.protocol.commands import (
     RENEW_MANY,
     WRITES,

@@ -11,7 +11,7 @@ from test_audit import ANN, BOB, Audited
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import P2PError
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.namespaces import NamespaceTable
+from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (
     List,

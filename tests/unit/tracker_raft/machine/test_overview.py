@@ -8,8 +8,8 @@ import json
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import WireLimits
-from tracker_raft.machine.overview import Overview
-from tracker_raft.machine.swarm_table import SwarmSize
+from tracker_raft.machine.swarm.overview import Overview
+from tracker_raft.machine.swarm.swarm_table import SwarmSize
 from tracker_raft.monitoring.swarms import PEERS_SHOWN, SHOWN, BusySwarms
 from tracker_raft.monitoring.unseeded import RESTS, SLICE, UnseededNames
 

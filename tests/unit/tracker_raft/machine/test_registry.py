@@ -9,8 +9,8 @@ from machine_driver import Driver, content, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import NotFound
-from tracker_raft.machine import registry
-from tracker_raft.machine.registry import HISTORY_BYTES_PAGE_MAX, LOOKUP_FILES_MAX
+from tracker_raft.machine.names import registry
+from tracker_raft.machine.names.registry import HISTORY_BYTES_PAGE_MAX, LOOKUP_FILES_MAX
 from tracker_raft.protocol.commands import List, Lookup, Tag
 
 

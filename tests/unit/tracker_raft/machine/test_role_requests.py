@@ -10,7 +10,7 @@ from test_audit import ANN, BOB, Audited
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.role_requests import ENDED_MAX
+from tracker_raft.machine.access.role_requests import ENDED_MAX
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import NamespaceMembers, RoleRequests
 

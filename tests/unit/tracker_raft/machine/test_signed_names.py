@@ -11,7 +11,7 @@ from signer import NUMBERS, Signer
 
 from tracker_raft.errors import NotFound
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.history import unpack
+from tracker_raft.machine.names.history import unpack
 from tracker_raft.protocol.commands import List, Lookup, NextVersions, Versions
 from tracker_raft.protocol.signatures import SIGNATURE_BYTES
 from tracker_raft.versions import NEWEST

@@ -12,7 +12,8 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft import wire
 from tracker_raft.errors import Damaged, Unsupported
-from tracker_raft.machine import TrackerMachine, snapshot_format
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.snapshot import blocks as snapshot_format
 from tracker_raft.protocol.commands import List, Lookup, Peers
 
 EMPTY_HASH = TrackerMachine().state_hash

@@ -10,7 +10,8 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Damaged
-from tracker_raft.machine import SnapshotCursor, TrackerMachine, snapshot_format
+from tracker_raft.machine import SnapshotCursor, TrackerMachine
+from tracker_raft.machine.snapshot import blocks as snapshot_format
 from tracker_raft.protocol.commands import Lookup
 from tracker_raft.protocol.entries import pack_entry
 

@@ -9,8 +9,8 @@ import pytest
 from machine_driver import Driver, content, join, publish, publish_many
 
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.history import unpack
-from tracker_raft.machine.sweep import SLICE_GAP_MS, SLICE_NAMES, SLICE_REMOVALS
+from tracker_raft.machine.names.history import unpack
+from tracker_raft.machine.swarm.sweep import SLICE_GAP_MS, SLICE_NAMES, SLICE_REMOVALS
 from tracker_raft.protocol.changes import Change
 from tracker_raft.protocol.commands import List, Lookup
 

@@ -10,8 +10,8 @@ from machine_driver import Driver, content, publish, publish_many
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.history import unpack
-from tracker_raft.machine.registry import TAG_BYTES_PAGE_MAX
+from tracker_raft.machine.names.history import unpack
+from tracker_raft.machine.names.registry import TAG_BYTES_PAGE_MAX
 from tracker_raft.protocol.changes import Change
 from tracker_raft.protocol.commands import (
     FileRecord,

@@ -9,8 +9,9 @@ from machine_driver import Driver, content, publish, publish_many
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, TooLarge
-from tracker_raft.machine import TrackerMachine, history
-from tracker_raft.machine.history import unpack
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.names import history
+from tracker_raft.machine.names.history import unpack
 from tracker_raft.protocol.changes import Change
 from tracker_raft.protocol.commands import BATCH_FILES_MAX, Lookup, NewFile, PublishMany
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import found_identity
-from tracker_raft.machine.rollover import Rollover
+from tracker_raft.machine.access.rollover import Rollover
 from tracker_raft.protocol.entries import as_map, unpack_operation
 from tracker_raft.protocol.rollover import BeginRollover, RotateMode
 from tracker_raft.server.authorities import Authorities

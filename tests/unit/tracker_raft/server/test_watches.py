@@ -13,7 +13,8 @@ from machine_driver import Driver, content, publish
 from tracker_raft.boundary import Boundary
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.errors import Busy, Compacted, LimitReached, ShuttingDown
-from tracker_raft.machine import TrackerMachine, history
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.names import history
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import WatchChanges

@@ -524,8 +524,8 @@ def test_who_is_too_old_for_the_snapshot_of_its_leader_stops(
     """Broken: a tracker of an old release stays behind for ever and says nothing, or one flipped
     bit stops a tracker for good."""
     leader, lagging = two
-    monkeypatch.setattr("tracker_raft.machine.snapshot_format.FORMAT", 1)  # of who reads
-    monkeypatch.setattr("tracker_raft.machine.snapshot_format.FORMAT_VERSIONED", 1)
+    monkeypatch.setattr("tracker_raft.machine.snapshot.blocks.FORMAT", 1)  # of who reads
+    monkeypatch.setattr("tracker_raft.machine.snapshot.blocks.FORMAT_VERSIONED", 1)
     leader.manager.offer("n2")
     clock.run(seconds=0.6)
     assert (lagging.failures, lagging.installed) == ([], [])

@@ -1,0 +1,1 @@
+"""The operations as methods of the client, one module for each subject."""

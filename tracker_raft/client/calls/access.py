@@ -1,0 +1,137 @@
+"""Who may connect: join lines, certificates and revoked keys."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+
+from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, milliseconds, read_reply
+from tracker_raft.client.calls.pages import check_advance, pages
+from tracker_raft.client.results import AuditedChange, KeyState, OpenJoinLine
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.errors import Unsupported
+from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.join_line import ADDRESSES_MAX, SECRET_BYTES, JoinLine, token_of
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.changes import Place, place_of
+from tracker_raft.protocol.commands import AccessRole
+
+KEYS_PAGE = 500
+JOIN_LINE_S = 900.0
+"""For how long a join line is valid by default."""
+
+
+class AccessCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for operators of a cluster with
+    identity."""
+
+    identity: Credentials | None
+    call: Callable[..., Reply]
+    _requester: Requester
+
+    def join_line(
+        self,
+        role: AccessRole | str = AccessRole.READER,
+        *,
+        name: str = "",
+        uses: int = 1,
+        valid_s: float = JOIN_LINE_S,
+        deadline_s: float | None = None,
+    ) -> str:
+        """A line that lets ``uses`` others join with ``role``, for ``valid_s`` seconds. It has a
+        secret.
+
+        ``name``: their name in certificates; empty: they choose one. Raises :class:`Unsupported` if
+        the cluster has no identity.
+        """
+        if self.identity is None:
+            raise Unsupported(
+                "this client connects without a certificate, so nobody can be invited; a cluster "
+                "gets its identity when its first tracker is started"
+            )
+        secret = secrets.token_bytes(SECRET_BYTES)
+        wanted = commands.AddToken(
+            token_of(secret), str(role), name, uses, milliseconds("time", valid_s)
+        )
+        self.call(wanted, deadline_s=deadline_s)
+        places = self._requester.rotation.addresses[:ADDRESSES_MAX]
+        # Read last: the call may have brought new authorities.
+        return str(JoinLine(places, self.identity.authority, secret))
+
+    def open_join_lines(self, *, deadline_s: float | None = None) -> tuple[OpenJoinLine, ...]:
+        """The join lines that can still be used, without their secrets."""
+        operation = commands.Tokens()
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(operation, reply, lambda body: tuple(map(_line_of, body["tokens"])))
+
+    def end_join_line(self, line: bytes, *, deadline_s: float | None = None) -> None:
+        """End the join line with this :attr:`OpenJoinLine.id`. Raises :class:`NotFound`."""
+        self.call(commands.RemoveToken(line), deadline_s=deadline_s)
+
+    def certificates(self, *, deadline_s: float | None = None) -> Iterator[KeyState]:
+        """All keys with a certificate, and the revoked ones. ``deadline_s`` applies to each
+        page."""
+        call = partial(self.call, deadline_s=deadline_s)
+        make = partial(commands.Keys, limit=KEYS_PAGE)
+        for _, page in pages(call, make, "keys", _key_of, lambda one: (one.key,)):
+            yield from page
+
+    def revoke(self, key: str, *, deadline_s: float | None = None) -> None:
+        """Refuse the key with this :attr:`KeyState.key` from now on, and end the join lines that it
+        used or made. Idempotent."""
+        self.call(commands.Revoke(key), deadline_s=deadline_s)
+
+    def audit(
+        self,
+        *,
+        user: str = "",
+        prefix: str = "",
+        within_s: float = 0.0,
+        deadline_s: float | None = None,
+    ) -> Iterator[AuditedChange]:
+        """Who changed what, in the order of the log; the cluster keeps the newest 10,000 changes.
+
+        ``user``: a name, or 8 or more digits of a key id. ``prefix``: of file names. ``within_s``:
+        only changes of the last so many seconds. ``deadline_s`` applies to each page.
+        """
+        place: tuple[int, int] | None = (0, 0)
+        while place is not None:
+            operation = commands.Audit(*place, user, prefix, milliseconds("time", within_s))
+            reply = self.call(operation, deadline_s=deadline_s)
+            yield from read_reply(
+                operation, reply, lambda body: [*map(_change_of, body["changes"])]
+            )
+            before, place = place, read_reply(operation, reply, _next_of)
+            if place is not None:
+                check_advance(operation, reply, before, place)
+
+
+def _next_of(body: dict[str, Any]) -> Place | None:
+    return None if body["next"] is None else place_of(body["next"])
+
+
+def _change_of(row: dict[str, Any]) -> AuditedChange:
+    at = place_of((row["index"], row["position"]))
+    ago_s = count_of(row, "ago_ms") / 1000
+    words = ("user", "role", "key", "host", "action", "name", "detail")
+    return AuditedChange(at, ago_s, *(str(row[word]) for word in words))
+
+
+def _line_of(row: dict[str, Any]) -> OpenJoinLine:
+    left_s = count_of(row, "ttl_ms") / 1000
+    role, name = AccessRole(row["role"]), str(row["name"])
+    maker = str(row.get("maker", ""))
+    return OpenJoinLine(bytes_of(row, "token"), role, name, count_of(row, "uses"), left_s, maker)
+
+
+def _key_of(row: dict[str, Any]) -> KeyState:
+    role, name = str(row["role"]), str(row["name"])
+    key, left_s = commands.check_key(row["key"]), count_of(row, "ttl_ms") / 1000
+    row = {"age_ms": 0, "names": 0, "size": 0, "token": b"", "inviter": "", **row}
+    age_s, inviter = count_of(row, "age_ms") / 1000, str(row["inviter"])
+    used = count_of(row, "names"), count_of(row, "size")
+    line = bytes_of(row, "token").hex()
+    return KeyState(key, role, name, left_s, flag_of(row, "revoked"), age_s, inviter, *used, line)

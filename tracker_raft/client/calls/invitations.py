@@ -1,0 +1,120 @@
+"""Invitations between peers. They are sent to every tracker, because the invited peer waits at any
+one of them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from tracker_raft.client.calls.decode import read_reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.config import Address, ClientConfig
+from tracker_raft.errors import P2PError
+from tracker_raft.protocol import commands
+
+ASK_S = 1.0
+"""Time for one tracker to accept an invitation."""
+WAIT_S, SILENCE_S = 20.0, 5.0
+"""Duration of one long poll, and the silence after which the tracker is pinged. Both are long
+because many peers wait all the time."""
+INVITATIONS_MAX = 64
+"""Invitations in one reply."""
+
+
+class Invitation(NamedTuple):
+    """The request of a peer that could not connect to this one: connect to its address."""
+
+    address: Address
+    token: bytes
+    """To be presented to the peer at ``address``."""
+
+
+class InvitationStream:
+    """Receives the invitations of one peer. One thread waits; any thread may :meth:`close` it."""
+
+    def __init__(self, requester: Requester, peer: str, config: ClientConfig) -> None:
+        self.peer = commands.check_peer(peer)
+        self._requester = requester
+        self._config = config
+
+    def wait(self) -> tuple[Invitation, ...]:
+        """Wait for the next invitations; empty after 20 s without any.
+
+        Raises :class:`~tracker_raft.errors.UnknownOperation` if the trackers do not support them,
+        :class:`~tracker_raft.errors.LocalError` once this is closed, and
+        :class:`~tracker_raft.errors.Unavailable`.
+        """
+        operation = commands.Invitations(self.peer, round(WAIT_S * 1000))
+        reply = self._requester.wait(
+            operation,
+            Deadline(2 * WAIT_S),
+            attempt_s=WAIT_S + self._config.attempt_timeout_s,
+            silence_s=SILENCE_S,
+        )
+        return read_reply(operation, reply, lambda body: _invitations(body["invitations"]))
+
+    def close(self) -> None:
+        """End :meth:`wait`. Idempotent."""
+        self._requester.close()
+
+    def __repr__(self) -> str:
+        return f"<InvitationStream of {self.peer}>"
+
+
+class InvitingCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for unreachable peers."""
+
+    config: ClientConfig
+    _requester: Requester
+    _deadline: Callable[[float | None], Deadline]
+
+    def invite(
+        self,
+        peers: Sequence[str],
+        address: str | Address,
+        token: bytes,
+        *,
+        deadline_s: float | None = None,
+    ) -> tuple[str, ...]:
+        """Ask up to 32 ``peers`` to connect to ``address`` and to present ``token``, 16 bytes.
+
+        Returns the peers that were waiting for invitations. Trackers replace the host of
+        ``address`` by the one this request comes from. Raises the error of the last tracker if none
+        accepted.
+        """
+        deadline = self._deadline(deadline_s)
+        left, asked = tuple(peers), list[str]()
+        taken, refusal = False, P2PError("no tracker was tried")
+        for tracker in self._requester.rotation.addresses:
+            operation = commands.Invite(left, str(address), token)
+            try:
+                reply = self._requester.ask(tracker, operation, deadline.within(ASK_S))
+                found = read_reply(
+                    operation, reply, lambda body: [str(one) for one in body["asked"]]
+                )
+            except P2PError as error:
+                refusal = error
+                if deadline.left_s() <= 0:
+                    break
+                continue
+            taken = True
+            asked += [peer for peer in left if peer in found]
+            left = tuple(peer for peer in left if peer not in found)
+            if not left:
+                break
+        if not taken:
+            raise refusal
+        return tuple(asked)
+
+    def invitations(self, peer: str) -> InvitationStream:
+        """Receive the invitations of ``peer``. Must be closed; closing this client closes it
+        too."""
+        return InvitationStream(self._requester.sibling(), peer, self.config)
+
+
+def _invitations(found: Sequence[tuple[str, bytes]]) -> tuple[Invitation, ...]:
+    return tuple(
+        Invitation(Address.parse(address), commands.check_token(token))
+        for address, token in found[:INVITATIONS_MAX]
+    )

@@ -1,0 +1,228 @@
+"""Changes the members of a cluster, by requests to the leader.
+
+Every step is idempotent: adding a present member or removing a former one gets the same reply as
+the first time. So after an interruption, the same call continues the change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from tracker_raft.client.calls.decode import address_of, count_of, flag_of
+from tracker_raft.client.calls.leadership import ASK_S, find_leader
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.config import Address
+from tracker_raft.errors import (
+    BadRequest,
+    Busy,
+    NoLeader,
+    NotFound,
+    NoTracker,
+    OutcomeUnknown,
+    P2PError,
+    Unavailable,
+)
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import Operation
+
+CHANGE_S = 60.0
+"""Default deadline of a change, including catching up."""
+PAUSE_S = 0.05
+REFUSAL_S = 2.0
+"""Refusals within this time are retried: a new leader may not have heard from all members yet."""
+AGAIN = (NoLeader, Busy, NoTracker, OutcomeUnknown)
+"""Errors after which the request is retried, because it is idempotent."""
+
+Progress = Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True)
+class MemberState:
+    """One member, as reported by the leader."""
+
+    node: str
+    incarnation: int
+    votes: bool
+    """False: it is a learner, which receives the log and does not vote yet."""
+    raft: str
+    endpoint: str
+    behind: int | None
+    """Log entries that it has not acknowledged."""
+
+
+class MemberCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for members."""
+
+    _requester: Requester
+    _deadline: Callable[[float | None], Deadline]
+
+    def members(self, *, deadline_s: float | None = None) -> list[MemberState]:
+        """All members by id, as reported by the leader. Raises :class:`NoLeader`."""
+        return _members(find_leader(self._requester, self._deadline(deadline_s))[1])
+
+    def add_node(
+        self,
+        endpoint: str | Address,
+        *,
+        deadline_s: float = CHANGE_S,
+        progress: Progress | None = None,
+    ) -> str:
+        """Add the node at the client address ``endpoint``, started with ``node --join``.
+
+        Returns its id once it votes. Raises :class:`BadRequest` if the node does not wait to join
+        this cluster. :class:`Unavailable` and :class:`OutcomeUnknown` name the steps that were
+        done; the same call continues.
+        """
+        address = address_of(endpoint)
+        report = progress or (lambda text: None)
+        return _add(self._requester, address, self._deadline(deadline_s), report)
+
+    def remove_node(
+        self, node: str, *, deadline_s: float = CHANGE_S, progress: Progress | None = None
+    ) -> None:
+        """Remove ``node`` from the cluster; it stops by itself. A leader first transfers
+        leadership.
+
+        Raises :class:`NotFound` for a node that never was a member. Raises :class:`Unavailable`,
+        and does nothing, if the remaining members would have no live majority.
+        """
+        _change(self._requester, commands.RemoveNode(node), self._deadline(deadline_s))
+        if progress is not None:
+            progress(f"{node} is removed")
+
+    def replace_node(
+        self,
+        node: str,
+        endpoint: str | Address,
+        *,
+        deadline_s: float = CHANGE_S,
+        progress: Progress | None = None,
+    ) -> str:
+        """Replace ``node`` by the node at ``endpoint``, started with ``node --join``; returns its
+        id.
+
+        The new node is added and votes before the old one is removed, unless both have the same id.
+        Raises the errors of both steps; the text names the steps that were done. Raises
+        :class:`NotFound`, before any step, if ``node`` is not a member.
+        """
+        address = address_of(endpoint)
+        removal = commands.RemoveNode(node)
+        deadline, requester = self._deadline(deadline_s), self._requester
+        report = progress or (lambda text: None)
+        new = str(_status(requester, address, deadline)["node"])
+        if new == node:
+            _change(requester, removal, deadline)
+            report(f"the old {node} is removed")
+            return _add(requester, address, deadline, report)
+        there = [one.node for one in _members(_leader_soon(requester, deadline)[1])]
+        if node not in there and new not in there:  # with the new one there, the old one was
+            raise NotFound(
+                f"node {node!r} is not a member; the members are {', '.join(there)}; nothing was "
+                f"done"
+            )
+        _add(requester, address, deadline, report)
+        try:
+            _change(requester, removal, deadline)
+        except P2PError as error:
+            text = f"{new} was added and votes; {node} may not be removed: {error.message}"
+            raise type(error)(text) from error
+        report(f"{node} is removed")
+        return new
+
+
+def _status(requester: Requester, address: Address, deadline: Deadline) -> dict[str, Any]:
+    return requester.ask(address, commands.Status(), deadline.within(ASK_S)).body
+
+
+def _members(status: dict[str, Any]) -> list[MemberState]:
+    try:
+        return [
+            MemberState(
+                str(row["node"]),
+                count_of(row, "incarnation"),
+                flag_of(row, "votes"),
+                str(row["raft"]),
+                str(row["endpoint"]),
+                None if row.get("behind") is None else count_of(row, "behind"),
+            )
+            for row in status.get("members", ())
+        ]
+    except (KeyError, TypeError, AttributeError) as error:
+        raise BadRequest(
+            f"the members in the status of a tracker cannot be decoded by this version: {error!r}"
+        ) from error
+
+
+def _change(requester: Requester, operation: Operation, deadline: Deadline) -> dict[str, Any]:
+    """Send ``operation`` to the leader until it is done, refused, or the deadline passes."""
+    patient_s = max(deadline.left_s() - REFUSAL_S, 0.0)
+    while True:
+        try:
+            leader, _ = find_leader(requester, deadline)
+            within = min(deadline.left_s(), 2.0)
+            return requester.ask(leader, operation, deadline.within(within), attempt_s=within).body
+        except AGAIN as error:
+            if deadline.left_s() <= PAUSE_S:
+                raise Unavailable(f"{operation.op} may not be done: {error}") from error
+        except Unavailable:
+            if deadline.left_s() <= patient_s:
+                raise
+        requester.pause(PAUSE_S)
+
+
+def _add(requester: Requester, address: Address, deadline: Deadline, report: Progress) -> str:
+    try:
+        status = _status(requester, address, deadline)
+    except NoTracker as error:
+        raise NoTracker(
+            f"the new node does not answer at {address} ({error.message}); nothing was done. Start "
+            f"it there with 'node --join'"
+        ) from error
+    node, birth = str(status.get("node")), str(status.get("birth") or "")
+    _, leading = _leader_soon(requester, deadline)
+    known = next((one for one in _members(leading) if one.node == node), None)
+    if status.get("cluster") != leading.get("cluster"):
+        raise BadRequest(
+            f"{address} belongs to cluster {status.get('cluster')!r}, expected "
+            f"{leading.get('cluster')!r}; nothing was done"
+        )
+    if not status.get("joining") and known is None:
+        raise BadRequest(
+            f"node {node!r} at {address} does not wait to join; nothing was done. Start it with "
+            f"--join and an empty directory"
+        )
+    operation = commands.AddNode(node, birth, str(status["raft"]), str(status["endpoint"]))
+    _change(requester, operation, deadline)
+    report(f"{node} is added as a learner")
+    shown = None
+    while True:
+        try:
+            members = _members(find_leader(requester, deadline)[1])
+            member = next((one for one in members if one.node == node), None)
+        except AGAIN:
+            member = None
+        if member is not None and member.votes:
+            report(f"{node} votes")
+            return node
+        if member is not None and member.behind != shown:
+            shown = member.behind
+            report(f"{node} is {shown} entries behind")
+        if deadline.left_s() <= PAUSE_S:
+            raise Unavailable(
+                f"{node} was added as a learner and does not vote yet ({shown} entries behind). It "
+                f"will vote once it has caught up. 'remove-node {node}' undoes this"
+            )
+        requester.pause(PAUSE_S)
+
+
+def _leader_soon(requester: Requester, deadline: Deadline) -> tuple[Address, dict[str, Any]]:
+    while True:
+        try:
+            return find_leader(requester, deadline)
+        except AGAIN:
+            if deadline.left_s() <= PAUSE_S:
+                raise
+        requester.pause(PAUSE_S)

@@ -1,0 +1,173 @@
+"""Namespaces: who may write and see which names."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+
+from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
+from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.results import NamespaceMember, NamespaceState, RequestedRole
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import NamespaceRole, RequestState
+
+PAGE = 500
+
+
+class NamespaceCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for namespaces. The namespace of a
+    name is its first segment.
+
+    A user is given by name, or by 8 or more digits of a key id.
+    """
+
+    call: Callable[..., Reply]
+
+    def create_namespace(
+        self, namespace: str, *, owner: str = "", deadline_s: float | None = None
+    ) -> str:
+        """Make ``owner`` the owner of a namespace, by default this client. Others can then write
+        its names only with a role. Returns the owner's key id.
+
+        Only operators can name another owner, or create a namespace that has names. Raises
+        :class:`Conflict` if it exists.
+        """
+        operation = commands.CreateNamespace(namespace, owner)
+        return _key_of(operation, self.call(operation, deadline_s=deadline_s))
+
+    def grant(
+        self,
+        namespace: str,
+        user: str,
+        role: NamespaceRole | str,
+        *,
+        deadline_s: float | None = None,
+    ) -> str:
+        """Give ``user`` a role in a namespace, in place of an earlier one. Returns the user's key
+        id."""
+        operation = commands.Grant(namespace, user, str(role))
+        return _key_of(operation, self.call(operation, deadline_s=deadline_s))
+
+    def ungrant(self, namespace: str, user: str, *, deadline_s: float | None = None) -> str:
+        """Take the role of ``user`` away. Raises :class:`Conflict` for the last owner."""
+        return self.grant(namespace, user, "", deadline_s=deadline_s)
+
+    def give_namespace(self, namespace: str, user: str, *, deadline_s: float | None = None) -> str:
+        """Make ``user`` an owner in place of this client, which becomes a publisher. Returns the
+        user's key id."""
+        operation = commands.GiveNamespace(namespace, user)
+        return _key_of(operation, self.call(operation, deadline_s=deadline_s))
+
+    def leave_namespace(self, namespace: str, *, deadline_s: float | None = None) -> None:
+        """End the role of this client. Raises :class:`Conflict` for the last owner, and
+        :class:`NotFound` without a role."""
+        self.call(commands.LeaveNamespace(namespace), deadline_s=deadline_s)
+
+    def request_role(
+        self,
+        namespace: str,
+        role: NamespaceRole | str = NamespaceRole.PUBLISHER,
+        *,
+        message: str = "",
+        deadline_s: float | None = None,
+    ) -> float:
+        """Ask the owners of a namespace for a role. Returns the seconds that they have to answer.
+
+        It works for any name, so that it does not tell whether a closed namespace exists. Raises
+        :class:`Conflict` if this client has the role, or was refused lately, and
+        :class:`LimitReached`.
+        """
+        operation = commands.RequestRole(namespace, str(role), message)
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(operation, reply, lambda body: count_of(body, "ttl_ms") / 1000)
+
+    def role_requests(
+        self, namespace: str = "", *, deadline_s: float | None = None
+    ) -> Iterator[RequestedRole]:
+        """The requests of this client with their outcome, and the open ones that it may answer.
+        ``namespace``: only those to this one. ``deadline_s`` applies to each page."""
+        call = partial(self.call, deadline_s=deadline_s)
+        make = partial(commands.RoleRequests, namespace, limit=PAGE)
+        for _, page in pages(call, make, "requests", _request_of, _place_of):
+            yield from page
+
+    def accept_request(
+        self,
+        namespace: str,
+        user: str,
+        role: NamespaceRole | str = NamespaceRole.PUBLISHER,
+        *,
+        deadline_s: float | None = None,
+    ) -> NamespaceMember:
+        """Give ``user`` the role that they asked for. Raises :class:`Conflict` if that is more than
+        ``role``, and :class:`NotFound` if they do not ask."""
+        operation = commands.AnswerRequest(namespace, user, str(role))
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), _member_of)
+
+    def refuse_request(
+        self, namespace: str, user: str, *, deadline_s: float | None = None
+    ) -> NamespaceMember:
+        """Refuse a request. ``user`` cannot repeat it before it ends. Returns who asked, and for
+        which role."""
+        operation = commands.AnswerRequest(namespace, user)
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), _member_of)
+
+    def close_namespace(self, namespace: str, *, deadline_s: float | None = None) -> None:
+        """Show the names of a namespace only to those with a role there."""
+        self.call(commands.CloseNamespace(namespace), deadline_s=deadline_s)
+
+    def open_namespace(self, namespace: str, *, deadline_s: float | None = None) -> None:
+        """Show the names of a namespace to all."""
+        self.call(commands.CloseNamespace(namespace, False), deadline_s=deadline_s)
+
+    def dissolve_namespace(self, namespace: str, *, deadline_s: float | None = None) -> None:
+        """End a namespace. Its names stay, and all may see them and publishers write them."""
+        self.call(commands.DissolveNamespace(namespace), deadline_s=deadline_s)
+
+    def namespaces(self, *, deadline_s: float | None = None) -> Iterator[NamespaceState]:
+        """The namespaces that somebody created and this client may see. ``deadline_s`` applies to
+        each page."""
+        call = partial(self.call, deadline_s=deadline_s)
+        make = partial(commands.Namespaces, limit=PAGE)
+        for _, page in pages(call, make, "namespaces", _state_of, lambda one: (one.name,)):
+            yield from page
+
+    def namespace_members(
+        self, namespace: str, *, deadline_s: float | None = None
+    ) -> tuple[NamespaceMember, ...]:
+        """Who has a role in a namespace. Raises :class:`NotFound` if nobody created it."""
+        operation = commands.NamespaceMembers(namespace)
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(operation, reply, _members_of)
+
+
+def _key_of(operation: commands.Operation, reply: Reply) -> str:
+    return read_reply(operation, reply, lambda body: commands.check_key(body["key"]))
+
+
+def _state_of(row: dict[str, Any]) -> NamespaceState:
+    return NamespaceState(str(row["namespace"]), str(row["role"]), flag_of(row, "closed"))
+
+
+def _members_of(body: dict[str, Any]) -> tuple[NamespaceMember, ...]:
+    return tuple(map(_member_of, body["members"]))
+
+
+def _member_of(row: dict[str, Any]) -> NamespaceMember:
+    key = commands.check_key(row["key"])
+    return NamespaceMember(key, str(row["name"]), NamespaceRole(row["role"]))
+
+
+def _request_of(row: dict[str, Any]) -> RequestedRole:
+    who = _member_of(row)
+    left_s = count_of(row, "ttl_ms") / 1000
+    namespace, message, state = str(row["namespace"]), str(row["message"]), row["state"]
+    return RequestedRole(
+        namespace, who.key, who.name, who.role, message, RequestState(state), left_s
+    )
+
+
+def _place_of(request: RequestedRole) -> tuple[str]:
+    return (f"{request.namespace}/{request.key}",)

@@ -1,0 +1,51 @@
+"""Listings that come in pages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any, TypeVar
+
+from tracker_raft.client.calls.decode import flag_of, read_reply
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.commands import Operation
+
+T = TypeVar("T")
+
+
+def pages(
+    call: Callable[[Operation], Reply],
+    make: Callable[..., Operation],
+    what: str,
+    read: Callable[[dict[str, Any]], T],
+    key: Callable[[T], tuple[str, ...]],
+) -> Iterator[tuple[Reply, list[T]]]:
+    """The reply of each page, and its rows.
+
+    ``make``: the operation for the rows after a key, which is that of the last row before. ``what``
+    names the rows in the reply. Raises :class:`BadRequest` for a page that does not go on after the
+    one before.
+    """
+    after: tuple[str, ...] = ()
+    while True:
+        operation = make(*after)
+        reply = call(operation)
+        page = read_reply(operation, reply, lambda body: [*map(read, body[what])])
+        if page:
+            before, after = after, key(page[-1])
+            check_advance(operation, reply, before, after)
+        yield reply, page
+        if not page or not read_reply(operation, reply, lambda body: flag_of(body, "more")):
+            return
+
+
+def check_advance(
+    operation: Operation, reply: Reply, before: tuple[Any, ...], after: tuple[Any, ...]
+) -> None:
+    """Raise :class:`BadRequest` unless a page ends after the one before. Otherwise a tracker could
+    make a listing last for ever."""
+    if after <= before:
+        raise BadRequest(
+            f"a page of {reply.endpoint} for {operation.op} ends at {after!r:.200}, expected a "
+            f"place after {before!r:.200}"
+        )

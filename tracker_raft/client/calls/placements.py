@@ -1,0 +1,208 @@
+"""Placements and agents: which hosts should have which names."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, read_reply
+from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.results import (
+    AgentRecord,
+    Assignment,
+    Assignments,
+    Placement,
+    Rollout,
+    RolloutHost,
+)
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.config import ClientConfig
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.agents import check_labels, join_labels, parse_labels
+from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
+
+PAGE = 500
+SILENCE_S = 5.0
+"""Silence after which a tracker is pinged while an agent waits. Long, because many agents wait all
+the time."""
+
+
+class PlacementCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for placements and agents.
+
+    They raise :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster runs a
+    release before 0.2.0.
+    """
+
+    config: ClientConfig
+    call: Callable[..., Reply]
+    _requester: Requester
+
+    def place(
+        self,
+        name: str,
+        on: str = "",
+        copies: int | None = None,
+        ttl_s: float | None = None,
+        *,
+        deadline_s: float | None = None,
+    ) -> Placement:
+        """Make the agents that match ``on`` have ``name``, now and after each new version.
+
+        ``name``: as in ``models/a``, ``models/a@stable`` or ``models/a@v3``. ``on``: labels that an
+        agent must have, as in ``gpu=h200,zone=a``; empty: all agents. ``copies``: on so many of
+        them; None: on all. ``ttl_s``: the placement ends after this time; None: never. Replaces one
+        of the same name on the same agents. Raises :class:`NotFound` if nothing has this name, and
+        :class:`Conflict` if that one has no end and this one would.
+        """
+        ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
+        if copies == 0:
+            raise BadRequest("copies is 0, expected 1 or more, or None for all agents")
+        operation = commands.AddPlacement(name, _ordered(on), copies or 0, ttl_ms)
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(
+            operation,
+            reply,
+            lambda body: _placement({**body["placement"], "hosts": body["hosts"]}),
+        )
+
+    def unplace(self, name: str, on: str = "", *, deadline_s: float | None = None) -> None:
+        """End the placements of ``name``, or with ``on`` the one with this selector.
+
+        Agents may then remove it when they need room. Raises :class:`NotFound` if there is none.
+        """
+        self.call(commands.EndPlacement(name, _ordered(on)), deadline_s=deadline_s)
+
+    def placements(
+        self, prefix: str = "", *, deadline_s: float | None = None
+    ) -> Iterator[Placement]:
+        """The placements of names that start with ``prefix``. ``deadline_s`` applies to each
+        page."""
+        call = partial(self.call, deadline_s=deadline_s)
+        make = partial(commands.ReadPlacements, prefix, limit=PAGE)
+        for _, page in pages(call, make, "placements", _placement, _key_of):
+            yield from page
+
+    def agents(self, *, deadline_s: float | None = None) -> Iterator[AgentRecord]:
+        """All agents, also those that went within the last hour. ``deadline_s`` applies to each
+        page."""
+        call = partial(self.call, deadline_s=deadline_s)
+        make = partial(commands.ReadAgents, limit=PAGE)
+        for _, page in pages(call, make, "agents", _agent, _peer_of):
+            yield from page
+
+    def rollout(self, name: str, *, deadline_s: float | None = None) -> Rollout:
+        """How far the agents are that should have ``name``, which is given as it was placed.
+        ``deadline_s`` applies to each page. Raises :class:`NotFound` if it is not placed."""
+        call = partial(self.call, deadline_s=deadline_s)
+        make = partial(commands.ReadRollout, name, limit=PAGE)
+        hosts: list[RolloutHost] = []
+        found = Rollout(name, None, ())
+        for reply, page in pages(call, make, "hosts", _host, _peer_of):
+            hosts += page
+            file = read_reply(make(), reply, _file)
+            unassigned = read_reply(make(), reply, lambda body: count_of(body, "unassigned"))
+            is_bound = read_reply(make(), reply, lambda body: body.get("bound") is True)
+            found = Rollout(name, file, tuple(hosts), unassigned, is_bound)
+        return found
+
+    def report_agent(
+        self,
+        peer: str,
+        *,
+        host: str,
+        labels: Mapping[str, str] | None = None,
+        store_bytes: int = 0,
+        store_limit_bytes: int | None = None,
+        lease_s: float = 60.0,
+        reports: Sequence[AgentReport] = (),
+        deadline_s: float | None = None,
+    ) -> float:
+        """Say that agent ``peer`` is there, and how far it is; returns the duration of its lease in
+        seconds.
+
+        Repeat it every third of that: one that says nothing new costs the trackers almost nothing.
+        ``reports``: one for each content that it fetches, or cannot get. They replace those before.
+        """
+        operation = commands.ReportAgent(
+            peer,
+            host,
+            join_labels(labels or {}),
+            store_bytes,
+            store_limit_bytes or 0,
+            milliseconds("lease_s", lease_s),
+            tuple(reports),
+        )
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), lease_of)
+
+    def assignments(self, peer: str, seen: str | None = None, wait_s: float = 30.0) -> Assignments:
+        """What agent ``peer`` should have.
+
+        ``seen``: the revision that it knows. The call then waits up to ``wait_s`` for another one.
+        Raises :class:`NotFound` if the agent has no lease: report it again, and keep what is there.
+        """
+        wait_ms = milliseconds("wait_s", wait_s)
+        operation = commands.AwaitAssignments(peer, seen or "", wait_ms)
+        reply = self._requester.wait(
+            operation,
+            Deadline(wait_s + self.config.deadline_s),
+            attempt_s=wait_s + self.config.attempt_timeout_s,
+            silence_s=max(SILENCE_S, self.config.silence_s),
+        )
+        return read_reply(operation, reply, _assignments)
+
+
+def _ordered(on: str) -> str:
+    """A selector as people write it, in the order of its keys."""
+    return join_labels(parse_labels(on))
+
+
+def _key_of(placement: Placement) -> tuple[str, str]:
+    return placement.name, placement.on
+
+
+def _peer_of(row: AgentRecord | RolloutHost) -> tuple[str]:
+    return (row.peer,)
+
+
+def _placement(row: dict[str, Any]) -> Placement:
+    left_s = count_of(row, "ttl_ms") / 1000 or None
+    copies = count_of(row, "copies") or None
+    return Placement(str(row["name"]), str(row["on"]), copies, count_of(row, "hosts"), left_s)
+
+
+def _agent(row: dict[str, Any]) -> AgentRecord:
+    labels = parse_labels(check_labels("labels", row["labels"]))
+    return AgentRecord(
+        commands.check_peer(row["peer"]),
+        str(row["host"]),
+        labels,
+        count_of(row, "store_bytes"),
+        count_of(row, "store_limit_bytes") or None,
+        AgentState(row["state"]),
+        count_of(row, "seen_ms") / 1000,
+    )
+
+
+def _host(row: dict[str, Any]) -> RolloutHost:
+    return RolloutHost(
+        commands.check_peer(row["peer"]),
+        str(row["host"]),
+        RolloutState(row["state"]),
+        count_of(row, "percent"),
+        count_of(row, "rate_bytes_s"),
+        str(row["message"]),
+    )
+
+
+def _file(body: dict[str, Any]) -> FileRecord | None:
+    return FileRecord.from_wire(body["file"]) if "file" in body else None
+
+
+def _assignments(body: dict[str, Any]) -> Assignments:
+    found = (Assignment(str(one["name"]), _file(one)) for one in body["assignments"])
+    return Assignments(str(body["revision"]), tuple(found))

@@ -1,0 +1,137 @@
+"""A watch: changes of files as an iterator that continues across failovers.
+
+It long-polls one tracker for changes from a log position on. The position is kept only here, so
+after a failure the next tracker gets the same request. Each watch has a
+:class:`~tracker_raft.client.transport.requester.Requester` of its own: closing that ends the wait.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from typing import Any, Final, Self
+
+from tracker_raft.client.calls.decode import read_reply
+from tracker_raft.client.transport.deadline import Clock, Deadline
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.config import ClientConfig
+from tracker_raft.errors import LocalError
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.changes import Change, Place, place_of
+
+CHANGES_MAX: Final = 500
+"""Changes in one reply. They have up to 1 KiB each, so together half the limit of a frame."""
+SILENCE_S: Final = 0.5
+"""Silence after which a tracker is pinged; doubles after each reply. Longer than for other calls,
+because a waiting watch is usually silent, and there may be thousands."""
+
+
+class Watch:
+    """Changes in log order, each exactly once, also across failovers.
+
+    The iteration ends after :meth:`close`, or after ``idle_s`` without a change. It may raise:
+
+    * :class:`~tracker_raft.errors.Compacted`: changes from :attr:`place` on are no longer kept.
+      List the files again, and start a new watch from the ``index`` of the listing + 1.
+    * :class:`~tracker_raft.errors.Unavailable`: no tracker answered, or none had a leader, for
+      ``deadline_s``.
+    * :class:`~tracker_raft.errors.BadRequest`: invalid prefix or position, or a reply that this
+      version cannot decode.
+    * :class:`~tracker_raft.errors.LocalError`: the client that made this watch was closed.
+
+    Except after ``Compacted``, the iteration can be continued without a gap or a repeat. One thread
+    iterates; any thread may call :meth:`close`.
+    """
+
+    def __init__(
+        self,
+        requester: Requester,
+        prefix: str,
+        place: Place,
+        *,
+        config: ClientConfig,
+        idle_s: float | None,
+        deadline_s: float,
+        clock: Clock,
+    ) -> None:
+        self.prefix = prefix
+        self._place = place
+        self._requester = requester
+        self._config = config
+        self._idle_s = math.inf if idle_s is None else idle_s
+        self._deadline_s = deadline_s
+        self._clock = clock
+        self._told: deque[Change] = deque()
+        """Changes received and not returned yet."""
+        self._closed = False
+        self._request(0.0)  # raises errors in the arguments now
+        Deadline(deadline_s, clock)
+
+    @property
+    def place(self) -> Place:
+        """The log position to continue from: after the last change returned, and after all entries
+        known to have no matching change."""
+        return self._told[0].place if self._told else self._place
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Change:
+        idle_until_s = self._clock() + self._idle_s
+        while not self._told:
+            idle_s = idle_until_s - self._clock()
+            if self._closed or idle_s <= 0:
+                raise StopIteration
+            try:
+                # Half of the deadline remains for finding another tracker.
+                self._poll(min(idle_s, self._config.watch_wait_s, self._deadline_s / 2))
+            except LocalError:
+                if self._closed:
+                    raise StopIteration from None
+                raise
+        return self._told.popleft()
+
+    def _request(self, wait_s: float) -> commands.WatchChanges:
+        index, position = self._place
+        wait_ms = math.ceil(wait_s * 1000)
+        return commands.WatchChanges(index, position, self.prefix, CHANGES_MAX, wait_ms)
+
+    def _poll(self, wait_s: float) -> None:
+        """Receive the next changes; there may be none."""
+        request = self._request(wait_s)
+        reply = self._requester.wait(
+            request,
+            Deadline(self._deadline_s, self._clock),
+            attempt_s=wait_s + self._config.attempt_timeout_s,
+            silence_s=max(SILENCE_S, self._config.silence_s),
+        )
+        changes, place = read_reply(request, reply, _changes)
+        for change in changes:
+            # Ignore changes before the requested position: they would be repeats.
+            if change.place >= self._place:
+                self._told.append(change)
+                self._place = change.next
+        self._place = max(self._place, place)
+
+    def close(self) -> None:
+        """End the iteration, also in a thread that waits for the next change.
+
+        Idempotent. Changes received already are still returned.
+        """
+        self._closed = True
+        self._requester.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        index, position = self.place
+        return f"<Watch {self.prefix!r} from {index}.{position} closed={self._closed}>"
+
+
+def _changes(body: dict[str, Any]) -> tuple[list[Change], Place]:
+    """The changes in order, and the position for the next request."""
+    return [Change.from_wire(change) for change in body["changes"]], place_of(body["next"])

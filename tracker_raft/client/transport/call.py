@@ -1,0 +1,178 @@
+"""The state of one client call across its attempts. Pure.
+
+:attr:`Call.may_have_run` decides the kind of error. Once a whole write was sent without a reply,
+the client cannot say that it did not happen. Only the reply to the same ``(session, seq)`` can
+tell.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from tracker_raft import wire
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.request_session import RequestSession
+from tracker_raft.config import Address
+from tracker_raft.errors import (
+    Forbidden,
+    LocalError,
+    NoTracker,
+    OutcomeUnknown,
+    P2PError,
+    Unavailable,
+    Unsupported,
+)
+from tracker_raft.protocol.commands import Level, Operation
+from tracker_raft.protocol.envelope import request_id
+
+ANSWER_MARGIN_S = 0.1
+"""The tracker's deadline is this much before the client's, or 1/4 of the time left if that is
+less."""
+NUMBER_MIN = 1 << 31
+"""Connections use lower numbers for pings and for writes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """The reply of a tracker. It reflects the log up to ``index`` and ``position``."""
+
+    body: dict[str, Any]
+    index: int
+    position: int
+    endpoint: Address
+    attempts: int
+    """Number of attempts to send the operation; 1 without failures."""
+
+
+@dataclass(slots=True, eq=False)
+class Call:
+    """One call of a client."""
+
+    operation: Operation
+    deadline: Deadline
+    level: Level | None = None
+    session: RequestSession | None = None
+    """With ``seq`` it identifies a write in all its attempts. None for other operations."""
+    first_for: Operation | None = None
+    """The write for which this call opens a session; error texts name that write."""
+    seq: int = 0
+    number: int = 0
+    """Identifies any other operation in all its attempts; 0 before the first."""
+    attempt_s: float | None = None
+    """Time for a responsive tracker to reply; None: the configured time."""
+    silence_s: float | None = None
+    """Silence after which a tracker is pinged; None: the configured time."""
+    attempts: int = 0
+    silences: int = 0
+    """Attempts that ended without a reply even to a ping."""
+    renewals: int = 0
+    """How often the certificate was to be renewed for this call."""
+    may_have_run: bool = False
+    """Whether an attempt of this write may have run."""
+    happened: dict[Address, str] = field(default_factory=dict)
+    """The last result at each endpoint."""
+    declined: dict[Address, P2PError] = field(default_factory=dict)
+    """The errors of endpoints that replied but could not serve the call."""
+
+    @property
+    def request(self) -> str:
+        """The id of this request in the logs of the trackers."""
+        if self.session is not None:
+            return request_id(self.session.session, self.seq)
+        return str(self.number or "")
+
+    def is_over(self, last_attempt_s: float) -> bool:
+        """Whether no further attempt may start.
+
+        Shortly before the deadline, a new attempt could only turn "it did not happen" into
+        "unknown".
+        """
+        left_s = self.deadline.left_s()
+        return left_s <= 0 or (
+            self.attempts > 0 and not self.may_have_run and left_s < last_attempt_s
+        )
+
+    def envelope(self, seen: int, waiting: Deadline) -> wire.Message:
+        """The request map of an attempt that waits until ``waiting``.
+
+        The tracker's deadline is earlier, so that its refusal arrives in time. Without it the
+        outcome of a write would be unknown.
+        """
+        message = self.operation.to_wire()
+        if self.session is not None:
+            message["session"] = self.session.session
+            message["seq"] = self.seq
+            message["low"] = self.session.low()
+        else:
+            self.number = self.number or random.getrandbits(32) | NUMBER_MIN
+            message["id"] = self.number
+        if self.level is not None:
+            message["level"] = str(self.level)
+            if self.level is Level.SESSION:
+                message["seen"] = seen
+        left_s = waiting.left_s()
+        left_s -= min(ANSWER_MARGIN_S, left_s / 4)
+        message["deadline_ms"] = max(1, int(left_s * 1000))
+        return message
+
+    def note_lost(self, address: Address, what: str, *, sent: bool) -> None:
+        """An attempt ended without a reply. ``sent``: the whole request was sent.
+
+        If the deadline of the call ended it, an earlier reply of the tracker is kept for the error
+        text.
+        """
+        if address not in self.declined or self.deadline.left_s() > 0:
+            self.happened[address] = what
+            self.declined.pop(address, None)
+        self._note_sent(sent)
+
+    def note_declined(self, address: Address, error: P2PError) -> None:
+        """A tracker replied with an error after which others are tried."""
+        self.happened[address] = f"answered {error.code} ({error.message})"
+        self.declined.pop(address, None)  # keeps the order of time
+        self.declined[address] = error
+        self._note_sent(isinstance(error, OutcomeUnknown))
+
+    def note_forbidden(self, address: Address, what: str) -> None:
+        """The tracker and this client did not accept each other's identity."""
+        self.happened[address] = what
+        self.declined.pop(address, None)
+        self.declined[address] = Forbidden(f"{address} {what}; nothing was done")
+
+    def _note_sent(self, sent: bool) -> None:
+        """Relevant for writes in a session only; other operations may be repeated freely."""
+        self.may_have_run = self.may_have_run or (sent and self.session is not None)
+
+    def story(self, addresses: Sequence[Address]) -> str:
+        """The result at each endpoint, for an error text."""
+        return "; ".join(
+            f"{address} {self.happened.get(address, 'was not tried')}" for address in addresses
+        )
+
+    def refused_by_all(self, addresses: Sequence[Address]) -> P2PError | None:
+        """The last error if none of ``addresses`` will ever serve this client: each uses another
+        version of the protocol, or one side does not accept the other's certificate."""
+        answers = [self.declined.get(address) for address in addresses]
+        final = [answer for answer in answers if isinstance(answer, Unsupported | Forbidden)]
+        return final[-1] if final and len(final) == len(answers) else None
+
+    def failure(self, addresses: Sequence[Address], *, closed: bool = False) -> P2PError:
+        """The error of a call that ends without a conclusive reply."""
+        elapsed_s = self.deadline.seconds - self.deadline.left_s()
+        tries = f"{self.attempts} attempt{'' if self.attempts == 1 else 's'}"
+        text = f"in {elapsed_s:.2f} s and {tries}: {self.story(addresses)}"
+        op = (self.first_for or self.operation).op
+        if self.may_have_run:
+            closing = "; the client was closed" if closed else ""
+            return OutcomeUnknown(f"{op} may or may not have happened; no answer {text}{closing}")
+        nothing = f"{op} did not happen" if self.session or self.first_for else op
+        if closed:
+            return LocalError(f"{nothing}: the client was closed; no answer {text}")
+        for error in reversed(self.declined.values()):
+            if isinstance(error, Unavailable):
+                text = f"{nothing}: no tracker could serve it {text}"
+                return type(error)(text, retry_after_s=error.retry_after_s)
+        return NoTracker(f"{nothing}: no tracker answered {text}")

@@ -1,0 +1,337 @@
+"""Blocking connections to trackers: one request at a time each, pooled per endpoint.
+
+Rules
+-----
+* A new connection sends its hello and its first request together, which saves a round trip.
+* No step waits beyond the caller's deadline.
+* A connection with an error or an outstanding reply is never reused: a late reply could be mistaken
+  for that of the next request.
+* A silent tracker is sent a ``ping``, to which a live one replies at once even under load. Without
+  a reply the client moves on, long before the deadline. After each reply the next ping waits twice
+  as long.
+* :class:`ConnectionLost` says whether the whole request was sent. If not, the tracker cannot have
+  run it.
+
+``P2P_WIRE_DEBUG=1`` logs all messages with the logger of this module, long bytes elided.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import socket
+import ssl
+import threading
+from collections import deque
+from collections.abc import Callable
+
+from tracker_raft import wire
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.dial import ConnectionLost, TlsClient, broken, dial
+from tracker_raft.config import PROTOCOL_VERSION, Address, ClientConfig
+from tracker_raft.errors import BadRequest
+from tracker_raft.net import blocking_tls
+from tracker_raft.output import log_format
+
+RECEIVE_BYTES = 64 * 1024
+ROUND_TRIPS = 4.0
+"""A tracker is pinged no earlier than after this many round trips."""
+HELLO: wire.Message = {
+    "id": 0,
+    "op": "hello",
+    "protocol": PROTOCOL_VERSION,
+    "features": ["members"],
+}
+
+
+def wire_log() -> logging.Logger | None:
+    """The logger for messages if ``P2P_WIRE_DEBUG=1`` is set, else None."""
+    if os.environ.get("P2P_WIRE_DEBUG") != "1":
+        return None
+    log = logging.getLogger(__name__)
+    log.setLevel(logging.DEBUG)
+    if not log.hasHandlers():  # the switch must work without a logging configuration
+        log_format.to_stderr(log)
+    return log
+
+
+class TrackerConnection:
+    """One connection to a tracker. Belongs to one thread at a time; only :meth:`shutdown` may be
+    called from another."""
+
+    def __init__(
+        self,
+        address: Address,
+        sock: socket.socket,
+        frame_bytes_max: int,
+        on_hello: Callable[[wire.Message], None],
+        round_trip_s: float = 0.0,
+    ) -> None:
+        """``round_trip_s``: the time it took to connect."""
+        self.address = address
+        self.usable = True
+        """False: it must be closed, not reused."""
+        self.replies = 0
+        """Number of replies received."""
+        self.shown: object = None
+        """The session whose secret was sent on this connection."""
+        self._sock = sock
+        self._round_trip_s = round_trip_s
+        self._frame_bytes_max = frame_bytes_max
+        self._decoder = wire.FrameDecoder(frame_bytes_max)
+        self._inbox: deque[wire.Message] = deque()
+        self._on_hello = on_hello
+        self._greeted = False
+        self._next_id = 1
+        self._log = wire_log()
+
+    def request(
+        self, message: wire.Message, deadline: Deadline, silence_s: float = math.inf
+    ) -> wire.Message:
+        """Send ``message``, with a new id unless it has one, and return the reply map.
+
+        ``silence_s``: a tracker silent for this long is pinged, and the request fails if it does
+        not reply to that within the same time. A reply with id 0 refuses the connection or the
+        frame; nothing ran. Raises :class:`ConnectionLost`; the connection is then unusable. Raises
+        :class:`~tracker_raft.errors.TooLarge` before sending anything; the connection stays usable.
+        """
+        number = message.get("id") or self._take_id()
+        outgoing = [{"id": number, **message}]
+        if not self._greeted:
+            outgoing.insert(0, HELLO)
+        data = b"".join(wire.encode(each, self._frame_bytes_max) for each in outgoing)
+        if self._log:
+            for each in outgoing:
+                self._log.debug("%s <- %s", self.address, wire.elide(each))
+        self.usable = False
+        self._send(data, deadline)
+        reply = self._receive(number, deadline, silence_s)
+        self.replies += 1
+        self.usable = reply["id"] == number
+        return reply
+
+    def _take_id(self) -> int:
+        number, self._next_id = self._next_id, self._next_id + 1
+        return number
+
+    def is_stale(self) -> bool:
+        """Whether the tracker closed an idle connection, or sent unexpected data. Processes pending
+        notifications.
+
+        The most frequent failure is a restarted tracker. Detecting it before sending avoids an
+        unknown outcome.
+        """
+        self._sock.settimeout(0)
+        while True:
+            for message in self._inbox:
+                if "id" in message:
+                    return True  # a reply without a request
+                self._note(message)
+            self._inbox.clear()
+            try:
+                data = self._sock.recv(RECEIVE_BYTES)
+                self._inbox.extend(self._decoder.feed(data))
+            except (BlockingIOError, ssl.SSLWantReadError):
+                return False
+            except (OSError, BadRequest):
+                return True
+            if not data:
+                return True
+
+    def shutdown(self) -> None:
+        """Wake a thread that waits in :meth:`request`; it gets :class:`ConnectionLost`."""
+        blocking_tls.wake(self._sock)
+
+    def close(self) -> None:
+        self.usable = False
+        self._sock.close()
+
+    def __repr__(self) -> str:
+        return f"<TrackerConnection {self.address} usable={self.usable} replies={self.replies}>"
+
+    def _send(self, data: bytes, deadline: Deadline) -> None:
+        view = memoryview(data)
+        try:
+            while view:  # `sendall` with TLS would apply the time limit to each part
+                # 1 ms at least: a time-out of 0 means "do not block" to a socket, not "in time".
+                self._sock.settimeout(max(deadline.left_s(), 0.001))
+                view = view[self._sock.send(view) :]
+        except TimeoutError as error:
+            raise ConnectionLost("took no request in time") from error
+        except OSError as error:
+            if isinstance(self._sock, ssl.SSLSocket) and not self.replies:
+                error = blocking_tls.alert_behind(self._sock, error)
+            raise broken(error, stale=self.replies > 0) from error
+        self._greeted = True
+
+    def _receive(self, number: int, deadline: Deadline, silence_s: float) -> wire.Message:
+        asked_s = deadline.left_s()
+        silence_s = max(silence_s, ROUND_TRIPS * self._round_trip_s)
+        heard = pinged = False
+        quiet_s = silence_s
+        while True:
+            reply = self._reply_among(number)
+            if reply is not None:
+                return reply
+            left_s = deadline.left_s()
+            if left_s <= 0:
+                raise ConnectionLost(f"was silent for {asked_s:.3g} s", sent=True)
+            patience_s = silence_s if pinged else quiet_s
+            if self._read(min(left_s, patience_s), heard):
+                heard = True
+                if pinged:
+                    pinged, quiet_s = False, quiet_s * 2
+            elif left_s <= patience_s:
+                continue  # the time is over, or all but
+            elif pinged:
+                for_s = asked_s - deadline.left_s()
+                raise ConnectionLost(
+                    f"was silent for {for_s:.3g} s and answered no ping", sent=True, silent=True
+                )
+            else:
+                pinged = True
+                self._ping(deadline)
+
+    def _reply_among(self, number: int) -> wire.Message | None:
+        """The reply to request ``number`` among the received messages; processes the others."""
+        while self._inbox:
+            message = self._inbox.popleft()
+            if self._log:
+                self._log.debug("%s -> %s", self.address, wire.elide(message))
+            if message.get("id") == number or (message.get("id") == 0 and "error" in message):
+                return message
+            self._note(message)
+        return None
+
+    def _note(self, message: wire.Message) -> None:
+        """Process the hello and notifications of new members."""
+        if message.get("id") == 0 or "id" not in message:
+            self._on_hello(message)
+
+    def _ping(self, deadline: Deadline) -> None:
+        try:
+            self._send(wire.encode({"id": self._take_id(), "op": "ping"}, RECEIVE_BYTES), deadline)
+        except ConnectionLost as lost:  # the request itself was sent before
+            raise ConnectionLost(str(lost), sent=True) from lost
+
+    def _read(self, wait_s: float, heard: bool) -> bool:
+        """Wait up to ``wait_s`` for data; returns whether there was any."""
+        try:
+            self._sock.settimeout(wait_s)
+            data = self._sock.recv(RECEIVE_BYTES)
+        except TimeoutError:
+            return False
+        except OSError as error:
+            raise broken(error, sent=True, stale=self.replies > 0 and not heard) from error
+        if not data:
+            stale = self.replies > 0 and not heard
+            text = "closed the connection " + ("during its reply" if heard else "without a reply")
+            raise ConnectionLost(text, sent=True, stale=stale)
+        try:
+            self._inbox.extend(self._decoder.feed(data))
+        except BadRequest as error:
+            raise ConnectionLost(f"sent an invalid reply ({error})", sent=True) from error
+        return True
+
+
+class ConnectionPool:
+    """Idle connections per endpoint, the last used first, and those in use. Thread-safe.
+
+    It connects and closes outside of its lock.
+    """
+
+    def __init__(
+        self,
+        config: ClientConfig,
+        on_hello: Callable[[wire.Message], None],
+        tls: TlsClient | None = None,
+    ) -> None:
+        """``tls``: None: connect without it."""
+        self._config = config
+        self._tls = tls
+        self._on_hello = on_hello
+        self._lock = threading.Lock()
+        self._idle: dict[Address, list[TrackerConnection]] = {}
+        self._in_use: set[TrackerConnection] = set()
+        self._closed = False
+
+    def take(self, address: Address) -> TrackerConnection | None:
+        """An open idle connection, or None. Return it by :meth:`give_back`."""
+        while True:
+            with self._lock:
+                idle = self._idle.get(address)
+                if not idle:
+                    return None
+                connection = idle.pop()
+                self._in_use.add(connection)
+            if not connection.is_stale():
+                return connection
+            connection.usable = False
+            self.give_back(connection)
+
+    def connect(
+        self, address: Address, deadline: Deadline, silence_s: float = math.inf
+    ) -> TrackerConnection:
+        """A new connection; ``silence_s`` as for :func:`dial`. Raises :class:`ConnectionLost`.
+        Return it by :meth:`give_back`."""
+        sock, round_trip_s = dial(address, deadline, self._tls, silence_s)
+        connection = TrackerConnection(
+            address, sock, self._config.frame_bytes_max, self._on_hello, round_trip_s
+        )
+        with self._lock:
+            closed = self._closed
+            if not closed:
+                self._in_use.add(connection)
+        if closed:
+            connection.close()
+            raise ConnectionLost("was not tried: this client was closed")
+        return connection
+
+    def give_back(self, connection: TrackerConnection) -> None:
+        """Keep a connection for reuse if it is usable and there is room, else close it."""
+        with self._lock:
+            self._in_use.discard(connection)
+            idle = self._idle.setdefault(connection.address, [])
+            room = len(idle) < self._config.idle_connections_max
+            keep = connection.usable and room and not self._closed
+            if keep:
+                idle.append(connection)
+        if not keep:
+            connection.close()
+
+    def forget(self, address: Address) -> None:
+        """Close the idle connections to an endpoint that failed."""
+        with self._lock:
+            idle = self._idle.pop(address, [])
+        for connection in idle:
+            connection.close()
+
+    def close(self) -> None:
+        """Close all connections. Threads that wait on one get :class:`ConnectionLost`."""
+        with self._lock:
+            self._closed = True
+            idle = [connection for some in self._idle.values() for connection in some]
+            self._idle.clear()
+            in_use = list(self._in_use)
+        for connection in idle:
+            connection.close()
+        for connection in in_use:  # its own thread closes it
+            connection.shutdown()
+
+    def abandon(self) -> None:
+        """In a forked child: close its copies of the sockets.
+
+        Takes no lock, because the thread that holds it may not exist here. Does not shut the
+        connections down, because the parent uses them.
+        """
+        for some in self._idle.values():
+            for connection in some:
+                connection.close()
+        for connection in self._in_use:
+            connection.close()
+
+    def __repr__(self) -> str:
+        with self._lock:
+            idle = {str(address): len(some) for address, some in self._idle.items() if some}
+            return f"<ConnectionPool idle={idle} in_use={len(self._in_use)}>"

@@ -1,0 +1,177 @@
+"""Opens connections to trackers: a name is looked up, then TCP, then TLS if the client has an
+identity.
+
+With an identity every connection begins with TLS, and only a tracker's certificate is accepted. It
+goes on without TLS if both ends agree that they are on one machine
+(:mod:`tracker_raft.net.same_machine`).
+"""
+
+from __future__ import annotations
+
+import math
+import socket
+import ssl
+
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.config import Address
+from tracker_raft.errors import BadRequest
+from tracker_raft.identity.credentials import Credentials, Trust, client_context, trust_in
+from tracker_raft.identity.principal import AccessRole
+from tracker_raft.net import blocking_tls, dialling, sockets
+from tracker_raft.net.same_machine import ends_tls, offers, stays_here
+
+JOIN = "'p2p-cluster join LINE' gets a certificate, and an operator's 'invite' prints LINE"
+HANDSHAKE_SILENCES = 4.0
+"""A tracker that gets many new connections at once begins one handshake every few milliseconds."""
+RENEWABLE_S = 86_400.0
+"""For so long after its end, the trackers know the key of a certificate and renew it."""
+WITHOUT = "'--identity none' connects without TLS"
+
+
+class ConnectionLost(Exception):
+    """An attempt ended without a reply. Internal to the client.
+
+    ``str()`` is a predicate to the tracker's address, as in "refused the connection".
+    """
+
+    def __init__(
+        self,
+        what: str,
+        *,
+        sent: bool = False,
+        stale: bool = False,
+        silent: bool = False,
+        forbidden: bool = False,
+        outdated: bool = False,
+    ) -> None:
+        super().__init__(what)
+        self.forbidden = forbidden
+        """One side did not accept the other's identity. No request was run."""
+        self.outdated = outdated
+        """The same, and the tracker might accept a renewed certificate."""
+        self.silent = silent
+        """The tracker did not reply to a ping either."""
+        self.sent = sent
+        """The whole request was sent, so it may have run."""
+        self.stale = stale
+        """An idle connection had been closed before this request."""
+
+
+def broken(error: OSError, *, sent: bool = False, stale: bool = False) -> ConnectionLost:
+    """The connection failed with ``error``."""
+    if refusal := blocking_tls.refusal(error):
+        advice = WITHOUT if refusal == blocking_tls.NO_IDENTITY else JOIN
+        outdated = blocking_tls.is_outdated(error)
+        return ConnectionLost(f"{refusal}; {advice}", forbidden=True, outdated=outdated)
+    return ConnectionLost(f"broke the connection ({error})", sent=sent, stale=stale)
+
+
+def dial(
+    address: Address,
+    deadline: Deadline,
+    tls: TlsClient | None = None,
+    silence_s: float = math.inf,
+) -> tuple[socket.socket, float]:
+    """A connected socket, and the round trip in seconds. Raises :class:`ConnectionLost`.
+
+    The system accepts connections for a tracker that is paused, so only the TLS handshake shows
+    whether it is alive. That has :data:`HANDSHAKE_SILENCES` times ``silence_s``.
+    """
+    if tls is not None:
+        tls.check_time()
+    left_s = deadline.left_s()
+    connected = _connect(address, deadline)
+    round_trip_s = left_s - deadline.left_s()
+    if tls is None:
+        return connected, round_trip_s
+    if silence_s < math.inf:
+        deadline = deadline.within(HANDSHAKE_SILENCES * silence_s)
+    return tls.handshake(connected, deadline), round_trip_s
+
+
+def _connect(address: Address, deadline: Deadline) -> socket.socket:
+    try:
+        found = dialling.places(address, deadline.left_s())
+    except OSError as error:
+        raise ConnectionLost(f"has no known address ({error})") from error
+    try:
+        return dialling.connect_first(
+            found, deadline.left_s(), lambda sock, place: sockets.prompt(sock)
+        )
+    except TimeoutError as error:
+        raise ConnectionLost("accepted no connection in time") from error
+    except ConnectionRefusedError as error:
+        raise ConnectionLost("refused the connection") from error
+    except OSError as error:
+        raise ConnectionLost(f"was not reached ({error})") from error
+
+
+class TlsClient:
+    """Starts TLS with trackers. Thread-safe."""
+
+    def __init__(self, credentials: Credentials) -> None:
+        """Raises as :meth:`Credentials.client`."""
+        self._credentials = credentials
+        self.context()
+
+    def context(self, *, is_near: bool = False) -> ssl.SSLContext:
+        """For the next connection. ``is_near``: it stays on this machine."""
+        return self._credentials.client(Trust.TRACKERS, offers=offers(is_near))
+
+    def check_time(self) -> None:
+        """Raise :class:`ConnectionLost` if this client's certificate has ended."""
+        if self._credentials.has_expired():
+            until = f"{self._credentials.expires:%Y-%m-%d %H:%M} UTC"
+            raise ConnectionLost(
+                f"was sent nothing: the certificate of this client ended on {until}; {JOIN}",
+                forbidden=True,
+                outdated=self._credentials.left_s() > -RENEWABLE_S,
+            )
+
+    def handshake(self, sock: socket.socket, deadline: Deadline) -> socket.socket:
+        """``sock`` after a handshake, with TLS unless it stays on this machine. Raises
+        :class:`ConnectionLost`, and ``sock`` is then closed."""
+        context = self.context(is_near=stays_here(sock))
+        try:
+            secure, principal = blocking_tls.handshake(sock, context, deadline.left_s())
+        except TimeoutError as error:
+            raise ConnectionLost("did not answer the TLS handshake in time", silent=True) from error
+        except OSError as error:
+            raise broken(error) from error
+        except BadRequest as error:
+            raise ConnectionLost(f"has an invalid certificate ({error})", forbidden=True) from error
+        if principal.role is not AccessRole.TRACKER:
+            secure.close()
+            raise ConnectionLost(f"is {principal}, expected a tracker", forbidden=True)
+        return self._without_tls(secure, deadline) if ends_tls(secure) else secure
+
+    def _without_tls(self, secure: ssl.SSLSocket, deadline: Deadline) -> socket.socket:
+        with secure:
+            try:
+                blocking_tls.end(secure, deadline.left_s(), accepted=False)
+            except TimeoutError as error:
+                raise ConnectionLost("did not end the TLS handshake", silent=True) from error
+            except OSError as error:
+                raise broken(error) from error
+            return socket.socket(fileno=secure.detach())
+
+    def __repr__(self) -> str:
+        return f"<TlsClient {self._credentials!r}>"
+
+
+class PinnedTls(TlsClient):
+    """TLS without a certificate of this side, with trackers of these authorities."""
+
+    def __init__(self, *authorities: bytes) -> None:
+        """``authorities``: DER certificates. Not PEM, in which others could hide."""
+        self._context = client_context()
+        trust_in(self._context, authorities)
+
+    def context(self, *, is_near: bool = False) -> ssl.SSLContext:
+        return self._context
+
+    def check_time(self) -> None:
+        """There is no certificate that could have ended."""
+
+    def __repr__(self) -> str:
+        return "<PinnedTls>"

@@ -1,0 +1,61 @@
+"""Shares new tracker addresses among all requesters of one client.
+
+A client has one requester for its calls and one for each watch. A waiting watch may have the only
+open connection when the cluster's members change, so addresses from any connection go to all
+requesters.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any
+from weakref import WeakSet
+
+from tracker_raft import wire
+from tracker_raft.client.transport.rotation import ENDPOINTS_MAX, Rotation
+from tracker_raft.config import Address
+from tracker_raft.errors import BadRequest
+
+
+class KnownTrackers:
+    """The tracker addresses that trackers announce. Thread-safe."""
+
+    def __init__(self, rotation: Rotation) -> None:
+        self._lock = threading.Lock()
+        self._rotations = WeakSet([rotation])
+        self.on_hello: Callable[[Mapping[str, Any]], None] = lambda hello: None
+        """Takes the hello of each connection."""
+
+    def share(self, rotation: Rotation) -> None:
+        """Send new addresses to ``rotation`` too."""
+        with self._lock:
+            self._rotations.add(rotation)
+
+    def notified(self, message: wire.Message) -> None:
+        """A tracker sent its hello, or a notification of new members."""
+        announced = message.get("ok")
+        if isinstance(announced, dict):
+            self.on_hello(announced)
+            self._learn(announced.get("trackers"), announced.get("members", 0))
+        else:
+            self.learn_from_reply(message)
+
+    def learn_from_reply(self, message: wire.Message) -> None:
+        """A reply may include the members too."""
+        match message.get("trackers"):
+            case (int(index), tuple(trackers)):
+                self._learn(trackers, index)
+
+    def _learn(self, trackers: object, index: object) -> None:
+        """``index``: of the log entry with this full list of members; 0: the list may be
+        partial."""
+        addresses = []
+        for text in trackers[:ENDPOINTS_MAX] if isinstance(trackers, tuple) else ():
+            with suppress(BadRequest):  # skip invalid addresses
+                addresses.append(Address.parse(str(text)))
+        with self._lock:
+            rotations = list(self._rotations)
+        for rotation in rotations:
+            rotation.learn(addresses, index if type(index) is int else 0)

@@ -1,0 +1,71 @@
+"""The sequence numbers of a client's writes, so that each runs exactly once. No I/O.
+
+Each write carries ``(session, seq, low)``. The state machine records the reply of every ``seq``
+from ``low`` on, so a write can be retried through any tracker and runs once. The rules for the
+client:
+
+* A ``seq`` belongs to one operation; only retries of that operation reuse it.
+* ``low`` is the lowest ``seq`` without a reply. It only grows, and the machine drops the replies
+  below it. An operation that the client gave up counts as answered.
+* ``seq`` - ``low`` stays below the window, the number of replies that the machine records. Further
+  writes wait for older ones.
+"""
+
+from __future__ import annotations
+
+import threading
+
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.errors import Busy
+
+
+class RequestSession:
+    """One open request session, shared by all threads of a client."""
+
+    def __init__(self, session: int, window_max: int, secret: bytes = b"") -> None:
+        """``secret``: sent with the first write on each connection; empty: not needed."""
+        self.session = session
+        self.secret = secret
+        self.window_max = window_max
+        self._waiting: set[int] = set()
+        self._next_seq = 1
+        self._changed = threading.Condition()
+
+    def take(self, deadline: Deadline) -> int:
+        """A new ``seq``. The caller must release it by :meth:`answered` in every case.
+
+        Waits while the window is full. Raises :class:`Busy` if the deadline passes first.
+        """
+        with self._changed:
+            while self._next_seq - self._low() >= self.window_max:
+                if deadline.over:
+                    raise Busy(
+                        f"{len(self._waiting)} operations of this client are unanswered, limit "
+                        f"{self.window_max}; this one was not sent within {deadline.seconds} s"
+                    )
+                self._changed.wait(deadline.left_s())
+            seq = self._next_seq
+            self._next_seq += 1
+            self._waiting.add(seq)
+            return seq
+
+    def answered(self, seq: int) -> None:
+        """``seq`` has a reply or was given up: it will not be sent again."""
+        with self._changed:
+            self._waiting.discard(seq)
+            self._changed.notify_all()
+
+    def low(self) -> int:
+        """The lowest ``seq`` without a reply, or the next new one if there is none."""
+        with self._changed:
+            return self._low()
+
+    def _low(self) -> int:
+        return min(self._waiting, default=self._next_seq)
+
+    def __repr__(self) -> str:
+        with self._changed:
+            return (
+                f"<RequestSession {self.session} next={self._next_seq} low={self._low()} "
+                f"waiting={len(self._waiting)}>"
+            )

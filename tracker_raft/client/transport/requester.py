@@ -1,0 +1,445 @@
+"""Sends one operation to a live tracker, with failover, and runs it at most once.
+
+Steps of a call
+---------------
+1. The call has one deadline. A write takes ``(session, seq)`` from the request session, which is
+   opened for the first write. All attempts of the call use the same two numbers.
+2. A round tries each available tracker (``rotation.py``), the next one immediately after a failure.
+   Rounds are separated by exponential back-off with full jitter.
+3. The first conclusive reply ends the call. These are not conclusive:
+
+   =====================================  ===================================================
+   no connection, or lost before sending  not run; next tracker; counts for the breaker
+   silence (even to a ping, or for        may have run; next tracker; counts for the breaker
+   ``attempt_timeout_s``), or lost
+   after sending
+   a pooled connection found closed       retried at once on a new one; does not count
+   busy, no_leader, shutting_down         not run by this attempt; the tracker is paused for
+                                          ``retry_after`` plus up to 50 %; next tracker
+   outcome_unknown                        may have run; next tracker, which may have the reply
+   session_expired                        not run by this attempt. Retried once in a new session
+                                          if no attempt before may have run, else OutcomeUnknown
+   unsupported, in reply to the hello     not run; next tracker; raised if all reply so
+   a certificate is refused               not run; next tracker; raised if all refuse. It is
+                                          renewed if it has ended, or its authority was replaced
+   =====================================  ===================================================
+
+4. At the deadline the call raises :class:`OutcomeUnknown` if an attempt of a write may have run.
+   Otherwise it raises the trackers' last error (``NoLeader``, ``Busy``...), or ``NoTracker`` if
+   none replied. The text has the result at each tracker, and the id of the request.
+
+A refusal that may not be recorded (``bad_request``, ``forbidden``) does not rule out that an
+earlier attempt of the same write ran, or is still on its way to the log. So after an attempt that
+may have run, it is reported as OutcomeUnknown too.
+
+What to re-check when you change it: the table above against ``docs/protocol.md``, and
+``tests/integration/test_client_exactly_once.py``.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import random as random_module
+import secrets
+import threading
+from collections.abc import Callable, Sequence
+from hashlib import sha256
+from weakref import WeakSet
+
+from tracker_raft import wire
+from tracker_raft.client.transport.breaker import JitteredBackoff
+from tracker_raft.client.transport.call import Call, Reply
+from tracker_raft.client.transport.connection import ConnectionPool, TrackerConnection
+from tracker_raft.client.transport.deadline import Clock, Deadline
+from tracker_raft.client.transport.dial import ConnectionLost, TlsClient
+from tracker_raft.client.transport.known_trackers import KnownTrackers
+from tracker_raft.client.transport.request_session import RequestSession
+from tracker_raft.client.transport.rotation import Choice, Rotation
+from tracker_raft.client.transport.spans import traced
+from tracker_raft.config import Address, ClientConfig, MachineLimits
+from tracker_raft.errors import (
+    BadRequest,
+    Forbidden,
+    LocalError,
+    NoTracker,
+    OutcomeUnknown,
+    P2PError,
+    SessionExpired,
+    Unavailable,
+    Unsupported,
+    from_wire,
+)
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.changes import NOWHERE, place_of
+from tracker_raft.protocol.commands import Level, Operation
+
+CLOSE_SESSION_S = 0.5
+"""Time for closing the request session when the client is closed."""
+SECRET_BYTES = 32
+"""Length of a request session's secret. Trackers store its hash."""
+LAST_ATTEMPT_S = 0.05
+"""No attempt of a write starts with less time than this, unless an earlier one may have run. A
+write sent too late for a reply would turn "it did not happen" into "unknown"."""
+SILENCE_DOUBLINGS_MAX = 6
+RENEWALS_MAX = 3
+"""Renewals of the certificate for one call: the authorities may change again meanwhile."""
+NOTICE_S = 2.0
+"""After this time without any tracker that can serve a call, the log says so."""
+REST_JITTER = 0.5
+"""A requested pause is extended by up to this share."""
+_IN_SESSION = tuple(cls for cls in commands.WRITES if cls is not commands.OpenSession)
+
+
+log = logging.getLogger(__name__)
+
+
+class Requester:
+    """Sends the requests of a :class:`~tracker_raft.client.TrackerClient`. Thread-safe."""
+
+    _session: RequestSession | None
+    _opening: threading.Lock
+    """Held by the thread that opens a request session."""
+
+    def __init__(
+        self,
+        trackers: Sequence[Address],
+        config: ClientConfig,
+        random: random_module.Random,
+        clock: Clock,
+        tls: TlsClient | None = None,
+    ) -> None:
+        """``tls``: None: connect without it."""
+        self._config = config
+        self._tls = tls
+        self._random = random
+        self._clock = clock
+        self._closed = threading.Event()
+        self._trackers = tuple(trackers)
+        self._siblings: WeakSet[Requester] = WeakSet()
+        self.renew: Callable[[Deadline], bool] = lambda deadline: False
+        """Renews the certificate that trackers refuse; returns whether there is another one now."""
+        self.rotation = Rotation(trackers, config, random)
+        self.known_trackers = KnownTrackers(self.rotation)
+        self._start_afresh()
+        self.seen = 0
+        """The highest log index in a reply to this client."""
+
+    @property
+    def configured(self) -> tuple[Address, ...]:
+        return self._trackers
+
+    def call(self, operation: Operation, deadline: Deadline, level: Level | None = None) -> Reply:
+        """Run ``operation``. The docstring of the module lists the errors."""
+        self._check_usable()
+        if isinstance(operation, commands.READS):
+            return self._carry(Call(operation, deadline, level or Level.LINEARIZABLE))
+        if not isinstance(operation, _IN_SESSION):
+            return self._carry(Call(operation, deadline))
+        session = self._session_for(operation, deadline, expired=None)
+        try:
+            return self._write(operation, deadline, session)
+        except SessionExpired:  # raised only if no attempt may have run
+            session = self._session_for(operation, deadline, expired=session)
+            return self._write(operation, deadline, session)
+
+    def wait(
+        self, operation: Operation, deadline: Deadline, *, attempt_s: float, silence_s: float
+    ) -> Reply:
+        """Run an operation that may take a live tracker long, such as a long poll. Not for reads
+        and writes.
+
+        ``attempt_s``: time for one tracker to reply. ``silence_s``: silence after which it is
+        pinged. Raises as :meth:`call`.
+        """
+        self._check_usable()
+        return self._carry(Call(operation, deadline, attempt_s=attempt_s, silence_s=silence_s))
+
+    def ask(
+        self,
+        address: Address,
+        operation: Operation,
+        deadline: Deadline,
+        *,
+        attempt_s: float | None = None,
+        silence_s: float | None = None,
+    ) -> Reply:
+        """Send ``operation`` to this tracker only, once, even if its breaker is open.
+
+        Raises :class:`NoTracker` without a reply within ``attempt_s`` (None:
+        ``attempt_timeout_s``). ``silence_s`` as in :meth:`wait`.
+        """
+        self._check_usable()
+        call = Call(operation, deadline, attempt_s=attempt_s, silence_s=silence_s)
+        try:
+            return self._ask_once(address, call)
+        except P2PError as error:
+            error.request = call.request
+            raise
+
+    def pause(self, seconds: float) -> None:
+        """Sleep for ``seconds``. Raises :class:`LocalError` as soon as this is closed."""
+        self._closed.wait(seconds)
+        self._check_usable()
+
+    def sibling(self) -> Requester:
+        """Another requester with the same trackers and its own connections. Closed with this
+        one."""
+        self._check_usable()
+        sibling = Requester(self._trackers, self._config, self._random, self._clock, self._tls)
+        sibling.rotation = self.rotation.copy()
+        sibling.known_trackers = self.known_trackers
+        sibling.renew = self.renew
+        sibling._start_afresh()
+        self.known_trackers.share(sibling.rotation)
+        with self._seen_lock:
+            self._siblings.add(sibling)
+        if self._closed.is_set():  # a concurrent close may have missed it
+            sibling.close()
+        return sibling
+
+    def close(self) -> None:
+        """Close the request session, within 0.5 s, and all connections. Idempotent."""
+        if self._closed.is_set():
+            return
+        self._closed.set()
+        if self._pid != os.getpid():  # a forked child: the session is the parent's
+            self._pool.abandon()
+            return
+        with self._seen_lock:
+            siblings = list(self._siblings)
+        for sibling in siblings:
+            sibling.close()
+        in_use, session = self.rotation.in_use, self._session
+        if session is not None and in_use is not None:
+            deadline = Deadline(CLOSE_SESSION_S, self._clock)
+            call = Call(commands.CloseSession(session.session), deadline, session=session)
+            try:
+                call.seq = session.take(Deadline(0.001, self._clock))
+                self._ask_once(in_use, call)
+            except P2PError:
+                pass  # an unused session expires by itself
+        self._pool.close()
+
+    # -- one call ---------------------------------------------------------------------------------
+
+    def _write(self, operation: Operation, deadline: Deadline, session: RequestSession) -> Reply:
+        call = Call(operation, deadline, session=session, seq=session.take(deadline))
+        try:
+            return self._carry(call)
+        finally:
+            session.answered(call.seq)
+
+    def _carry(self, call: Call) -> Reply:
+        return traced(self._until_replied, call)
+
+    def _until_replied(self, call: Call) -> Reply:
+        config = self._config
+        backoff = JitteredBackoff(config.backoff_min_s, config.backoff_max_s, self._random)
+        patience: Deadline | None = None
+        try:
+            while True:
+                reply = self._round(call)
+                if reply is not None:
+                    self._has_warned = False
+                    return reply
+                patience = patience or Deadline(NOTICE_S, self._clock)
+                if patience.over and not self._has_warned:
+                    self._has_warned = True
+                    left_s, story = call.deadline.left_s(), call.story(self.rotation.addresses)
+                    log.warning("waiting up to %.0f s more for the trackers: %s", left_s, story)
+                wait_s = max(backoff.next_s(), self.rotation.wake_in_s(self._clock()))
+                self._closed.wait(min(wait_s, call.deadline.left_s()))
+                if call.is_over(LAST_ATTEMPT_S) or self._closed.is_set():
+                    raise call.failure(self.rotation.addresses, closed=self._closed.is_set())
+        except P2PError as error:
+            error.request = call.request
+            raise
+
+    def _round(self, call: Call) -> Reply | None:
+        """Try each available endpoint once. None: no conclusive reply."""
+        tried: list[Address] = []
+        while not call.is_over(LAST_ATTEMPT_S) and not self._closed.is_set():
+            choice = self.rotation.choose(tried, self._clock())
+            if choice is None:
+                break
+            tried.append(choice.address)
+            reply = self._attempt(choice, call)
+            if reply is not None:
+                return reply
+        if (refused := call.refused_by_all(self.rotation.addresses)) and not call.may_have_run:
+            raise refused
+        return None
+
+    def _attempt(self, choice: Choice, call: Call) -> Reply | None:
+        try:
+            answer = self._exchange(choice.address, call)
+        except ConnectionLost as lost:
+            if lost.outdated and call.renewals < RENEWALS_MAX:
+                call.renewals += 1
+                if self.renew(call.deadline):
+                    call.note_lost(choice.address, "refused the old certificate", sent=False)
+                    self.rotation.abandoned(choice)
+                    return None
+            if lost.forbidden:
+                call.note_forbidden(choice.address, str(lost))
+            else:
+                call.note_lost(choice.address, str(lost), sent=lost.sent)
+            self.rotation.failed(choice, self._clock())
+            self._pool.forget(choice.address)
+            return None
+        except BaseException:  # release the breaker's probe in any case
+            self.rotation.abandoned(choice)
+            raise
+        return self._judge(choice, call, answer)
+
+    def _judge(self, choice: Choice, call: Call, answer: wire.Message) -> Reply | None:
+        """The reply, or None if it is not conclusive. Raises conclusive errors."""
+        self.known_trackers.learn_from_reply(answer)
+        if "ok" in answer:
+            self.rotation.answered(choice)
+            return self._reply(choice.address, call, answer)
+        error = from_wire(answer)
+        if isinstance(error, Unavailable | OutcomeUnknown):
+            call.note_declined(choice.address, error)
+            rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
+            # Many clients may have got the same time.
+            rest_s *= 1 + self._random.random() * REST_JITTER
+            self.rotation.declined(choice, self._clock() + rest_s)
+            return None
+        if isinstance(error, Unsupported) and answer.get("id") == 0:
+            call.note_declined(choice.address, error)
+            self.rotation.failed(choice, self._clock())
+            return None
+        self.rotation.answered(choice)
+        self._note_position(answer)
+        if call.may_have_run and isinstance(error, SessionExpired | BadRequest | Forbidden):
+            raise OutcomeUnknown(
+                f"{call.operation.op} may or may not have happened: one attempt got no answer, and "
+                f"the next one was answered {error.code} ({error.message})"
+            ) from error
+        raise error
+
+    def _exchange(self, address: Address, call: Call) -> wire.Message:
+        """One attempt, over an idle connection if there is an open one, else over a new one."""
+        call.attempts += 1
+        connection = self._pool.take(address)
+        if connection is not None:
+            try:
+                return self._request(connection, call)
+            except ConnectionLost as lost:
+                if not lost.stale:
+                    raise
+                call.note_lost(address, str(lost), sent=lost.sent)
+                self._pool.forget(address)  # the others are probably closed too
+        dialling = call.deadline.within(self._config.connect_timeout_s)
+        try:
+            connection = self._pool.connect(address, dialling, self._silence_s(call))
+        except ConnectionLost as lost:
+            call.silences += lost.silent
+            raise
+        return self._request(connection, call)
+
+    def _silence_s(self, call: Call) -> float:
+        """After this silence a tracker is probably not alive. Doubles with each silent attempt, in
+        case all trackers are slow."""
+        silence_s = call.silence_s or self._config.silence_s
+        return silence_s * 2.0 ** min(call.silences, SILENCE_DOUBLINGS_MAX)
+
+    def _request(self, connection: TrackerConnection, call: Call) -> wire.Message:
+        try:
+            waiting = call.deadline.within(call.attempt_s or self._config.attempt_timeout_s)
+            message, session = call.envelope(self.seen, waiting), call.session
+            shows = session is not None and connection.shown is not session
+            if session is not None and shows and session.secret:
+                message["secret"] = session.secret
+            answer = connection.request(message, waiting, self._silence_s(call))
+            if shows and ("ok" in answer or "at" in answer):  # the tracker has checked the secret
+                connection.shown = session
+            return answer
+        except ConnectionLost as lost:
+            call.silences += lost.silent
+            raise
+        finally:
+            self._pool.give_back(connection)
+
+    def _ask_once(self, address: Address, call: Call) -> Reply:
+        try:
+            answer = self._exchange(address, call)
+        except ConnectionLost as lost:
+            call.note_lost(address, str(lost), sent=lost.sent)
+            raise call.failure((address,)) from lost
+        finally:
+            if address not in self.rotation.addresses:
+                self._pool.forget(address)
+        self.known_trackers.learn_from_reply(answer)
+        if "ok" in answer:
+            return self._reply(address, call, answer)
+        raise from_wire(answer)
+
+    # -- shared by all calls ----------------------------------------------------------------------
+
+    def _session_for(
+        self, operation: Operation, deadline: Deadline, expired: RequestSession | None
+    ) -> RequestSession:
+        """The request session. Opens a new one if there is none, or only ``expired``."""
+        session = self._session
+        if session is not None and session is not expired:
+            return session
+        if not self._opening.acquire(timeout=deadline.left_s()):
+            raise NoTracker(
+                f"{operation.op} did not happen: another thread was still opening the request "
+                f"session after {deadline.seconds} s"
+            )
+        try:
+            if self._session is None or self._session is expired:
+                secret = secrets.token_bytes(SECRET_BYTES)
+                opening = commands.OpenSession(sha256(secret).digest())
+                reply = self._carry(Call(opening, deadline, first_for=operation))
+                number = reply.body.get("session")
+                if type(number) is not int or not 1 <= number <= commands.INTEGER_MAX:
+                    raise Unsupported(f"{reply.endpoint} opened a session without a number")
+                if reply.body.get("guarded") is not True:  # cluster version below 3
+                    secret = b""
+                self._session = RequestSession(number, MachineLimits().session_window_max, secret)
+            return self._session
+        finally:
+            self._opening.release()
+
+    def _reply(self, address: Address, call: Call, answer: wire.Message) -> Reply:
+        body = answer["ok"]
+        index, position = self._note_position(answer)
+        return Reply(
+            body if isinstance(body, dict) else {}, index, position, address, call.attempts
+        )
+
+    def _note_position(self, answer: wire.Message) -> tuple[int, int]:
+        try:
+            index, position = place_of(answer.get("at", NOWHERE))
+        except BadRequest:
+            return NOWHERE
+        with self._seen_lock:
+            self.seen = max(self.seen, index)
+        return index, position
+
+    def _check_usable(self) -> None:
+        if self._closed.is_set():
+            raise LocalError("this client is closed; nothing was sent")
+        if self._pid != os.getpid():
+            # A forked child must not use the connections and the request session of its parent: its
+            # writes would get the replies to the parent's writes.
+            self._pool.abandon()
+            self.rotation = Rotation(self._trackers, self._config, self._random)
+            self.known_trackers = KnownTrackers(self.rotation)
+            self._start_afresh()
+
+    def _start_afresh(self) -> None:
+        self._pid = os.getpid()
+        self._pool = ConnectionPool(self._config, self.known_trackers.notified, self._tls)
+        self._session = None
+        self._has_warned = False  # of the trackers' present silence
+        self._opening = threading.Lock()
+        self._seen_lock = threading.Lock()
+
+    def __repr__(self) -> str:
+        return f"<Requester {self.rotation!r} {self._pool!r} seen={self.seen}>"

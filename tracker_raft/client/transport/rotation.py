@@ -1,0 +1,218 @@
+"""Selects the next tracker for an attempt. Pure except for its lock: time and randomness are
+parameters.
+
+Rules
+-----
+* A client stays with a tracker that replies. The ring of endpoints is shuffled once, so that
+  clients spread over the trackers, and over the remaining ones after a failure. Numeric addresses
+  come before host names, which need a name server.
+* A round tries each endpoint at most once, in ring order from the current one. It skips endpoints
+  whose circuit breaker is open, and those that requested a pause (``retry_after``).
+* If all breakers are open, the one that closes first is tried anyway: a breaker must not delay a
+  call that has no alternative. Requested pauses are always respected.
+* Endpoints of removed nodes are dropped. Those given by the user are kept and tried last.
+* Up to :data:`ENDPOINTS_MAX` endpoints are known. Those given by the user are never dropped;
+  learned ones are replaced by newer ones.
+"""
+
+from __future__ import annotations
+
+import math
+import random as random_module
+import threading
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+
+from tracker_raft.client.transport.breaker import Breaker
+from tracker_raft.config import Address, ClientConfig
+from tracker_raft.errors import BadRequest
+from tracker_raft.net.dialling import is_number
+
+ENDPOINTS_MAX = 16
+
+
+@dataclass(slots=True, eq=False)
+class _Endpoint:
+    address: Address
+    given: bool
+    breaker: Breaker
+    gone: bool = False
+    """It belongs to a removed node: tried last."""
+    rest_until: float = -math.inf
+    """The end of the pause that the tracker requested."""
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """The endpoint of an attempt. ``probe``: the attempt tests an open breaker."""
+
+    address: Address
+    probe: bool = field(default=False)
+
+
+class Rotation:
+    """The endpoints of one client. Thread-safe; no method blocks."""
+
+    def __init__(
+        self, given: Sequence[Address], config: ClientConfig, random: random_module.Random
+    ) -> None:
+        given = list(dict.fromkeys(given))
+        if not 1 <= len(given) <= ENDPOINTS_MAX:
+            raise BadRequest(f"{len(given)} trackers given, expected 1 to {ENDPOINTS_MAX}")
+        self._config = config
+        self._random = random
+        self._lock = threading.Lock()
+        self._ring = [self._endpoint(address, given=True) for address in given]
+        random.shuffle(self._ring)
+        self._ring.sort(key=lambda endpoint: not is_number(endpoint.address.host))
+        self._current = self._ring[0]
+        self._answered = False
+        self._index = 0
+        """Log index of the newest list of members."""
+
+    def copy(self) -> Rotation:
+        """A copy with the same endpoints and closed breakers."""
+        with self._lock:
+            known = [endpoint.address for endpoint in self._ring]
+            given = {endpoint.address for endpoint in self._ring if endpoint.given}
+            gone = {endpoint.address for endpoint in self._ring if endpoint.gone}
+            index = self._index
+        other = Rotation(known, self._config, self._random)
+        for endpoint in other._ring:
+            endpoint.given, endpoint.gone = endpoint.address in given, endpoint.address in gone
+        other._index = index
+        return other
+
+    @property
+    def in_use(self) -> Address | None:
+        """The endpoint that replied last; None before the first reply and after a failure."""
+        with self._lock:
+            return self._current.address if self._answered else None
+
+    @property
+    def addresses(self) -> tuple[Address, ...]:
+        """All endpoints known, in ring order."""
+        with self._lock:
+            return tuple(endpoint.address for endpoint in self._ring)
+
+    def choose(self, tried: Collection[Address], now: float) -> Choice | None:
+        """The next endpoint of a round that has tried ``tried``; None at the end of the round.
+
+        The caller must report each choice by one of :meth:`answered`, :meth:`declined`,
+        :meth:`failed` and :meth:`abandoned`.
+        """
+        with self._lock:
+            at = self._ring.index(self._current)
+            order = [e for e in self._ring[at:] + self._ring[:at] if e.address not in tried]
+            order.sort(key=lambda endpoint: endpoint.gone)
+            awake = [e for e in order if e.rest_until <= now]
+            for endpoint in awake:
+                if endpoint.breaker.admits(now):
+                    return self._enter(endpoint)
+            if tried or not awake:
+                return None
+            return self._enter(min(awake, key=lambda e: e.breaker.retry_at or now))
+
+    def wake_in_s(self, now: float) -> float:
+        """Seconds until an endpoint is available again; 0 if one is."""
+        with self._lock:
+            return max(0.0, min(e.rest_until for e in self._ring) - now)
+
+    def answered(self, choice: Choice) -> None:
+        """It gave a conclusive reply: stay with it."""
+        with self._lock:
+            if endpoint := self._find(choice.address):
+                endpoint.breaker.succeeded()
+                self._current, self._answered = endpoint, True
+
+    def declined(self, choice: Choice, rest_until: float) -> None:
+        """It replied that it cannot serve now: pause it until ``rest_until`` and move on."""
+        with self._lock:
+            if endpoint := self._find(choice.address):
+                endpoint.breaker.succeeded()
+                endpoint.rest_until = max(endpoint.rest_until, rest_until)
+                self._move_on(endpoint)
+
+    def failed(self, choice: Choice, now: float) -> None:
+        """It did not reply: count the failure and move on."""
+        with self._lock:
+            if endpoint := self._find(choice.address):
+                endpoint.breaker.failed(now, choice.probe)
+                self._move_on(endpoint)
+
+    def abandoned(self, choice: Choice) -> None:
+        """The attempt ended for a reason unrelated to the endpoint."""
+        with self._lock:
+            if endpoint := self._find(choice.address):
+                endpoint.breaker.abandoned(choice.probe)
+
+    def learn(self, addresses: Collection[Address], index: int = 0) -> None:
+        """Add endpoints that a tracker announced. In a full ring they replace other learned ones.
+
+        ``index``: of the log entry with this full list of members; 0: the list may be partial.
+        Older lists are ignored. Endpoints missing in a full list are marked as gone.
+        """
+        with self._lock:
+            if index < self._index:
+                return
+            self._index = index
+            if index and addresses:
+                self._mark_gone(addresses)
+            known = {endpoint.address for endpoint in self._ring}
+            for address in dict.fromkeys(addresses):
+                if address in known or not self._make_room(addresses):
+                    continue
+                place = self._random.randint(0, len(self._ring))
+                self._ring.insert(place, self._endpoint(address, given=False))
+
+    def state(self, address: Address, now: float) -> str:
+        """The state of an endpoint's breaker: ``closed``, ``open`` or ``half-open``."""
+        with self._lock:
+            endpoint = self._find(address)
+            return endpoint.breaker.state(now) if endpoint else "closed"
+
+    def __repr__(self) -> str:
+        with self._lock:
+            current = self._current.address
+            others = [str(e.address) for e in self._ring if e is not self._current]
+        return f"<Rotation current={current} others={others}>"
+
+    # -- under the lock ---------------------------------------------------------------------------
+
+    def _endpoint(self, address: Address, *, given: bool) -> _Endpoint:
+        config = self._config
+        breaker = Breaker(
+            config.breaker_failures, config.breaker_open_min_s, config.breaker_open_max_s
+        )
+        return _Endpoint(address, given, breaker)
+
+    def _find(self, address: Address) -> _Endpoint | None:
+        return next((e for e in self._ring if e.address == address), None)
+
+    def _enter(self, endpoint: _Endpoint) -> Choice:
+        return Choice(endpoint.address, endpoint.breaker.enter())
+
+    def _move_on(self, endpoint: _Endpoint) -> None:
+        if endpoint is self._current:
+            at = self._ring.index(endpoint)
+            self._current = self._ring[(at + 1) % len(self._ring)]
+            self._answered = False
+
+    def _mark_gone(self, members: Collection[Address]) -> None:
+        """Drop learned endpoints that are not in ``members``. Given ones stay: they may be another
+        name of a member."""
+        for endpoint in list(self._ring):
+            endpoint.gone = endpoint.address not in members
+            if endpoint.gone and not endpoint.given:
+                self._move_on(endpoint)
+                self._ring.remove(endpoint)
+
+    def _make_room(self, announced: Collection[Address]) -> bool:
+        if len(self._ring) < ENDPOINTS_MAX:
+            return True
+        for endpoint in self._ring:
+            stays = endpoint.given or endpoint.address in announced or endpoint is self._current
+            if not stays:
+                self._ring.remove(endpoint)
+                return True
+        return False

@@ -1,0 +1,1 @@
+"""Who signed what a name means, and the certificate of the client itself."""

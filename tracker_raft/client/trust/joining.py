@@ -1,0 +1,170 @@
+"""Joins a cluster: turns a join line into credentials.
+
+Steps
+-----
+1. Make a key. It is stored first, so an interrupted attempt continues with the same key and uses
+   the line once.
+2. Ask any tracker of the line for the certificates of the cluster's authorities, by TLS that
+   verifies nothing. Nothing is sent that an impostor could use.
+3. Compare the hash of the trackers' authority with the line.
+4. Connect again, now accepting only trackers of that authority, and send the secret.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import random
+import shutil
+import ssl
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from tracker_raft.client.calls.decode import bytes_of, read_reply
+from tracker_raft.client.transport.connection import TrackerConnection
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.dial import ConnectionLost, PinnedTls, broken, dial
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.config import Address, ClientConfig
+from tracker_raft.errors import Forbidden, LocalError, NoTracker, from_wire
+from tracker_raft.identity import credentials
+from tracker_raft.identity.credentials import Credentials, Trust
+from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.principal import AccessRole
+from tracker_raft.identity.protection import offer
+from tracker_raft.net import blocking_tls
+from tracker_raft.protocol import commands
+
+JOIN_S = 20.0
+PAUSE_S = 0.2
+
+
+def join_cluster(
+    line: JoinLine,
+    directory: Path,
+    name: str,
+    *,
+    tracker: bool = False,
+    deadline_s: float = JOIN_S,
+) -> Credentials:
+    """Join with ``line`` as ``name``, and replace ``directory`` by one with the new credentials.
+
+    ``tracker``: as a tracker, and not as a client. Raises :class:`Forbidden` if the line is for the
+    other kind or is not valid any more, or if its trackers belong to another cluster.
+    :class:`NoTracker` if none answers; then the same call may be repeated.
+    """
+    # Imported here: it is slow, and only joining needs it.
+    from tracker_raft.identity.authority import new_key, request_for
+
+    deadline, config = Deadline(deadline_s), ClientConfig()
+    kept = credentials.staging(directory) / credentials.KEY
+    if kept.exists():
+        key = credentials.read(kept)
+    else:
+        key = new_key()
+        credentials.write(kept, key)
+    authority = _authority(line, deadline, config)
+    requester = Requester(
+        *(line.trackers, config, random.Random(), time.monotonic), PinnedTls(authority)
+    )
+    operation = commands.Enroll(line.secret, request_for(key), name, tracker)
+    try:
+        reply = requester.call(operation, deadline)
+    finally:
+        requester.close()
+    files = read_reply(operation, reply, lambda body: _files_of(body, line.trackers))
+    if tracker and reply.body.get("offered") is True:
+        offer(directory)
+    credentials.install(directory, {credentials.KEY: key, **files})
+    return Credentials(directory)
+
+
+def join_as_tracker(
+    line: JoinLine, directory: Path, node: str, deadline_s: float = JOIN_S
+) -> Credentials:
+    """Join with ``line`` as tracker ``node``. Raises as :func:`join_cluster`, and
+    :class:`LocalError` if the line names another one; then no credentials are kept."""
+    joined = join_cluster(line, directory, node, tracker=True, deadline_s=deadline_s)
+    owner = joined.principal
+    if (owner.role, owner.name) == (AccessRole.TRACKER, node):
+        return joined
+    with suppress(OSError):
+        shutil.rmtree(directory)
+    raise LocalError(
+        f"the join line is for {owner.role} {owner.name}, expected tracker {node}; nothing was "
+        f"started. Get one from 'invite --as tracker'"
+    )
+
+
+def _files_of(body: Mapping[str, Any], trackers: tuple[Address, ...]) -> dict[str, bytes]:
+    """What :func:`credentials.install` stores, from the reply to ``enroll``."""
+    addresses = dict.fromkeys([*map(str, trackers), *map(str, body["addresses"])])
+    files = {
+        credentials.CERTIFICATE: bytes_of(body, "certificate"),
+        Trust.TRACKERS.value: bytes_of(body, "trackers"),
+        Trust.CLIENTS.value: bytes_of(body, "clients"),
+        credentials.ADDRESSES: "".join(f"{one}\n" for one in addresses).encode(),
+        credentials.FORMER: credentials.former_file(one.hex() for one in body.get("former", ())),
+    }
+    if "trackers_key" in body:
+        files[Trust.TRACKERS.key_name] = bytes_of(body, "trackers_key")
+        files[Trust.CLIENTS.key_name] = bytes_of(body, "clients_key")
+    return files
+
+
+def _authority(line: JoinLine, deadline: Deadline, config: ClientConfig) -> bytes:
+    """The DER certificate of the trackers' authority, from any tracker that has the one in the
+    line."""
+    while True:
+        said, others = [], []
+        for address in line.trackers:
+            try:
+                found = _ask_authority(address, deadline.within(config.attempt_timeout_s), config)
+            except ConnectionLost as lost:
+                said.append(f"{address} {lost}")
+                continue
+            for authority in found:
+                if hashlib.sha256(authority).digest() == line.authority:
+                    return authority
+            others.append(str(address))
+        if others:
+            raise Forbidden(
+                f"{', '.join(others)}: another authority than that of the join line; the secret "
+                f"was not sent. If the cluster has replaced its authorities since, get a new line "
+                f"from 'p2p-cluster invite'. Else it is another cluster, or somebody between "
+                f"pretends to be it"
+            )
+        if deadline.left_s() <= PAUSE_S:
+            raise NoTracker(f"no tracker of the join line answers: {'; '.join(said)}")
+        time.sleep(PAUSE_S)
+
+
+def _ask_authority(address: Address, deadline: Deadline, config: ClientConfig) -> tuple[bytes, ...]:
+    """The DER certificates that a tracker says are of its authority, and of those before that still
+    count.
+
+    Raises :class:`ConnectionLost`, or the error that it answered.
+    """
+    context = credentials.client_context()
+    context.verify_mode = ssl.CERT_NONE
+    sock, _ = dial(address, deadline)
+    try:
+        sock.settimeout(max(deadline.left_s(), 0.001))
+        sock = secure = blocking_tls.wrap(sock, context)
+        secure.do_handshake()
+        connection = TrackerConnection(
+            address, sock, config.frame_bytes_max, on_hello=lambda hello: None
+        )
+        reply = connection.request(commands.ReadAuthority().to_wire(), deadline)
+    except OSError as error:
+        raise broken(error) from error
+    finally:
+        sock.close()
+    if "ok" not in reply:
+        raise from_wire(reply)
+    try:
+        return credentials.certificates_in(reply["ok"]["trackers"])
+    except (KeyError, TypeError, AttributeError, ValueError) as error:
+        raise ConnectionLost("sent no valid certificate of its authority") from error

@@ -1,0 +1,141 @@
+"""The signers that this user has believed, in a text file of the user's state directory.
+
+A line has a cluster, then the fields of :class:`~client.trust.decision.Known`, with ``-`` for
+nobody. Lines that changed last come last, and the first ones are dropped when there are too many.
+Users may edit the file: without a line, its signer is forgotten.
+
+Any number of processes may use the file. It is replaced in one step, by one process at a time.
+Without a home directory, or if the file cannot be written, signers are remembered in this process
+only.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import logging
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from tracker_raft.client.trust.decision import Known
+from tracker_raft.errors import Damaged, LocalError
+from tracker_raft.identity import credentials
+from tracker_raft.protocol.commands import namespace_of
+from tracker_raft.system.own_files import make_directories, open_own, read_own
+
+FILE_NAME: Final = "known-signers.txt"
+LINES_MAX: Final = 10_000
+LOCK_S: Final = 5.0
+"""Time to wait for another process, which may be paused."""
+_PAUSE_S: Final = 0.01
+_NOBODY: Final = "-"
+
+_log = logging.getLogger(__name__)
+
+Judge = Callable[[Sequence[Known]], Sequence[Known]]
+"""From what is remembered to what is to be remembered. May raise, and then nothing changes."""
+
+
+class KnownSigners:
+    """What this user remembers of one cluster. Thread-safe."""
+
+    def __init__(self, clusters: Callable[[], Sequence[str]], directory: Path | None) -> None:
+        """``clusters``: the id of the cluster, then those that it had before. ``directory``: of the
+        file; None: remember in this process only."""
+        self._clusters = clusters
+        self._path = None if directory is None else directory / FILE_NAME
+        self._lines: list[str] = []
+        """In place of the file, if there is none."""
+        self._lock = threading.Lock()
+
+    def update(self, name: str, judge: Judge, people: Sequence[str] = ()) -> None:
+        """Run ``judge`` on what is remembered of ``name``, its tags, its namespace and these
+        ``people``, and remember what it returns. There may be more. It may run twice.
+
+        Raises :class:`LocalError` or :class:`Damaged` if the file cannot be read.
+        """
+        with self._lock:
+            is_meant = _filter(name, people)
+            if self._lines_after(is_meant, judge) is None:  # the usual case: nothing new
+                return
+            try:
+                with self._locked_file():
+                    lines = self._lines_after(is_meant, judge)
+                    if lines is not None:
+                        self._write(lines)
+            except (OSError, LocalError) as error:
+                _log.warning("who signed is not remembered beyond this process: %s", error)
+                self._lines, self._path = self._lines_after(is_meant, judge) or self._read(), None
+
+    def _lines_after(self, is_meant: Callable[[str], bool], judge: Judge) -> list[str] | None:
+        """All lines as they are to be; None: they are so already."""
+        others, known, clusters = [], [], tuple(self._clusters())
+        for number, line in enumerate(self._read(), 1):
+            if is_meant(line) and line.startswith(clusters):
+                known.append(self._parsed(number, line))
+            else:
+                others.append(line)
+        wanted = judge(known)
+        if [*wanted] == known:
+            return None
+        rows = ((clusters[0], *one._replace(person=one.person or _NOBODY)) for one in wanted)
+        return [*others, *(" ".join(map(str, row)) for row in rows)][-LINES_MAX:]
+
+    def _parsed(self, number: int, line: str) -> Known:
+        try:
+            _, signer, time_ms, version, person, reference = line.split(" ", 5)
+            name = "" if person == _NOBODY else person
+            return Known(signer, int(time_ms), int(version), name, reference)
+        except ValueError:
+            raise Damaged(
+                f"{self._path}, line {number} is damaged: expected cluster, signer, time, version, "
+                f"person and name; nothing was done. Remove it to believe the next signer"
+            ) from None
+
+    def _read(self) -> list[str]:
+        if self._path is None:
+            return self._lines
+        try:
+            return [line for line in read_own(self._path).split("\n") if line]
+        except FileNotFoundError:
+            return []
+        except (OSError, UnicodeDecodeError) as error:
+            raise LocalError(f"{self._path} cannot be read: {error}; nothing was done") from error
+
+    def _write(self, lines: list[str]) -> None:
+        if self._path is None:
+            self._lines = lines
+        else:
+            credentials.write(self._path, "".join(f"{line}\n" for line in lines).encode())
+
+    @contextmanager
+    def _locked_file(self) -> Iterator[None]:
+        """Keep other processes from changing the file. Raises ``OSError`` and
+        :class:`LocalError`."""
+        if self._path is None:
+            yield
+            return
+        make_directories(self._path.parent)
+        flags = os.O_RDWR | os.O_CREAT
+        with os.fdopen(open_own(self._path.with_suffix(".lock"), flags), "r+b") as lock:
+            until_s = time.monotonic() + LOCK_S
+            while True:
+                try:
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    break
+                except BlockingIOError:
+                    if time.monotonic() >= until_s:
+                        raise LocalError(f"another process keeps {lock.name} locked") from None
+                    time.sleep(_PAUSE_S)
+            yield
+
+
+def _filter(name: str, people: Sequence[str]) -> Callable[[str], bool]:
+    """Selects lines without parsing them: there may be thousands."""
+    ends = f" {name}", f" {namespace_of(name)}/"
+    words = [f" {name}@", *(f" {who} " for who in people)]
+    return lambda line: line.endswith(ends) or any(word in line for word in words)

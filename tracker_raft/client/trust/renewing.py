@@ -1,0 +1,137 @@
+"""Renews the certificate of a client while it is used.
+
+Trackers say in their hello which authorities count. A client that knows others renews its
+certificate soon, and gets theirs with it. If it comes too late, the trackers refuse its
+certificate. Then it connects without one: they know its key, and the request for a certificate
+proves that it owns that key.
+"""
+
+from __future__ import annotations
+
+import logging
+import random
+import threading
+from collections.abc import Mapping
+from typing import Any
+
+from tracker_raft.client.calls.decode import bytes_of, read_reply
+from tracker_raft.client.transport.deadline import Clock, Deadline
+from tracker_raft.client.transport.dial import PinnedTls
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.config import ClientConfig
+from tracker_raft.errors import P2PError
+from tracker_raft.identity import credentials, own_clusters
+from tracker_raft.identity.credentials import Credentials, Trust
+from tracker_raft.identity.principal import AccessRole
+from tracker_raft.identity.renewal import renewal_due
+from tracker_raft.protocol import commands
+
+log = logging.getLogger(__name__)
+
+LOOK_S = 600.0
+"""Time between two looks at the certificate."""
+RENEW_S = 5.0
+"""Time for a renewal, which delays one call."""
+
+
+class CertificateRenewal:
+    """Renews after a call that succeeded, so trackers answer, and a short command does it too.
+
+    Thread-safe. Trackers renew theirs by themselves.
+    """
+
+    def __init__(
+        self, own: Credentials, requester: Requester, config: ClientConfig, clock: Clock
+    ) -> None:
+        self._own = own
+        self._requester = requester
+        self._config = config
+        self._clock = clock
+        self._look_s = clock()
+        self._busy = threading.Lock()
+        self._announced = b""
+        """The authorities that count, as a tracker said when they were others than known here."""
+        requester.known_trackers.on_hello = self._greeted
+        requester.renew = self._refused
+
+    def _greeted(self, hello: Mapping[str, Any]) -> None:
+        """A tracker sent its hello."""
+        found = hello.get("authorities")
+        if type(found) is bytes and found != self._announced:
+            self._announced, self._look_s = found, self._clock()
+
+    def after_call(self) -> None:
+        """Renew if that is due. Never raises: the present certificate is still valid."""
+        if self._clock() < self._look_s or not self._busy.acquire(blocking=False):
+            return
+        try:
+            self._look_s = self._clock() + LOOK_S
+            if self._is_due():
+                self._own.reload()  # another process may have renewed it
+            if self._is_due():
+                self._renew(self._requester, Deadline(RENEW_S))
+        except (P2PError, OSError) as error:
+            ends = self._own.expires
+            log.warning("the certificate ends at %s and was not renewed: %s", ends, error)
+        finally:
+            self._busy.release()
+
+    def _is_due(self) -> bool:
+        owner = self._own.principal
+        if self._announced and self._announced != self._own.trusted:
+            return True
+        if owner.role is AccessRole.TRACKER:
+            return False
+        jitter = int(owner.key[:4], 16) / 0xFFFF
+        due = renewal_due(self._own.expires, owner.role.days, jitter)
+        return self._own.left_s() < (self._own.expires - due).total_seconds()
+
+    def _refused(self, deadline: Deadline) -> bool:
+        """Trackers refuse the certificate: whether there is another one now."""
+        before = self._own.certificate
+        if not self._busy.acquire(timeout=max(deadline.left_s(), 0.0)):
+            return False
+        try:
+            if self._own.certificate == before:
+                self._own.reload()  # another process may have renewed it
+            if self._own.certificate == before and not own_clusters.renew_here(self._own):
+                self._renew_unproven(deadline.within(RENEW_S))
+        except (P2PError, OSError) as error:
+            log.info("the certificate is refused, and was not renewed: %s", error)
+        finally:
+            self._busy.release()
+        return self._own.certificate != before
+
+    def _renew_unproven(self, deadline: Deadline) -> None:
+        """Renew over a connection without a certificate."""
+        authorities = credentials.read(self._own.directory / Trust.TRACKERS)
+        pinned = PinnedTls(*credentials.certificates_in(authorities))
+        trackers = self._requester.rotation.addresses
+        requester = Requester(trackers, self._config, random.Random(), self._clock, pinned)
+        try:
+            self._renew(requester, deadline)
+        finally:
+            requester.close()
+
+    def _renew(self, requester: Requester, deadline: Deadline) -> None:
+        if self._own.principal.role is AccessRole.TRACKER:
+            return
+        # Imported here: it is slow, and rarely needed.
+        from tracker_raft.identity.authority import request_for
+
+        request = request_for(credentials.read(self._own.directory / credentials.KEY))
+        operation = commands.RenewCertificate(request)
+        reply = requester.call(operation, deadline)
+        certificate, authorities, trackers = read_reply(operation, reply, _read)
+        self._own.renewed(certificate, authorities)
+        self._own.keep_trackers(trackers)
+
+
+def _read(body: Mapping[str, Any]) -> tuple[bytes, dict[Trust, bytes], list[str]]:
+    authorities = {
+        Trust.TRACKERS: bytes_of(body, "trackers"),
+        Trust.CLIENTS: bytes_of(body, "clients"),
+    }
+    for certificates in authorities.values():
+        credentials.certificates_in(certificates)
+    return bytes_of(body, "certificate"), authorities, [*map(str, body["addresses"])]

@@ -1,0 +1,184 @@
+"""Signs what a client publishes, tags and removes, if it has a certificate.
+
+A signature is for one version of a name, and newer than the last one. The first is for version 1.
+For a name that exists, the trackers tell what comes next. If somebody else was faster, they refuse
+the signature, and the client signs again.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
+
+from tracker_raft.client.calls.decode import files_of, read_reply
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.errors import NotFound, NotTrusted, Outdated
+from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.signing import SigningKey
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import (
+    INTEGER_MAX,
+    VERSION_MAX,
+    FileRecord,
+    Operation,
+    Publish,
+    PublishMany,
+    Remove,
+    Tag,
+    check_int,
+    split_version,
+)
+from tracker_raft.protocol.signatures import (
+    AHEAD_MS_MAX,
+    CLUSTER_BYTES,
+    SIGNED,
+    TOGETHER_MAX,
+    Signature,
+    hash_of,
+    time_of,
+)
+
+NAMES_MAX: Final = 1_000
+"""Names whose next version is remembered. After that, all are asked for again."""
+
+Write = Publish | PublishMany | Remove | Tag
+
+
+class Next(NamedTuple):
+    """What the next signature for a name must have."""
+
+    version: int = 1
+    after_ms: int = 0
+    """Its time must exceed this."""
+
+
+class SignedWrites:
+    """Thread-safe. The key is loaded by the first write."""
+
+    def __init__(self, own: Credentials, call: Callable[..., Reply]) -> None:
+        self._own = own
+        self._call = call
+        self._key: SigningKey | None = None
+        self._next: dict[str, Next] = {}
+        """Of names that this client has replaced."""
+
+    def run(self, operation: Write, deadline: Deadline) -> Reply:
+        """Sign and run ``operation``. Raises what it raises, and :class:`Outdated` if others
+        changed the same name until the deadline."""
+        refused = False
+        while True:
+            signed = self._signed(operation, deadline, refused)
+            try:
+                reply = self._ask(signed, deadline)
+            except Outdated:
+                if deadline.over:
+                    raise
+                refused = True
+                continue
+            if isinstance(signed, Publish) and signed.replace and reply.body.get("created") is True:
+                self._remember(signed)
+            return reply
+
+    def _ask(self, operation: Operation, deadline: Deadline) -> Reply:
+        return self._call(operation, deadline_s=max(deadline.left_s(), 0.001))
+
+    def _signed(self, operation: Write, deadline: Deadline, refused: bool) -> Write:
+        """``operation`` with a signature. ``refused``: the last one was outdated."""
+        match operation:
+            case Publish(name):
+                known = Next() if not operation.replace else self._next.get(name)
+                if refused or known is None:
+                    (known,) = self._next_of((name,), deadline)
+                signature = self._new(*known)
+                numbers = operation.size, operation.manifest_bytes, operation.piece_bytes
+                statement = signature.publication(name, operation.content, *numbers)
+                return replace(operation, signature=self._sign(signature, statement))
+            case PublishMany(names):
+                if refused or operation.replaces:
+                    return self._signed_batch(operation, self._next_of(names, deadline))
+                return self._signed_batch(operation, [Next()] * len(names))
+            case Tag(name, tag, version):
+                lookup = commands.Lookup(f"{name}@{tag}")
+                before = self._records(lookup, deadline) if refused else ()
+                after_ms = max((time_of(one.pointer) for one in before), default=0)
+                pointer = self._new(version, after_ms)
+                return replace(operation, pointer=self._sign(pointer, pointer.pointer(name, tag)))
+            case Remove():
+                return self._signed_removal(operation, deadline)
+
+    def _signed_batch(self, operation: PublishMany, known: Sequence[Next]) -> PublishMany:
+        signature = self._new(1, max(one.after_ms for one in known))
+        numbers = operation.sizes, operation.manifest_bytes, operation.piece_bytes
+        versions = [one.version for one in known]
+        rows = zip(versions, operation.names, operation.content_ids, *numbers, strict=True)
+        hashes = [
+            hash_of(signature._replace(version=version).publication(*fields))
+            for version, *fields in rows
+        ]
+        starts = range(0, len(hashes), TOGETHER_MAX)
+        together = [b"".join(hashes[start : start + TOGETHER_MAX]) for start in starts]
+        signatures = b"".join(self._value(SIGNED + some) + some for some in together)
+        signed = () if {*versions} == {1} else tuple(versions)
+        return replace(operation, signer=signature.shared, signatures=signatures, versions=signed)
+
+    def _signed_removal(self, operation: Remove, deadline: Deadline) -> Remove:
+        """If the newest of several versions is removed, state which one is the newest then."""
+        name, version = split_version(operation.name)
+        kept = () if version is None else self._records(commands.Versions(name), deadline)
+        if len(kept) < 2 or kept[-1].version != version:
+            return operation
+        after_ms = max(time_of(data) for one in kept for data in (one.signature, one.pointer))
+        pointer = self._new(kept[-2].version, after_ms)
+        return replace(operation, pointer=self._sign(pointer, pointer.pointer(name, "")))
+
+    def _records(self, operation: Operation, deadline: Deadline) -> tuple[FileRecord, ...]:
+        with suppress(NotFound):
+            return read_reply(operation, self._ask(operation, deadline), files_of)
+        return ()
+
+    def _next_of(self, names: tuple[str, ...], deadline: Deadline) -> list[Next]:
+        operation = commands.NextVersions(names)
+
+        def read(body: dict[str, Any]) -> list[Next]:
+            return [_next_in(row) for _, row in zip(names, body["next"], strict=True)]
+
+        return read_reply(operation, self._ask(operation, deadline), read)
+
+    def _remember(self, published: Publish) -> None:
+        if len(self._next) >= NAMES_MAX:
+            self._next.clear()
+        signature = Signature.parse(published.signature)
+        self._next[published.name] = Next(signature.version + 1, signature.time_ms)
+
+    def _new(self, version: int, after_ms: int) -> Signature:
+        """A signature to be made now."""
+        if self._key is None:
+            self._key = SigningKey(self._own)
+        now_ms = time.time_ns() // 1_000_000
+        if after_ms > now_ms + AHEAD_MS_MAX:  # a tracker could make this signature the last one
+            raise NotTrusted(
+                f"the trackers say that the last signature is from {after_ms} ms, more than a day "
+                f"after {now_ms}; nothing was changed. Check the clock, or remove the name first"
+            )
+        time_ms = max(now_ms, after_ms + 1)
+        cluster = self._own.clusters[0][:CLUSTER_BYTES]
+        return Signature(time_ms, cluster, self._key.public, version)
+
+    def _sign(self, signature: Signature, statement: bytes) -> bytes:
+        return signature._replace(value=self._value(signature.signed(statement))).packed()
+
+    def _value(self, text: bytes) -> bytes:
+        assert self._key is not None  # loaded by `_new`
+        return self._key.sign(text)
+
+
+def _next_in(row: Sequence[Any]) -> Next:
+    version, after_ms = row
+    return Next(
+        check_int("version", version, 1, VERSION_MAX),
+        check_int("time", after_ms, 0, INTEGER_MAX - 1),
+    )

@@ -1,0 +1,1 @@
+"""Who may connect and write, what each key may use, and who changed what. Pure."""

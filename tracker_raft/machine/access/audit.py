@@ -1,0 +1,280 @@
+"""The audit trail: who changed names, tags, settings, keys and members. Pure.
+
+Rules
+-----
+* A write has a row if it succeeded, changed something, and its session belongs to a principal
+  (:class:`~tracker_raft.protocol.access.Actor`). A repeat has none.
+* What trackers note themselves has a random id. The same id is noted once, while its row is kept.
+* The newest ``audit_rows_max`` rows are kept, and the rest of the oldest run.
+* There is no secret in a row: the hash of a join token is public to operators.
+
+Storage: the rows of an entry form runs of up to :data:`RUN_MAX`, each one item of the digest and
+one row of a snapshot, because most entries publish many names. A cluster without identity has none.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+import msgpack
+
+from tracker_raft.config import MachineLimits
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.protocol.access import KEY_CHARS_MIN, Actor, AddToken, RemoveToken, Revoke
+from tracker_raft.protocol.audit import Audit, NoteAction
+from tracker_raft.protocol.changes import Place
+from tracker_raft.protocol.commands import (
+    AddPlacement,
+    AnswerRequest,
+    BindOrigin,
+    CloseNamespace,
+    CreateNamespace,
+    DissolveNamespace,
+    EndPlacement,
+    GiveNamespace,
+    Grant,
+    LeaveNamespace,
+    NoteBackup,
+    Operation,
+    Publish,
+    PublishMany,
+    Remove,
+    SetQuota,
+    SetRetention,
+    Tag,
+    UnbindOrigin,
+    Untag,
+)
+from tracker_raft.protocol.quotas import KINDS
+
+RUN_MAX: Final = 128
+PAGE_ROWS: Final = 512
+"""Rows that one request examines, and the rest of the last run."""
+_ID_CHARS: Final = 16
+
+
+class Deed(NamedTuple):
+    """What one row says, without its place and time."""
+
+    position: int
+    actor: Actor
+    action: str
+    """The name of the operation."""
+    name: str
+    """The file name; empty for other changes."""
+    detail: str
+    id: bytes = b""
+    """Of a note by a tracker."""
+
+
+class AuditRun(NamedTuple):
+    """A row of ``audit`` after its index and position."""
+
+    time_ms: int
+    size: int
+    packed: bytes
+    """(actors, rows); each row has the number of its actor in place of it."""
+
+
+class AuditTrail:
+    """The newest rows, in the order of the log."""
+
+    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+        self._rows_max = limits.audit_rows_max
+        self._digest = digest
+        self._pack = msgpack.Packer(use_bin_type=True).pack
+        self._new: list[tuple[Any, ...]] = []
+        """The fields of each :class:`Deed` of the current entry."""
+        self._runs: OrderedDict[Place, AuditRun] = OrderedDict()
+        """In the order of the log."""
+        self._count = 0
+
+    # -- writes -----------------------------------------------------------------------------------
+
+    def note(self, position: int, actor: Actor, action: str, name: str, detail: str) -> None:
+        self._new.append((position, actor, action, name, detail))
+
+    def note_action(self, position: int, done: NoteAction) -> None:
+        """Note what was done outside of the log, unless it is noted already."""
+        known = (run.packed for run in self._runs.values())
+        # The ids are random, so their bytes are nowhere else.
+        if not done.id or not (
+            any(done.id in packed for packed in known) or any(done.id in row for row in self._new)
+        ):
+            own = (done.id,) if done.id else ()
+            self._new.append((position, Actor(*done.by), done.action, "", done.detail, *own))
+
+    def note_publishes(self, deeds: Iterable[tuple[int, Actor | None, str]]) -> None:
+        """Note publishes of new names: the position, who did it, and the name."""
+        self._new += [
+            (position, actor, Publish.op, name, "v1")
+            for position, actor, name in deeds
+            if actor is not None
+        ]
+
+    def note_write(
+        self, position: int, actor: Actor, operation: Operation, ok: dict[str, Any]
+    ) -> None:
+        """Note an operation that succeeded with this reply."""
+        for offset, name, detail in _changes(operation, ok):
+            self.note(position + offset, actor, operation.op, name, detail)
+
+    def end_entry(self, index: int, time_ms: int) -> None:
+        """Store what was noted since the last call, and drop old runs."""
+        if not self._new:
+            return
+        new, self._new = self._new, []
+        for start in range(0, len(new), RUN_MAX):
+            deeds = new[start : start + RUN_MAX]
+            actors: dict[Actor, int] = {}
+            rows = [
+                (position, actors.setdefault(actor, len(actors)), *more)
+                for position, actor, *more in deeds
+            ]
+            packed = self._pack(([*actors], rows))
+            self._put((index, deeds[0][0]), AuditRun(time_ms, len(deeds), packed))
+        while self._count - next(iter(self._runs.values())).size >= self._rows_max:
+            place, run = self._runs.popitem(last=False)
+            self._digest.remove("audit", *place, *run)
+            self._count -= run.size
+
+    def _put(self, place: Place, run: AuditRun) -> None:
+        self._runs[place] = run
+        self._count += run.size
+        self._digest.add("audit", *place, *run)
+
+    # -- reads ------------------------------------------------------------------------------------
+
+    def page(self, wanted: Audit, now_ms: int) -> dict[str, Any]:
+        """The reply to ``audit``."""
+        found: list[dict[str, Any]] = []
+        since_ms = now_ms - wanted.within_ms if wanted.within_ms else 0
+        looked = 0
+        start = wanted.index, wanted.position
+        for place, run in self._runs.items():
+            if place < start:
+                continue
+            if looked >= PAGE_ROWS:
+                return {"changes": found, "next": place}
+            looked += run.size
+            if run.time_ms < since_ms:
+                continue
+            found += [
+                _shown(place[0], now_ms - run.time_ms, deed)
+                for deed in unpack(run.packed)
+                if deed.name.startswith(wanted.prefix) and _is_by(wanted.user, deed.actor)
+            ]
+        return {"changes": found, "next": None}
+
+    def newest(self, count: int, now_ms: int) -> list[dict[str, Any]]:
+        """The last rows, newest first, as :meth:`page` has them."""
+        found: list[dict[str, Any]] = []
+        for place in reversed(self._runs):
+            run = self._runs[place]
+            deeds = [*unpack(run.packed)][-count:]
+            found += [_shown(place[0], now_ms - run.time_ms, deed) for deed in reversed(deeds)]
+            if len(found) >= count:
+                break
+        return found[:count]
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``audit``: (index, position, time_ms, size, packed) in the order of the log."""
+        return (Table("audit", "audit", lambda item: (item[1], item[2]), self._rows_after),)
+
+    def _rows_after(self, key: Place | None) -> Iterator[tuple[Place, Row]]:
+        for place, run in self._runs.items():
+            if key is None or place > key:
+                yield place, (*place, *run)
+
+    def load(self, rows: Iterable[Sequence[Any]]) -> None:
+        for index, position, *run in rows:
+            self._put((index, position), AuditRun(*run))
+
+
+def _changes(operation: Operation, ok: dict[str, Any]) -> Iterator[tuple[int, str, str]]:
+    """What an operation changed: the offset of its position, the file name, and more. Nothing for
+    operations of peers and sessions."""
+    match operation:
+        case Publish() if ok["created"]:
+            yield 0, operation.name, f"v{ok['file']['version']}"
+        case PublishMany():
+            unchanged = dict.fromkeys(ok["unchanged"])
+            for at, (name, version) in enumerate(zip(operation.names, ok["versions"], strict=True)):
+                if at not in unchanged:
+                    yield at, name, f"v{version}"
+        case Remove():
+            yield 0, operation.name, ""
+        case Tag() if ok["changed"]:
+            yield 0, operation.name, f"{operation.tag} = v{operation.version}"
+        case Untag():
+            yield 0, operation.name, operation.tag
+        case BindOrigin(name, url) if ok["created"]:
+            yield 0, name, url
+        case UnbindOrigin(name):
+            yield 0, name, ""
+        case AddPlacement(name, on, copies):
+            yield 0, name, f"{copies or 'all'} copies on {on or 'all hosts'}"
+        case EndPlacement(name, on):
+            yield 0, name, on
+        case SetRetention():
+            changed = {key: value for key, value in operation.to_wire().items() if key != "op"}
+            yield 0, "", ", ".join(f"{key} = {value}" for key, value in changed.items())
+        case NoteBackup(made_s):
+            yield 0, "", f"made_s = {made_s}"
+        case SetQuota(key):
+            changed = {kind: getattr(operation, kind) for kind in KINDS}
+            texts = (f"{kind} = {value}" for kind, value in changed.items() if value is not None)
+            yield 0, "", f"{key[:_ID_CHARS] or 'all'}: {', '.join(texts)}"
+        case AddToken(token, role, name, uses):
+            yield 0, "", f"{token.hex()[:_ID_CHARS]} for {uses} x {role} {name}".rstrip()
+        case CreateNamespace(namespace):
+            yield 0, namespace, f"owner {ok['key'][:_ID_CHARS]} {ok['name']}".rstrip()
+        case Grant(namespace, _, role):
+            yield 0, namespace, f"{role or 'no role'} {ok['key'][:_ID_CHARS]} {ok['name']}".rstrip()
+        case GiveNamespace(namespace):
+            yield 0, namespace, f"owner {ok['key'][:_ID_CHARS]} {ok['name']}".rstrip()
+        case AnswerRequest(namespace, _, role):
+            given = ok["role"] if role else "refused"
+            yield 0, namespace, f"{given} {ok['key'][:_ID_CHARS]} {ok['name']}".rstrip()
+        case CloseNamespace(namespace, closed):
+            yield 0, namespace, "closed" if closed else "open"
+        case DissolveNamespace(namespace) | LeaveNamespace(namespace):
+            yield 0, namespace, ""
+        case RemoveToken(token):
+            yield 0, "", token.hex()[:_ID_CHARS]
+        case Revoke(key):
+            yield 0, "", f"{key[:_ID_CHARS]} {ok['role']} {ok['name']}".rstrip()
+
+
+def _is_by(user: str, actor: Actor) -> bool:
+    is_key = len(user) >= KEY_CHARS_MIN and actor.key.startswith(user)
+    return is_key or user in ("", actor.name)
+
+
+def unpack(packed: bytes) -> Iterator[Deed]:
+    """The rows of a run. Raises ``ValueError``, ``TypeError`` or ``LookupError`` if it is
+    malformed."""
+    actors, rows = msgpack.unpackb(packed, use_list=False)
+    for position, actor, *more in rows:
+        yield Deed(position, Actor(*actors[actor]), *more)
+
+
+def _shown(index: int, ago_ms: int, deed: Deed) -> dict[str, Any]:
+    role, user, key, host = deed.actor
+    return {
+        "index": index,
+        "position": deed.position,
+        "ago_ms": ago_ms,
+        "role": role,
+        "user": user,
+        "key": key,
+        "host": host,
+        "action": deed.action,
+        "name": deed.name,
+        "detail": deed.detail,
+    }

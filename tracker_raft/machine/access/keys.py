@@ -1,0 +1,435 @@
+"""Join tokens, and the keys with a certificate. Pure.
+
+Rules
+-----
+* A token lets a limited number of keys join until its end. A key that joins again with the same
+  token uses it once, so an interrupted join can be repeated on any tracker.
+* A key is here from its first certificate until :data:`KEPT_MS` after its last one has ended. A
+  revoked key is here for longer than any of its certificates can be valid.
+* Revoking a key ends the token that it joined with, whose secret its owner knows, and the tokens
+  that it made. Each key has the one that invited it, so an operator can find those who joined with
+  them.
+* Ended rows are removed by later operations of this table, some at a time. Until then they count
+  towards the limits, but have no effect.
+* A cluster without identity has no rows, and the same state hash and snapshot as before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import replace
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from sortedcontainers import SortedDict, SortedList
+
+from tracker_raft.config import MachineLimits
+from tracker_raft.errors import Conflict, Forbidden, LimitReached, NotFound, Unavailable
+from tracker_raft.machine.access.accounts import Account
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.protocol.access import (
+    KEY_CHARS_MIN,
+    TRACKER_DAYS,
+    AccessRole,
+    Actor,
+    AddToken,
+    Keys,
+    RenewKey,
+    UseToken,
+)
+from tracker_raft.protocol.fields import parse_content_hex
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.signatures import Signature
+
+DAY_MS: Final = 86_400_000
+KEPT_MS: Final = DAY_MS
+"""Certificates end by the clocks of the machines that check them, which may be late."""
+ENDED_MAX: Final = 64
+"""Ended keys that one operation removes."""
+
+
+FOUND_MAX: Final = 8
+"""Keys that a search for a user examines of each kind."""
+
+
+class Token(NamedTuple):
+    """A row of ``tokens``."""
+
+    token: bytes
+    role: str
+    name: str
+    uses: int
+    """Keys that may still join."""
+    ends_ms: int
+    maker: str = ""
+    """The key that made it."""
+
+    @property
+    def row(self) -> tuple[Any, ...]:
+        return self if self.maker else self[:-1]
+
+
+class Key(NamedTuple):
+    """A row of ``keys``."""
+
+    key: str
+    role: str
+    """Empty for a key that was revoked without ever having joined; :attr:`name` too."""
+    name: str
+    token: bytes
+    """The token that it joined with; empty: none."""
+    ends_ms: int
+    """When its last certificate ends."""
+    revoked: bool
+    inviter: str = ""
+    """The key that made that token; empty: unknown."""
+
+    @property
+    def row(self) -> tuple[Any, ...]:
+        return self if self.inviter else self[:-1]
+
+
+class AccessTable:
+    """Both tables. A method that raises has changed nothing but ended rows."""
+
+    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+        self._limits = limits
+        self._digest = digest
+        self._tokens: dict[bytes, Token] = {}
+        self._keys: SortedDict[str, Key] = SortedDict()
+        self._named: dict[str, dict[str, None]] = {}
+        """Keys by name."""
+        self._trackers: dict[str, None] = {}
+        """Keys of trackers that are not revoked."""
+        self._ends: SortedList[tuple[int, str]] = SortedList()
+        """(ends_ms, key), one for each key."""
+
+    # -- tokens -----------------------------------------------------------------------------------
+
+    def add_token(self, wanted: AddToken, now_ms: int, maker: str = "") -> dict[str, Any]:
+        """``maker``: the key that asks; empty: it has none. Raises :class:`LimitReached`."""
+        self._remove_ended(now_ms)
+        limit = self._limits.tokens_max
+        if wanted.token not in self._tokens and len(self._tokens) >= limit:
+            raise LimitReached(f"{len(self._tokens)} join tokens, limit {limit}; none was added")
+        ends_ms = now_ms + wanted.ttl_ms
+        whose = wanted.role, wanted.name
+        self._put_token(Token(wanted.token, *whose, wanted.uses, ends_ms, maker))
+        return {"ttl_ms": wanted.ttl_ms}
+
+    def remove_token(self, token: bytes, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound`."""
+        self._remove_ended(now_ms)
+        if token not in self._tokens:
+            raise NotFound("there is no such join token (any more)")
+        self._drop_token(token)
+        return {}
+
+    def use_token(self, wanted: UseToken, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`Forbidden`, :class:`LimitReached`."""
+        self._remove_ended(now_ms)
+        token, known = self._tokens.get(wanted.token), self._keys.get(wanted.key)
+        if token is None:
+            raise Forbidden("the join line is not valid, or not any more; nothing was done")
+        if known is not None and known.revoked:
+            raise Forbidden(f"key {wanted.key[:16]} is revoked; nothing was done")
+        if known is not None and known.token == token.token:
+            return self._renewed(known, now_ms)
+        if not token.uses:
+            raise Forbidden(
+                "the join line was used as often as it allows; nothing was done. Get a new one "
+                "from 'p2p-cluster invite', with --uses N for several machines"
+            )
+        name = token.name or wanted.name
+        new = Key(wanted.key, token.role, name, token.token, now_ms, False, token.maker)
+        reply = self._admit(new, now_ms)
+        self._put_token(token._replace(uses=token.uses - 1))
+        return reply
+
+    def end_tokens(self) -> None:
+        """End all tokens."""
+        for token in [*self._tokens]:
+            self._drop_token(token)
+
+    def has_joined(self, key: str, token: bytes) -> bool:
+        """Whether the last join of ``key`` was with ``token``."""
+        known = self._keys.get(key)
+        return known is not None and known.token == token
+
+    def role_of(self, token: bytes, now_ms: int) -> str | None:
+        found = self._tokens.get(token)
+        return None if found is None or found.ends_ms <= now_ms else found.role
+
+    def shown_tokens(self, now_ms: int) -> dict[str, Any]:
+        """The reply to ``tokens``."""
+        rows = [
+            {
+                "token": one.token,
+                "role": one.role,
+                "name": one.name,
+                "uses": one.uses,
+                "ttl_ms": one.ends_ms - now_ms,
+                "maker": one.maker,
+            }
+            for _, one in sorted(self._tokens.items())
+            if one.uses and one.ends_ms > now_ms
+        ]
+        return {"tokens": rows}
+
+    # -- keys -------------------------------------------------------------------------------------
+
+    def renew_key(self, wanted: RenewKey, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`Forbidden`, :class:`LimitReached`."""
+        self._remove_ended(now_ms)
+        known = self._keys.get(wanted.key)
+        if known is None:  # it was made before the cluster, as the first tracker's
+            return self._admit(
+                Key(wanted.key, wanted.role, wanted.name, b"", now_ms, False), now_ms
+            )
+        if known.revoked:
+            raise Forbidden(f"key {wanted.key[:16]} is revoked; nothing was done")
+        return self._renewed(known, now_ms)
+
+    def revoke(self, key: str, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`LimitReached`."""
+        self._remove_ended(now_ms)
+        known = self._keys.get(key)
+        if known is None:
+            self._require_room()
+            known = Key(key, "", "", b"", 0, True)
+        ends_ms = now_ms + TRACKER_DAYS * DAY_MS  # trackers renew theirs without asking
+        self._put_key(known._replace(ends_ms=ends_ms, revoked=True))
+        for token in [*self._tokens.values()]:
+            if token.token == known.token or token.maker == key:
+                self._drop_token(token.token)
+        return {"role": known.role, "name": known.name}
+
+    def keys_of_trackers(self, nodes: Iterable[str], now_ms: int) -> tuple[str, ...]:
+        """The key of each of these trackers. Raises :class:`Unavailable` if one is not known yet,
+        and :class:`Conflict` if a tracker has several."""
+        found = []
+        for node in nodes:
+            own = [key for key in sorted(self._named.get(node, ())) if self._is_valid(key, now_ms)]
+            if not own:
+                raise Unavailable(
+                    f"no certificate of tracker {node} is known yet; nothing was done"
+                )
+            if len(own) > 1:
+                ids = ", ".join(key[:16] for key in own)
+                raise Conflict(
+                    f"tracker {node} has {len(own)} certificates: {ids}; nothing was done. Revoke "
+                    f"those that it does not use; its 'status' shows the one in use"
+                )
+            found += own
+        return tuple(found)
+
+    def _is_valid(self, key: str, now_ms: int) -> bool:
+        """Whether it is the key of a tracker with a valid certificate."""
+        return bool(self.tracker_of(key)) and self._keys[key].ends_ms > now_ms
+
+    def has_certificate(self, node: str, now_ms: int) -> bool:
+        """Whether the tracker ``node`` has a valid certificate."""
+        return any(self._is_valid(key, now_ms) for key in self._named.get(node, ()))
+
+    def tracker_of(self, key: str) -> str:
+        """The node id of the tracker with this key; empty if it is of no tracker, or revoked."""
+        known = self._keys.get(key)
+        is_tracker = known is not None and known.role == AccessRole.TRACKER and not known.revoked
+        return known.name if known is not None and is_tracker else ""
+
+    def revoke_other_trackers(self, members: Collection[str], now_ms: int) -> None:
+        """Revoke the keys of all trackers but ``members``."""
+        for key in [key for key in self._trackers if key not in members]:
+            self.revoke(key, now_ms)
+
+    def issued_before(self, time_ms: int, now_ms: int) -> int:
+        """How many clients have a valid certificate that was issued before ``time_ms``."""
+        last_ms = time_ms + AccessRole.READER.days * DAY_MS
+        some = self._ends.irange((now_ms, "g"), (last_ms, ""), inclusive=(False, False))
+        found = (self._keys[key] for _, key in some)
+        return sum(not one.revoked and one.role != AccessRole.TRACKER for one in found)
+
+    def owner_of(self, key: str, now_ms: int) -> tuple[str, str] | None:
+        """Role and name of the owner of a key; None if it is revoked, or not known any more."""
+        known = self._keys.get(key)
+        if known is None or known.revoked or known.ends_ms + KEPT_MS <= now_ms:
+            return None
+        return known.role, known.name
+
+    def key_left_ms(self, key: str, now_ms: int) -> int:
+        known = self._keys.get(key)
+        return 0 if known is None else max(known.ends_ms - now_ms, 0)
+
+    def is_revoked(self, key: str) -> bool:
+        known = self._keys.get(key)
+        return known is not None and known.revoked
+
+    def trackers(self, now_ms: int) -> list[str]:
+        """The keys of all trackers with a valid certificate, in no order."""
+        return [key for key in self._trackers if self._keys[key].ends_ms > now_ms]
+
+    def is_operator(self, key: str) -> bool:
+        """Whether the certificate of ``key`` allows everything, as far as the cluster knows it."""
+        known = self._keys.get(key)
+        return known is not None and known.role in (AccessRole.OPERATOR, AccessRole.TRACKER)
+
+    def require_valid(self, actor: Actor | None) -> None:
+        """Raise :class:`Forbidden` if the key of ``actor`` was revoked. Trackers refuse its
+        requests, but one may be on its way."""
+        if actor is not None and self.is_revoked(actor.key):
+            raise Forbidden(f"the certificate of {actor.name} was revoked; nothing was done")
+
+    def name_of(self, key: str) -> str:
+        """Empty for an unknown key."""
+        known = self._keys.get(key)
+        return "" if known is None else known.name
+
+    def shown(self, record: FileRecord) -> dict[str, Any]:
+        """A version as look-ups by name have it: with key id and name of those who signed it, if
+        they are known."""
+        signed = filter(None, (record.signature, record.pointer))
+        keys = dict.fromkeys(Signature.parse(data).signer for data in signed)
+        signers = tuple((key, name) for key in keys if (name := self.name_of(key)))
+        return replace(record, signers=signers).to_wire()
+
+    def find(self, user: str, among: Iterable[str] | None = None) -> str:
+        """The key of a user: by name, by id, or by the first digits of the id.
+
+        ``among``: only these keys; None: all that are not revoked, and any whole id. Raises
+        :class:`NotFound` or :class:`Conflict`.
+        """
+        is_id = len(user) >= KEY_CHARS_MIN
+        if among is not None:
+            found = [
+                key
+                for key in among
+                if self.name_of(key) == user or (is_id and key.startswith(user))
+            ]
+        else:
+            some = islice(self._keys.irange(user, user + "g"), FOUND_MAX) if is_id else ()
+            both = dict.fromkeys([*islice(self._named.get(user, ()), FOUND_MAX), *some])
+            found = [key for key in both if not self._keys[key].revoked]
+        if len(found) > 1:
+            ids = ", ".join(key[:16] for key in sorted(found))
+            raise Conflict(f"{user!r} means several keys: {ids}; give one id. Nothing was done")
+        if found:
+            return found[0]
+        if among is None and parse_content_hex(user) is not None and not self.is_revoked(user):
+            return user
+        raise NotFound(f"nobody here has the name or key id {user!r}; nothing was done")
+
+    def page(
+        self, wanted: Keys, now_ms: int, account_of: Callable[[str], Account]
+    ) -> dict[str, Any]:
+        """The reply to ``keys``."""
+        found = [self._keys[key] for key in self._after(wanted.after, wanted.limit + 1)]
+        rows = [
+            {
+                "key": one.key,
+                "role": one.role,
+                "name": one.name,
+                "ttl_ms": max(one.ends_ms - now_ms, 0),
+                "revoked": one.revoked,
+                "age_ms": _age_ms(one, now_ms),
+                "inviter": one.inviter,
+                "token": one.token,
+                "names": account.names,
+                "size": account.size,
+            }
+            for one in found[: wanted.limit]
+            for account in (account_of(one.key),)
+        ]
+        return {"keys": rows, "more": len(found) > wanted.limit}
+
+    def _after(self, key: str, count: int) -> Iterator[str]:
+        return islice(self._keys.irange(key, inclusive=(False, True)), count)
+
+    def _admit(self, new: Key, now_ms: int) -> dict[str, Any]:
+        if new.key not in self._keys:
+            self._require_room()
+        return self._renewed(new, now_ms)
+
+    def _renewed(self, key: Key, now_ms: int) -> dict[str, Any]:
+        """Store ``key`` with the end of a certificate that is issued now."""
+        ends_ms = now_ms + AccessRole(key.role).days * DAY_MS
+        self._put_key(key._replace(ends_ms=ends_ms))
+        return {"role": key.role, "name": key.name}
+
+    def _require_room(self) -> None:
+        limit = self._limits.keys_max
+        if len(self._keys) >= limit:
+            raise LimitReached(f"{len(self._keys)} keys, limit {limit}; nothing was done")
+
+    # -- rows -------------------------------------------------------------------------------------
+
+    def _remove_ended(self, now_ms: int) -> None:
+        for token in [one.token for one in self._tokens.values() if one.ends_ms <= now_ms]:
+            self._drop_token(token)
+        first_kept = now_ms - KEPT_MS + 1, ""
+        for _, key in list(islice(self._ends.irange(None, first_kept), ENDED_MAX)):
+            self._drop_key(key)
+
+    def _put_token(self, token: Token) -> None:
+        if token.token in self._tokens:
+            self._drop_token(token.token)
+        self._tokens[token.token] = token
+        self._digest.add("token", *token.row)
+
+    def _drop_token(self, token: bytes) -> None:
+        self._digest.remove("token", *self._tokens.pop(token).row)
+
+    def _put_key(self, key: Key) -> None:
+        if key.key in self._keys:
+            self._drop_key(key.key)
+        self._keys[key.key] = key
+        self._named.setdefault(key.name, {})[key.key] = None
+        if key.role == AccessRole.TRACKER and not key.revoked:
+            self._trackers[key.key] = None
+        self._ends.add((key.ends_ms, key.key))
+        self._digest.add("key", *key.row)
+
+    def _drop_key(self, key: str) -> None:
+        known = self._keys.pop(key)
+        self._trackers.pop(key, None)
+        self._ends.remove((known.ends_ms, key))
+        same = self._named[known.name]
+        del same[key]
+        if not same:
+            del self._named[known.name]
+        self._digest.remove("key", *known.row)
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``tokens`` and ``keys``, each with the fields of its class and in the order of the first.
+        The last field is left out if it is empty."""
+        return (
+            Table("tokens", "token", lambda item: item[1], self._tokens_after),
+            Table("keys", "key", lambda item: item[1], self._keys_after),
+        )
+
+    def _tokens_after(self, token: bytes | None) -> Iterator[tuple[bytes, Row]]:
+        for found in sorted(self._tokens):
+            if token is None or found > token:
+                yield found, self._tokens[found].row
+
+    def _keys_after(self, key: str | None) -> Iterator[tuple[str, Row]]:
+        for found in self._keys.irange(key, inclusive=(False, True)):
+            yield found, self._keys[found].row
+
+    def keys(self) -> Iterator[Key]:
+        yield from self._keys.values()
+
+    def load_tokens(self, rows: Iterable[Iterable[Any]]) -> None:
+        for row in rows:
+            self._put_token(Token(*row))
+
+    def load_keys(self, rows: Iterable[Iterable[Any]]) -> None:
+        for row in rows:
+            self._put_key(Key(*row))
+
+
+def _age_ms(key: Key, now_ms: int) -> int:
+    """Time since its last certificate was issued; 0 for a revoked key."""
+    return 0 if key.revoked else now_ms + AccessRole(key.role).days * DAY_MS - key.ends_ms

@@ -1,0 +1,276 @@
+"""Namespaces: who may write and see which names. Pure.
+
+Rules
+-----
+* A namespace without a row is open to all publishers. Creating one makes an owner.
+* Only those with a role see the names of a closed namespace. To all others they do not exist.
+* A namespace always has an owner. An operator of the cluster may do what an owner may.
+* Roles belong to keys, because anybody can join with any name.
+* Only an operator can create a namespace that has names, or more than ``namespaces_per_owner_max``
+  for one owner. So nobody takes the names of others, or all that is free.
+* Without an actor everything is allowed: the cluster has no identity.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+import msgpack
+from sortedcontainers import SortedDict
+
+from tracker_raft.config import MachineLimits
+from tracker_raft.errors import Conflict, Forbidden, LimitReached, NotFound
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.commands import (
+    CloseNamespace,
+    DissolveNamespace,
+    NamespaceRole,
+    Namespaces,
+    namespace_of,
+)
+from tracker_raft.protocol.entries import LoggedOperation
+
+View = Callable[[str], bool]
+"""Whether somebody may know of a name."""
+
+_RANK: Final = {role.value: rank for rank, role in enumerate(NamespaceRole, 1)}
+
+
+def rules(actor: Actor | None) -> bool:
+    """Whether ``actor`` may do everything in all namespaces."""
+    return actor is None or actor.is_operator
+
+
+def is_within(role: str, other: str) -> bool:
+    """Whether ``other``, which may be empty, has all rights of ``role``."""
+    return _RANK.get(other, 0) >= _RANK[role]
+
+
+class Space(NamedTuple):
+    """A row of ``namespaces`` after its name."""
+
+    roles: Mapping[str, str]
+    """Roles by key."""
+    closed: bool = False
+
+    def packed(self) -> bytes:
+        data: bytes = msgpack.packb(sorted(self.roles.items()))
+        return data
+
+
+def unpack(packed: bytes) -> dict[str, str]:
+    """Roles by key."""
+    return dict(msgpack.unpackb(packed))
+
+
+class NamespaceTable:
+    """All namespaces that somebody created. A method that raises has changed nothing."""
+
+    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+        self._limits = limits
+        self._digest = digest
+        self._spaces: SortedDict[str, Space] = SortedDict()
+        self._closed = 0
+        """Number of closed ones."""
+        self.generation = 0
+        """Rises with each change."""
+
+    def __len__(self) -> int:
+        return len(self._spaces)
+
+    # -- rights -----------------------------------------------------------------------------------
+
+    def require(self, actor: Actor | None, namespace: str, role: NamespaceRole) -> None:
+        """Raise :class:`Forbidden` unless ``actor`` has at least ``role``, or nobody created the
+        namespace."""
+        if not self._has(actor, namespace, role):
+            assert actor is not None  # who has no identity rules
+            found = self.role_of(actor.key, namespace) or "none"
+            raise Forbidden(
+                f"namespace {namespace!r} needs role {role}, and {actor.name} has {found} there; "
+                f"nothing was done. 'p2p-cluster namespace request' asks its owners"
+            )
+
+    def _has(self, actor: Actor | None, namespace: str, role: NamespaceRole) -> bool:
+        if namespace not in self._spaces or rules(actor):
+            return True
+        return actor is not None and is_within(role, self.role_of(actor.key, namespace))
+
+    def role_of(self, key: str, namespace: str) -> str:
+        """Empty: none."""
+        space = self._spaces.get(namespace)
+        return "" if space is None else space.roles.get(key, "")
+
+    def sees(self, actor: Actor | None, name: str) -> bool:
+        """Whether ``actor`` may know of ``name``."""
+        if not self._closed or actor is None:
+            return True
+        space = self._spaces.get(namespace_of(name))
+        return space is None or not space.closed or rules(actor) or actor.key in space.roles
+
+    def readers(self, name: str) -> Callable[[Actor | None], bool] | None:
+        """:meth:`sees` for one name and many actors; None: all may know of it."""
+        space = self._spaces.get(namespace_of(name)) if self._closed else None
+        if space is None or not space.closed:
+            return None
+        roles = space.roles
+        return lambda actor: actor is None or actor.key in roles or actor.is_operator
+
+    def view(self, actor: Actor | None) -> View | None:
+        """:meth:`sees` for one actor; None: it sees all names."""
+        return partial(self.sees, actor) if self._closed and not rules(actor) else None
+
+    def check(self, actor: Actor | None, names: Sequence[str]) -> None:
+        """Raise :class:`Forbidden` unless ``actor`` may write these names."""
+        if self._spaces:
+            for namespace in dict.fromkeys(map(namespace_of, names)):
+                self.require(actor, namespace, NamespaceRole.PUBLISHER)
+
+    def concern(self, publishes: Iterable[LoggedOperation]) -> bool:
+        """Whether any of these publishes, which are arrays, is in a namespace that somebody
+        created."""
+        spaces = self._spaces
+        names: Iterable[Any] = (body[1] for *_, body in publishes)  # type: ignore[index]
+        return any(type(name) is str and namespace_of(name) in spaces for name in names)
+
+    # -- writes -----------------------------------------------------------------------------------
+
+    def create(self, namespace: str, owner: str, actor: Actor | None, *, has_names: bool) -> None:
+        """Raises :class:`Conflict`, :class:`Forbidden` or :class:`LimitReached`."""
+        if namespace in self._spaces:
+            raise Conflict(f"namespace {namespace!r} exists already; nothing was done")
+        if not rules(actor):
+            self._require_modest(namespace, owner, has_names)
+        limit = self._limits.namespaces_max
+        if len(self._spaces) >= limit:
+            raise LimitReached(f"{len(self._spaces)} namespaces, limit {limit}; none was created")
+        self._put(namespace, Space({owner: NamespaceRole.OWNER.value}))
+
+    def _require_modest(self, namespace: str, owner: str, has_names: bool) -> None:
+        """Raise what only operators may do."""
+        if has_names:
+            raise Forbidden(
+                f"there are names in {namespace!r}, so only an operator can create this namespace; "
+                f"nothing was done"
+            )
+        limit = self._limits.namespaces_per_owner_max
+        owned = sum(one.roles.get(owner) == NamespaceRole.OWNER for one in self._spaces.values())
+        if owned >= limit:
+            raise LimitReached(
+                f"you own {owned} namespaces, limit {limit}; none was created. An operator can "
+                f"create more"
+            )
+
+    def grant(self, namespace: str, key: str, role: str, actor: Actor | None) -> None:
+        """Set the role of ``key``; empty: none. Raises :class:`NotFound`, :class:`Forbidden`,
+        :class:`Conflict` or :class:`LimitReached`."""
+        self._change(namespace, self.owned(namespace, actor), {key: role})
+
+    def give(self, namespace: str, key: str, actor: Actor | None) -> None:
+        """Make ``key`` an owner in place of ``actor``. Raises as :meth:`grant`."""
+        space = self.owned(namespace, actor)
+        own = "" if actor is None else actor.key
+        before = {own: NamespaceRole.PUBLISHER.value} if own in space.roles else {}
+        self._change(namespace, space, before | {key: NamespaceRole.OWNER.value})
+
+    def leave(self, namespace: str, actor: Actor | None) -> None:
+        """End the role of ``actor``. Raises :class:`NotFound` or :class:`Conflict`."""
+        space = self._spaces.get(namespace)
+        if space is None or actor is None or actor.key not in space.roles:
+            raise NotFound(f"you have no role in {namespace!r}; nothing was done")
+        self._change(namespace, space, {actor.key: ""})
+
+    def _change(self, namespace: str, space: Space, changed: Mapping[str, str]) -> None:
+        """Set these roles. Raises :class:`Conflict` or :class:`LimitReached`."""
+        roles = {key: role for key, role in {**space.roles, **changed}.items() if role}
+        if NamespaceRole.OWNER not in roles.values():
+            raise Conflict(
+                f"namespace {namespace!r} would have no owner; nothing was done. Give it another "
+                f"owner first, or dissolve it"
+            )
+        limit = self._limits.namespace_members_max
+        if len(roles) > limit:
+            raise LimitReached(
+                f"namespace {namespace!r} has {limit} members, the limit; none was added"
+            )
+        self._replace(namespace, space._replace(roles=roles))
+
+    def close(self, wanted: CloseNamespace, actor: Actor | None) -> None:
+        """Raises :class:`NotFound` or :class:`Forbidden`."""
+        space = self.owned(wanted.namespace, actor)
+        self._replace(wanted.namespace, space._replace(closed=wanted.closed))
+
+    def dissolve(self, wanted: DissolveNamespace, actor: Actor | None) -> None:
+        """Raises :class:`NotFound` or :class:`Forbidden`."""
+        self.owned(wanted.namespace, actor)
+        self._drop(wanted.namespace)
+
+    def owned(self, namespace: str, actor: Actor | None) -> Space:
+        """A namespace that ``actor`` may change. Raises :class:`NotFound`, also if ``actor`` may
+        not see it, or :class:`Forbidden`."""
+        space = self._found(namespace, is_seen=self.sees(actor, namespace))
+        self.require(actor, namespace, NamespaceRole.OWNER)
+        return space
+
+    def answers(self, actor: Actor | None, namespace: str) -> bool:
+        """Whether ``actor`` may accept requests for roles in ``namespace``."""
+        return namespace in self._spaces and self._has(actor, namespace, NamespaceRole.OWNER)
+
+    def _found(self, namespace: str, *, is_seen: bool = True) -> Space:
+        space: Space | None = self._spaces.get(namespace)
+        if space is None or not is_seen:
+            raise NotFound(f"nobody created namespace {namespace!r}, so all publishers may write")
+        return space
+
+    def _put(self, namespace: str, space: Space) -> None:
+        self._spaces[namespace] = space
+        self._closed += space.closed
+        self.generation += 1
+        self._digest.add("namespace", namespace, space.closed, space.packed())
+
+    def _drop(self, namespace: str) -> None:
+        space = self._spaces.pop(namespace)
+        self._closed -= space.closed
+        self.generation += 1
+        self._digest.remove("namespace", namespace, space.closed, space.packed())
+
+    def _replace(self, namespace: str, space: Space) -> None:
+        self._drop(namespace)
+        self._put(namespace, space)
+
+    # -- reads ------------------------------------------------------------------------------------
+
+    def roles(self, namespace: str, actor: Actor | None) -> Mapping[str, str]:
+        """Roles by key. Raises :class:`NotFound`, also if ``actor`` may not see the namespace."""
+        return self._found(namespace, is_seen=self.sees(actor, namespace)).roles
+
+    def page(self, wanted: Namespaces, actor: Actor | None) -> dict[str, Any]:
+        """The reply to ``namespaces``."""
+        key = "" if actor is None else actor.key
+        names = [*self._spaces.irange(wanted.after, inclusive=(False, True))]
+        names = [name for name in names if self.sees(actor, name)]
+        rows = [
+            {"namespace": name, "role": space.roles.get(key, ""), "closed": space.closed}
+            for name in names[: wanted.limit]
+            for space in (self._spaces[name],)
+        ]
+        return {"namespaces": rows, "more": len(names) > wanted.limit}
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``namespaces``: (name, closed, packed roles) in the order of names."""
+        return (Table("namespaces", "namespace", lambda item: item[1], self._rows_after),)
+
+    def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
+        for found in self._spaces.irange(name, inclusive=(False, True)):
+            space = self._spaces[found]
+            yield found, (found, space.closed, space.packed())
+
+    def load(self, rows: Iterable[tuple[str, bool, bytes]]) -> None:
+        for name, closed, packed in rows:
+            self._put(name, Space(unpack(packed), closed))

@@ -1,0 +1,329 @@
+"""The newest changes of files, for watches. Pure; part of the replicated state.
+
+Rules
+-----
+* An operation that changes files is one change, at the log position of the operation. A refusal, a
+  repeat, or publishing the same content again is no change.
+* The newest ``changes_kept_max`` changes are kept, and the rest of the oldest one's *run*. The
+  *horizon* is the position after the newest dropped change. A watch from before the horizon is
+  refused, because it could miss changes. The horizon is the same on every tracker at the same
+  entry, so a watch can continue on any of them.
+* Changes are in the digest and in snapshots. So a tracker loaded from a snapshot can serve watches
+  from earlier positions.
+
+Storage ------- A list in log order, trimmed at the old end in batches. Most changes publish new
+names, many in one entry. Up to :data:`RUN_MAX` consecutive ones form a run, which is one item of
+the digest and one row of a snapshot: hashing them one by one would take a fifth of the time of an
+operation. All other changes, and all changes at cluster version 1, are stored alone. A change takes
+about 400 bytes, at most 1.3 KB: 21 MB for all.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from operator import itemgetter
+from typing import Any, Final
+
+import msgpack
+
+from tracker_raft.config import MachineLimits
+from tracker_raft.errors import Compacted
+from tracker_raft.machine.names import record as naming
+from tracker_raft.machine.names.record import UNSIGNED, Version
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import WAITING_MAX, Digest, Item
+from tracker_raft.protocol.changes import (
+    PUBLISHED,
+    REMOVED,
+    REPLACED,
+    VERSION_REMOVED,
+    Change,
+    Place,
+)
+from tracker_raft.protocol.commands import FileRecord
+
+RawChange = tuple[int, int, str, bytes | tuple[bytes]]
+"""Index, position, name, and the packed rest. For a new name the rest is a tuple with the record of
+the name at that time (:mod:`tracker_raft.machine.names.record`)."""
+Bound = tuple[int, str, bytes]
+"""A change in a run: position, name, and the record of the name, shared with the registry."""
+StoredRow = tuple[int, int, str, bytes | tuple[Bound, ...]]
+"""A single :data:`RawChange`; or a run, with the position of its first change and an empty name."""
+
+RUN_MAX: Final = 128
+"""Changes in a run."""
+RUNS_SINCE: Final = 2
+"""The cluster version from which on there are runs."""
+LOOKS_MAX: Final = 2_048
+"""Changes that one request examines, which takes about 1 ms."""
+_LUMP: Final = 1_024
+"""Dropped changes that are removed from the list at once."""
+_ENDS: Final[tuple[Any, ...]] = ("", (), b"")
+"""What may follow the fields of a record: the tag, the further versions dropped, the signature.
+Those at the end that have these values are left out."""
+_place = itemgetter(0, 1)
+
+
+class ChangeHistory:
+    """The newest changes, in the order of the log."""
+
+    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+        self.place: Place = (0, 0)
+        """The log position of the current operation."""
+        self.horizon: Place = (0, 0)
+        """All changes from here on are kept."""
+        self.in_runs = False
+        """Whether the cluster is at version :data:`RUNS_SINCE` or later."""
+        self.named: Callable[[Iterable[str]], None] | None = None
+        """Is called with the names of each change."""
+        self._kept_max = limits.changes_kept_max
+        self._digest = digest
+        self._bound: list[Bound] = []
+        """The open run of the current entry."""
+        self._bound_at = 0
+        self._stored: list[StoredRow] = []
+        self._hashes: list[int] = []
+        """The hashes in the digest. The newest changes are reported later
+        (:class:`~tracker_raft.machine.snapshot.digest.Part`)."""
+        self._start = 0
+        """Items at the start of the list that are dropped but not yet removed."""
+        self._count = 0
+        self._pack = msgpack.Packer(use_bin_type=True).pack
+        digest.join(self)
+
+    def __len__(self) -> int:
+        return self._count
+
+    # -- writes -----------------------------------------------------------------------------------
+
+    def published(
+        self, names: Iterable[str], packed: Iterable[bytes], positions: Iterable[int]
+    ) -> None:
+        """Record the publishing of new names, the most frequent change.
+
+        ``packed``: the record of each name; ``positions``: of the operations in the current entry.
+        """
+        self._bound_at = self.place[0]
+        self._bound += zip(positions, names, packed, strict=True)
+        if self.named is not None:
+            self.named(names)
+
+    def note(self, name: str, before: Sequence[Version], after: Sequence[Version]) -> None:
+        """Record that the current operation replaced ``before``, the versions of ``name``, by
+        ``after``."""
+        newest = after[-1].version if after else 0
+        dropped: list[int] = []
+        if newest > (before[-1].version if before else 0):
+            kind, version = (REPLACED if before else PUBLISHED), after[-1]
+            if len(after) <= len(before):
+                left = {one.version: None for one in after}
+                dropped = [one.version for one in before if one.version not in left]
+        elif after:
+            left = {one.version: None for one in after}
+            kind, version = VERSION_REMOVED, next(r for r in before if r.version not in left)
+        else:
+            kind, version = REMOVED, before[-1]
+        *others, last = dropped or (0,)
+        self._note(name, (kind, newest, last), version, "", others)
+
+    def tagged(self, kind: str, newest: int, record: FileRecord, tag: str) -> None:
+        """Record that ``tag`` was set to ``record`` or removed, by ``kind``. ``newest``: the newest
+        version of the name."""
+        numbers = record.size, record.manifest_bytes, record.piece_bytes
+        labels = record.owner, record.group
+        version = Version(record.version, record.content, *numbers, *labels, record.signature)
+        self._note(record.name, (kind, newest, 0), version, tag)
+
+    def _note(
+        self,
+        name: str,
+        what: tuple[str, int, int],
+        version: Version,
+        tag: str = "",
+        others: Sequence[int] = (),
+    ) -> None:
+        """``what``: the kind, the newest version, and the one that was dropped."""
+        self._end_run()
+        self._store((*self.place, name, self._packed(what, version, tag, others)), 1)
+        if self.named is not None:
+            self.named((name,))
+
+    def _packed(
+        self,
+        what: tuple[str, int, int],
+        version: Version,
+        tag: str = "",
+        others: Sequence[int] = (),
+    ) -> bytes:
+        end: tuple[Any, ...] = (tag, tuple(others), version.signature)
+        while end and end[-1] == _ENDS[len(end) - 1]:
+            end = end[:-1]
+        data: bytes = self._pack((*what, *version[:UNSIGNED], *end))
+        return data
+
+    def _store(self, stored: StoredRow, count: int) -> None:
+        self._stored.append(stored)
+        self._count += count
+
+    def _end_run(self) -> None:
+        bound, self._bound = self._bound, []
+        if not self.in_runs:
+            for position, name, packed in bound:
+                (version,) = naming.unpack(packed).kept
+                alone = self._packed((PUBLISHED, version.version, 0), version)
+                self._store((self._bound_at, position, name, alone), 1)
+            return
+        for start in range(0, len(bound), RUN_MAX):
+            run = tuple(bound[start : start + RUN_MAX])
+            self._store((self._bound_at, run[0][0], "", run), len(run))
+
+    def trim(self) -> None:
+        """Drop old changes. Called at the end of each entry."""
+        self._end_run()
+        if len(self._stored) - len(self._hashes) >= WAITING_MAX:
+            self.settle()
+        if self._count <= self._kept_max:
+            return
+        end = self._start
+        while self._count - _size(self._stored[end]) >= self._kept_max:
+            self._count -= _size(self._stored[end])
+            end += 1
+        if end == self._start:
+            return
+        if end > len(self._hashes):
+            self.settle()
+        oldest = self._stored[self._start : end]
+        self._digest.remove_many(self._hashes[self._start : end], map(self._item, oldest))
+        self.horizon = oldest[-1][0], _last_position(oldest[-1]) + 1
+        self._start = end
+        if self._start >= _LUMP:
+            del self._stored[: self._start]
+            del self._hashes[: self._start]
+            self._start = 0
+
+    def settle(self) -> None:
+        """Report the newest changes to the digest."""
+        new = self._stored[len(self._hashes) :]
+        self._hashes += self._digest.insert_many([self._item(stored) for stored in new])
+
+    def _item(self, stored: StoredRow) -> Item:
+        return ("change", *self._row(stored))
+
+    def _row(self, stored: StoredRow) -> Row:
+        index, position, name, rest = stored
+        if isinstance(rest, tuple):
+            rest = self._pack(rest)
+        return index, position, name, rest
+
+    # -- reads ------------------------------------------------------------------------------------
+
+    def since(self, place: Place) -> Iterator[RawChange]:
+        """The changes from ``place`` on, oldest first. None may be added during the iteration."""
+        stored = self._stored
+        for at in range(self._find(place), len(stored)):
+            index, position, name, rest = stored[at]
+            if not isinstance(rest, tuple):
+                yield index, position, name, rest
+                continue
+            if (index, position) < place:
+                rest = tuple(bound for bound in rest if (index, bound[0]) >= place)
+            for position, one, packed in rest:
+                yield index, position, one, (packed,)
+
+    def newest(self, limit: int) -> list[RawChange]:
+        """The last changes, newest first."""
+        found: list[RawChange] = []
+        for at in range(len(self._stored) - 1, self._start - 1, -1):
+            index, position, name, rest = self._stored[at]
+            if isinstance(rest, tuple):
+                last = rest[-limit:]
+                found += [(index, at, one, (packed,)) for at, one, packed in reversed(last)]
+            else:
+                found.append((index, position, name, rest))
+            if len(found) >= limit:
+                break
+        return found[:limit]
+
+    def _find(self, place: Place) -> int:
+        """The list index of the first change from ``place`` on, which may be inside a run."""
+        at = bisect_left(self._stored, place, lo=self._start, key=_place)
+        if at > self._start:
+            before = self._stored[at - 1]
+            if (before[0], _last_position(before)) >= place:
+                return at - 1
+        return at
+
+    def read(
+        self, prefix: str, place: Place, limit: int, sees: Callable[[str], bool] | None = None
+    ) -> tuple[list[RawChange], Place | None]:
+        """Up to ``limit`` changes of names with ``prefix`` from ``place`` on, oldest first, and the
+        place to continue from; None: there are no more.
+
+        ``sees``: leave other names out. Examines at most :data:`LOOKS_MAX` changes, so it may
+        return none and a place to continue. Raises :class:`Compacted`.
+        """
+        if place < self.horizon:
+            oldest = self.horizon[0] + 1
+            raise Compacted(
+                f"changes from {place[0]}.{place[1]} on were requested, but those before entry "
+                f"{oldest} are no longer kept. List the files again, then watch from the entry "
+                f"after that of the listing",
+                oldest=oldest,
+            )
+        found: list[RawChange] = []
+        for looked, change in enumerate(self.since(place)):
+            if looked == LOOKS_MAX:
+                return found, change[:2]
+            if change[2].startswith(prefix) and (sees is None or sees(change[2])):
+                if len(found) == limit:
+                    return found, change[:2]
+                found.append(change)
+        return found, None
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``changes``: (index, position, name, rest) in the order of the log."""
+        return (Table("changes", "change", lambda item: (item[1], item[2]), self._rows_after),)
+
+    def _rows_after(self, key: Place | None) -> Iterator[tuple[Place, Row]]:
+        place = (0, 0) if key is None else (key[0], key[1] + 1)
+        start = bisect_left(self._stored, place, lo=self._start, key=_place)
+        for at in range(start, len(self._stored)):
+            stored = self._stored[at]
+            yield _place(stored), self._row(stored)
+
+    def load(self, rows: Iterable[tuple[int, int, str, bytes]]) -> None:
+        """Load rows of a snapshot. Raises ``ValueError`` for changes out of order: the next
+        snapshot would return to the same ones for ever."""
+        for index, position, name, packed in rows:
+            if self._stored and _place(self._stored[-1]) >= (index, position):
+                raise ValueError(f"change {index}.{position} is out of order")
+            if name:
+                self._store((index, position, name, packed), 1)
+            else:
+                run = msgpack.unpackb(packed, use_list=False)
+                self._store((index, position, name, run), len(run))
+        self.settle()
+
+
+def _size(stored: StoredRow) -> int:
+    return len(stored[3]) if isinstance(stored[3], tuple) else 1
+
+
+def _last_position(stored: StoredRow) -> int:
+    return stored[3][-1][0] if isinstance(stored[3], tuple) else stored[1]
+
+
+def unpack(kept: RawChange) -> Change:
+    """Decode a change."""
+    index, position, name, rest = kept
+    if not isinstance(rest, bytes):
+        first = naming.unpack(rest[0]).record(name, None)
+        return Change(index, position, PUBLISHED, first, first.version, 0)
+    fields: tuple[Any, ...] = msgpack.unpackb(rest, use_list=False)
+    kind, newest, dropped, *more = fields
+    tag, others, signature = [*more[UNSIGNED:], *_ENDS[len(more) - UNSIGNED :]]
+    record: list[Any] = [*more[:UNSIGNED], (), 0, signature]
+    return Change(index, position, kind, FileRecord(name, *record), newest, dropped, tag, others)

@@ -1,0 +1,477 @@
+"""Names that are bound to an origin and not published yet, and who reads which part of it. Pure.
+
+Rules
+-----
+* A binding ends when its name is published or unbound. What was read so far is also forgotten when
+  nobody has worked on it for ``origin_idle_ms`` and no peer serves it.
+* A part has one reader at a time. The tracker chooses the lowest one that is free, so the parts
+  with a row are always the first ones. A claim ends with its lease, which needs no timer: the next
+  claim finds that out.
+* The hashes of a part only grow. A changed origin drops all of them, and the next claimant
+  describes it anew. ``revision`` never goes back, so readers notice both.
+* A part that no peer has any more is read again with the hashes that are known, but not before the
+  time of a lease has passed since somebody read it.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from sortedcontainers import SortedDict
+
+from tracker_raft.config import MachineLimits
+from tracker_raft.errors import Conflict, LimitReached, NotFound
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.protocol.entries import LoggedOperation
+from tracker_raft.protocol.fields import CONTENT_ID_BYTES
+from tracker_raft.protocol.origins import (
+    BindOrigin,
+    ClaimPart,
+    DescribeOrigin,
+    Origins,
+    ReadOrigin,
+    ReleasePart,
+    ReportPart,
+)
+
+DESCRIPTION: Final = 0
+"""The part whose claimant describes the origin."""
+PAGE_BYTES: Final = 256 * 1024
+"""Hashes in one reply, and the rest of the last part."""
+USED_STEP_MS: Final = 60_000
+"""The time of the last use is this exact."""
+
+
+def not_bound(name: str) -> NotFound:
+    """The refusal for a name without an origin, and for one that the caller may not see."""
+    return NotFound(f"{name!r} is not bound to an origin, or is published by now")
+
+
+class OriginRow(NamedTuple):
+    """A row of ``origins``."""
+
+    name: str
+    url: str
+    sha256: bytes
+    readers: int
+    bytes_s: int
+    used_ms: int
+    fence: int = 0
+    """Of the last claim."""
+    revision: int = 0
+    """Counts the changes of parts."""
+    reason: str = ""
+    """Why the last reader gave up; empty: it did not."""
+    draft: bytes = b""
+    """Empty until the origin is described."""
+    manifest_bytes: int = 0
+    size: int = 0
+    pieces: int = 0
+    part_pieces: int = 1
+    in_order: bool = False
+    """One peer reads all parts in order."""
+
+    @property
+    def parts(self) -> int:
+        return -(-self.pieces // self.part_pieces)
+
+    def pieces_of(self, part: int) -> int:
+        return min(self.part_pieces, self.pieces - (part - 1) * self.part_pieces)
+
+
+class PartRow(NamedTuple):
+    """A row of ``origin_parts`` after its name and number."""
+
+    revision: int = 0
+    """That of the origin when its hashes changed."""
+    hashes: bytes = b""
+    fence: int = 0
+    peer: str = ""
+    """Who reads it; empty: nobody."""
+    ends_ms: int = 0
+    """When the claim ends. Without a reader: until then the part is not given away as lost."""
+
+    @property
+    def known(self) -> int:
+        """Pieces with a hash."""
+        return len(self.hashes) // CONTENT_ID_BYTES
+
+
+class _Bound:
+    """One origin with its parts."""
+
+    def __init__(self, origin: OriginRow) -> None:
+        self.origin = origin
+        self.parts: SortedDict[int, PartRow] = SortedDict()
+        self.open: SortedDict[int, None] = SortedDict()
+        """Parts that lack hashes or have a reader: a few more than ``readers`` at most."""
+        self.changes: SortedDict[int, int] = SortedDict()
+        """Parts with hashes, by revision."""
+        self.known = 0
+        """Pieces with a hash."""
+
+    def put(self, part: int, row: PartRow) -> None:
+        self.parts[part] = row
+        self.known += row.known
+        if row.revision:
+            self.changes[row.revision] = part
+        if row.peer or not self.is_complete(part):
+            self.open[part] = None
+
+    def pop(self, part: int) -> PartRow:
+        row: PartRow = self.parts.pop(part)
+        self.known -= row.known
+        self.changes.pop(row.revision, None)
+        self.open.pop(part, None)
+        return row
+
+    def is_complete(self, part: int) -> bool:
+        return part != DESCRIPTION and self.parts[part].known == self.origin.pieces_of(part)
+
+    def read_now(self, now_ms: int) -> list[int]:
+        """The parts with a valid claim."""
+        return [n for n in self.open if self.parts[n].peer and self.parts[n].ends_ms > now_ms]
+
+    def free_part(self, now_ms: int, lost: int = 0) -> int | None:
+        """The next part to read, or ``lost`` if nobody reads that; None: there is none now."""
+        taken, origin = self.read_now(now_ms), self.origin
+        if len(taken) >= (1 if origin.in_order else origin.readers):
+            return None
+        if not origin.draft:
+            return None if taken else DESCRIPTION
+        if lost in self.parts:
+            return None if self.parts[lost].ends_ms > now_ms else lost
+        begun = (n for n in self.open if n not in taken and not self.is_complete(n))
+        if (part := next(begun, None)) is not None:
+            return int(part)
+        return len(self.parts) + 1 if len(self.parts) < origin.parts else None
+
+
+class OriginTable:
+    """All bindings. A method that raises has changed nothing."""
+
+    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+        self._limits = limits
+        self._digest = digest
+        self._bound: dict[str, _Bound] = {}
+        self._used: list[tuple[int, str]] = []
+        """A heap with (used_ms, name) of each origin with a draft, and outdated pairs."""
+        self._drafts: dict[bytes, dict[str, None]] = {}
+        """The names of each draft."""
+        self._pieces = 0
+        """Of all drafts."""
+
+    def __len__(self) -> int:
+        return len(self._bound)
+
+    # -- bindings ---------------------------------------------------------------------------------
+
+    def bind(self, wanted: BindOrigin, now_ms: int, *, published: bool) -> dict[str, Any]:
+        """``published``: whether the name has a version. Raises :class:`Conflict` or
+        :class:`LimitReached`."""
+        name = wanted.name
+        new = OriginRow(name, wanted.url, wanted.sha256, wanted.readers, wanted.bytes_s, now_ms)
+        if published:
+            raise Conflict(
+                f"{name!r} is published; nothing was bound. Remove it first, or bind another name"
+            )
+        if (known := self._bound.get(name)) is not None:
+            if known.origin[:5] == new[:5]:
+                return {"created": False}
+            raise Conflict(
+                f"{name!r} is bound to {known.origin.url}, or with other settings; nothing was "
+                f"done. Unbind it first (p2p-cluster rm)"
+            )
+        if len(self._bound) >= self._limits.origins_max:
+            raise LimitReached(
+                f"{len(self._bound)} names with an origin, limit {self._limits.origins_max}; "
+                f"nothing was bound"
+            )
+        self._put(new)
+        return {"created": True}
+
+    def unbind(self, name: str) -> None:
+        """Raises :class:`NotFound`."""
+        self._of(name)
+        self.forget(name)
+
+    def forget(self, name: str) -> None:
+        """The name was published or unbound; no effect without an origin."""
+        if name in self._bound:
+            self._drop_parts(name)
+            self._take_out(name)
+            del self._bound[name]
+
+    def concern(self, publishes: Iterable[LoggedOperation]) -> bool:
+        """Whether any of these publishes, which are arrays, is of a bound name."""
+        names: Iterable[Any] = (body[1] for *_, body in publishes)  # type: ignore[index]
+        return any(type(name) is str and name in self._bound for name in names)
+
+    # -- reading ----------------------------------------------------------------------------------
+
+    def claim(
+        self, wanted: ClaimPart, now_ms: int, is_served: Callable[[bytes], bool]
+    ) -> dict[str, Any]:
+        """``is_served``: whether any peer has pieces of a content. Raises :class:`NotFound`."""
+        self._forget_idle(now_ms, is_served)
+        bound = self._of(wanted.name)
+        if wanted.draft != bound.origin.draft:
+            return {"fence": 0}
+        if bound.origin.in_order:
+            self._end_claims(bound, wanted.peer, now_ms)
+        part = bound.free_part(now_ms, wanted.lost)
+        if part is None:
+            return {"fence": 0}
+        fence = bound.origin.fence + 1
+        self._change(bound, fence=fence, used_ms=now_ms)
+        ends_ms = now_ms + self._limits.origin_claim_ms
+        before: PartRow = bound.parts.get(part, PartRow())
+        new = before._replace(fence=fence, peer=wanted.peer, ends_ms=ends_ms)
+        self._put_part(bound, part, new)
+        return {"fence": fence, "part": part, "done": before.known, **self._terms(bound, now_ms)}
+
+    def describe(self, wanted: DescribeOrigin, now_ms: int) -> None:
+        """Raises :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
+        bound = self._claimed(wanted.name, DESCRIPTION, wanted.fence, wanted.peer)
+        if self._pieces + wanted.pieces > self._limits.origin_pieces_max:
+            raise LimitReached(
+                f"{wanted.pieces} pieces to read, and {self._pieces} of other origins; limit "
+                f"{self._limits.origin_pieces_max}. Try again when those are published"
+            )
+        self._drop_part(bound, DESCRIPTION)
+        self._change(
+            bound,
+            used_ms=now_ms,
+            revision=bound.origin.revision + 1,
+            reason="",
+            draft=wanted.draft,
+            manifest_bytes=wanted.manifest_bytes,
+            size=wanted.size,
+            pieces=wanted.pieces,
+            part_pieces=wanted.part_pieces,
+            in_order=wanted.in_order,
+        )
+
+    def report(self, wanted: ReportPart, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound` or :class:`Conflict`."""
+        bound = self._claimed(wanted.name, wanted.part, wanted.fence, wanted.peer)
+        part: PartRow = bound.parts[wanted.part]
+        if wanted.hashes:
+            added = len(wanted.hashes) // CONTENT_ID_BYTES
+            room = bound.origin.pieces_of(wanted.part) if wanted.part else 0
+            if wanted.done != part.known or part.known + added > room:
+                raise Conflict(
+                    f"{added} pieces after {wanted.done} of part {wanted.part}, which has {room} "
+                    f"and {part.known} known ones; nothing was recorded"
+                )
+            revision = bound.origin.revision + 1
+            self._change(bound, revision=revision, used_ms=now_ms, reason="")
+            part = part._replace(revision=revision, hashes=part.hashes + wanted.hashes)
+        ends_ms = now_ms + self._limits.origin_claim_ms
+        self._put_part(bound, wanted.part, part._replace(ends_ms=ends_ms))
+        # Who reads in order keeps its place until it claims the next part.
+        if wanted.hashes and bound.is_complete(wanted.part) and not bound.origin.in_order:
+            self._end_claim(bound, wanted.part, now_ms)
+        return self._terms(bound, now_ms)
+
+    def release(self, wanted: ReleasePart, now_ms: int) -> None:
+        """Raises :class:`NotFound` or :class:`Conflict`."""
+        bound = self._claimed(wanted.name, wanted.part, wanted.fence, wanted.peer)
+        if wanted.changed:
+            self._drop_parts(wanted.name)
+        elif wanted.part == DESCRIPTION:
+            self._drop_part(bound, DESCRIPTION)
+        else:
+            self._end_claim(bound, wanted.part, now_ms)
+        if wanted.reason:
+            self._change(bound, used_ms=now_ms, reason=wanted.reason)
+
+    def _end_claims(self, bound: _Bound, peer: str, now_ms: int) -> None:
+        """End the claims of ``peer`` on parts that are complete."""
+        for part in [*bound.open]:
+            if bound.parts[part].peer == peer and bound.is_complete(part):
+                self._end_claim(bound, part, now_ms)
+
+    def _end_claim(self, bound: _Bound, part: int, now_ms: int) -> None:
+        """The part is not lost yet: who read it may still be unknown to the others."""
+        ends_ms = now_ms + self._limits.origin_claim_ms
+        self._put_part(bound, part, bound.parts[part]._replace(peer="", ends_ms=ends_ms))
+
+    def _terms(self, bound: _Bound, now_ms: int) -> dict[str, Any]:
+        """How long a claim lasts, and how fast its part may be read."""
+        rate = bound.origin.bytes_s
+        share = max(rate // max(len(bound.read_now(now_ms)), 1), 1) if rate else 0
+        return {"lease_ms": self._limits.origin_claim_ms, "bytes_s": share}
+
+    def _of(self, name: str) -> _Bound:
+        bound = self._bound.get(name)
+        if bound is None:
+            raise not_bound(name)
+        return bound
+
+    def _claimed(self, name: str, part: int, fence: int, peer: str) -> _Bound:
+        """Raise :class:`Conflict` unless this is the last claim of the part. One whose lease is
+        over still counts until somebody else claims the part."""
+        bound = self._of(name)
+        found = bound.parts.get(part, PartRow())
+        if (found.fence, found.peer) != (fence, peer):
+            raise Conflict(
+                f"part {part} of {name!r} is not claimed with number {fence} any more; nothing was "
+                f"recorded"
+            )
+        return bound
+
+    def _forget_idle(self, now_ms: int, is_served: Callable[[bytes], bool]) -> None:
+        """Look at the origin that was used longest ago."""
+        while self._used and self._used[0][0] + self._limits.origin_idle_ms <= now_ms:
+            used_ms, name = heapq.heappop(self._used)
+            bound = self._bound.get(name)
+            if bound is None or not bound.origin.draft or bound.origin.used_ms != used_ms:
+                continue
+            if not is_served(bound.origin.draft):
+                self._drop_parts(name)
+            self._take_out(name)
+            self._put(bound.origin._replace(used_ms=now_ms))
+            return
+
+    # -- steps that keep tables and digest consistent ---------------------------------------------
+
+    def _change(self, bound: _Bound, *, used_ms: int | None = None, **fields: Any) -> None:
+        if used_ms is not None and used_ms - bound.origin.used_ms >= USED_STEP_MS:
+            fields["used_ms"] = used_ms
+        if fields:
+            self._take_out(bound.origin.name)
+            self._put(bound.origin._replace(**fields))
+
+    def _put(self, origin: OriginRow) -> None:
+        bound = self._bound.get(origin.name)
+        if bound is None:
+            bound = self._bound[origin.name] = _Bound(origin)
+        before, bound.origin = bound.origin, origin
+        self._digest.add("origin", *origin)
+        if origin.draft:
+            if before is origin or (before.draft, before.used_ms) != (origin.draft, origin.used_ms):
+                heapq.heappush(self._used, (origin.used_ms, origin.name))
+            self._drafts.setdefault(origin.draft, {})[origin.name] = None
+            self._pieces += origin.pieces
+
+    def _take_out(self, name: str) -> None:
+        origin = self._bound[name].origin
+        self._digest.remove("origin", *origin)
+        if origin.draft:
+            self._pieces -= origin.pieces
+            del self._drafts[origin.draft][name]
+            if not self._drafts[origin.draft]:
+                del self._drafts[origin.draft]
+
+    def _drop_parts(self, name: str) -> None:
+        """Forget the description and what was read."""
+        bound = self._bound[name]
+        for part in [*bound.parts]:
+            self._drop_part(bound, part)
+        none = OriginRow._field_defaults
+        described = "draft", "manifest_bytes", "size", "pieces", "part_pieces", "in_order"
+        fields = {field: none[field] for field in described}
+        self._change(bound, revision=bound.origin.revision + 1, **fields)
+
+    def _put_part(self, bound: _Bound, part: int, row: PartRow) -> None:
+        if part in bound.parts:
+            self._drop_part(bound, part)
+        bound.put(part, row)
+        self._digest.add("origin_part", bound.origin.name, part, *row)
+
+    def _drop_part(self, bound: _Bound, part: int) -> None:
+        self._digest.remove("origin_part", bound.origin.name, part, *bound.pop(part))
+
+    # -- reads ------------------------------------------------------------------------------------
+
+    def names_of(self, draft: bytes) -> Sequence[str]:
+        """The names whose files have this draft."""
+        return (*self._drafts.get(draft, ()),)
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._bound
+
+    def read(self, wanted: ReadOrigin, now_ms: int) -> dict[str, Any]:
+        """The reply to ``origin``. Raises :class:`NotFound`."""
+        bound = self._of(wanted.name)
+        parts, revision, size = [], wanted.after, 0
+        for changed in bound.changes.irange(wanted.after, inclusive=(False, True)):
+            if size >= PAGE_BYTES:
+                break
+            revision, part = changed, bound.changes[changed]
+            parts.append([part, bound.parts[part].hashes])
+            size += len(parts[-1][1])
+        shown, is_free = self._shown(bound), bound.free_part(now_ms) is not None
+        return {"origin": shown, "parts": parts, "revision": revision, "free": is_free}
+
+    def explain(self, name: str, rollout: dict[str, Any]) -> dict[str, Any]:
+        """Add to the reply to ``rollout`` why the hosts have nothing of a bound name."""
+        if (bound := self._bound.get(name)) is not None:
+            for host in rollout["hosts"]:
+                host["message"] = host["message"] or bound.origin.reason
+        return rollout
+
+    def page(self, wanted: Origins, sees: Callable[[str], bool] | None) -> dict[str, Any]:
+        """The reply to ``origins``. ``sees``: leave other names out; None: all are seen."""
+        rows: list[dict[str, Any]] = []
+        for name in self._names_after(wanted.after):
+            if not name.startswith(wanted.prefix) or (sees is not None and not sees(name)):
+                continue
+            if len(rows) == wanted.limit:
+                return {"origins": rows, "more": True}
+            rows.append(self._shown(self._bound[name]))
+        return {"origins": rows, "more": False}
+
+    def _names_after(self, name: str | None) -> list[str]:
+        """In order. They are few, and rarely read."""
+        return sorted(found for found in self._bound if name is None or found > name)
+
+    def _shown(self, bound: _Bound) -> dict[str, Any]:
+        hidden = ("used_ms", "fence", "revision")
+        row = {key: value for key, value in bound.origin._asdict().items() if key not in hidden}
+        return {**row, "known": bound.known}
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``origins``: the fields of :class:`OriginRow`, by name. ``origin_parts``: name, number
+        and the fields of :class:`PartRow`, in that order."""
+        return (
+            Table("origins", "origin", lambda item: item[1], self._rows_after),
+            Table("origin_parts", "origin_part", lambda item: item[1:3], self._parts_after),
+        )
+
+    def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
+        for found in self._names_after(name):
+            yield found, self._bound[found].origin
+
+    def _parts_after(self, key: tuple[str, int] | None) -> Iterator[tuple[Any, Row | None]]:
+        """A placeholder precedes the parts of each origin, because most have none."""
+        name, after = key or (None, -1)
+        if name in self._bound:
+            yield from self._parts_of(name, after)
+        for found in self._names_after(name):
+            yield (found, -1), None
+            yield from self._parts_of(found, -1)
+
+    def _parts_of(self, name: str, after: int) -> Iterator[tuple[Any, Row]]:
+        parts = self._bound[name].parts
+        for part in parts.irange(after, inclusive=(False, True)):
+            yield (name, part), (name, part, *parts[part])
+
+    def load(self, rows: Iterable[Iterable[Any]]) -> None:
+        for row in rows:
+            self._put(OriginRow(*row))
+
+    def load_parts(self, rows: Iterable[Sequence[Any]]) -> None:
+        """After the origins. Raises KeyError for a part without one."""
+        for name, part, *row in rows:
+            self._put_part(self._bound[name], part, PartRow(*row))
+
+    def load_bindings(self, rows: Iterable[Sequence[Any]]) -> None:
+        """Load rows of ``origins`` without what was read so far."""
+        self.load(row[:6] for row in rows)

@@ -1,0 +1,256 @@
+"""The record of one name: its versions and tags, packed into one byte string. Pure.
+
+Rules
+-----
+* The bytes are the msgpack of ``(highest version, (version, ...))``, and for a name with tags of
+  ``(highest version, (version, ...), (tag, ...))``. Each tag is a pair (tag, version), sorted by
+  tag. A name without tags has the same bytes as in releases before tags.
+* A signed version has its signature as one more field. Signed statements about tags, and about
+  which version is the newest, follow the tags: ``(..., (tag, ...), (pointer, ...))``. Each pointer
+  is a pair (tag, signature), sorted by tag; an empty tag means the newest version.
+* A version that a key published has its account (:mod:`~machine.access.accounts`) after the
+  signature, which is then there also if it is empty.
+* A tag always refers to a kept version. Removing a version removes its tags, and versions with a
+  tag are never dropped automatically.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+import msgpack
+
+from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, Outdated
+from tracker_raft.protocol.commands import FileRecord, NewFile, Publish, Tag, Untag
+from tracker_raft.protocol.signatures import time_of, version_of
+
+Tags = tuple[tuple[str, int], ...]
+"""Pairs of tag and version, sorted by tag."""
+Pointers = tuple[tuple[str, bytes], ...]
+"""Pairs of tag and signature, sorted by tag. An empty tag means the newest version."""
+UNSIGNED: Final = 7
+"""Fields of a version without a signature."""
+ACCOUNT_AT: Final = 8
+"""The place of the account among them."""
+
+
+NewName = tuple[str, bytes, int, int, int, str, str, bytes]
+"""The fields of the publish of a new name, without ``replace``."""
+
+
+def fields_of(wanted: Publish | NewFile, signature: bytes) -> NewName:
+    numbers = wanted.size, wanted.manifest_bytes, wanted.piece_bytes
+    return (wanted.name, wanted.content, *numbers, wanted.owner, wanted.group, signature)
+
+
+def bound(file: NewName) -> dict[str, Any]:
+    """The ``ok`` map of the reply to a publish of the new name ``file``."""
+    name, content, size, manifest_bytes, piece_bytes, owner, group, signature = file
+    numbers = size, manifest_bytes, piece_bytes
+    return {"file": _to_wire(name, 1, content, *numbers, owner, group, signature), "created": True}
+
+
+class Version(NamedTuple):
+    """One version of a name, as packed. Publishing a further version unpacks up to 16, so this is a
+    tuple and not a record."""
+
+    version: int
+    content: bytes
+    size: int
+    manifest_bytes: int
+    piece_bytes: int
+    owner: str
+    group: str
+    signature: bytes = b""
+    account: bytes = b""
+    """Of the key that published it; empty: it had none."""
+
+    def record(self, name: str, tags: Tags, pointer: bytes = b"") -> FileRecord:
+        fields: list[Any] = [*self[:UNSIGNED], tags, 0, self.signature, pointer]
+        return FileRecord(name, *fields)
+
+    @property
+    def row(self) -> tuple[Any, ...]:
+        """As packed."""
+        return row_of(self[:UNSIGNED], self.signature, self.account)
+
+
+def row_of(fields: tuple[Any, ...], signature: bytes, account: bytes) -> tuple[Any, ...]:
+    """A version as packed. ``fields``: the others."""
+    if account:
+        return (*fields, signature, account)
+    return (*fields, signature) if signature else fields
+
+
+class VersionHistory(NamedTuple):
+    """The versions and tags of a name; empty for a name that is not bound."""
+
+    highest: int = 0
+    """The highest version number used so far."""
+    kept: Sequence[Version] = ()
+    """The versions kept, oldest first."""
+    tags: Tags = ()
+    pointers: Pointers = ()
+
+    def pointer(self, tag: str = "") -> bytes:
+        """The signed statement where ``tag`` points; empty: there is none."""
+        return next((data for word, data in self.pointers if word == tag), b"")
+
+    @property
+    def signed_ms(self) -> int:
+        """The time of the newest signed statement which version is the newest; 0: none."""
+        newest = self.kept[-1].signature if self.kept else b""
+        return max(time_of(newest), time_of(self.pointer()))
+
+    def with_pointers(self, changed: Mapping[str, bytes]) -> VersionHistory:
+        """With these pointers, where empty ones are removed, as are those of missing tags."""
+        left = {**dict(self.pointers), **changed}
+        tags = {"": 0, **dict(self.tags)}
+        pointers = sorted((tag, data) for tag, data in left.items() if data and tag in tags)
+        return self._replace(pointers=tuple(pointers))
+
+    def tagged(self, tag: str) -> int:
+        """The version that ``tag`` refers to; 0: there is no such tag."""
+        return next((version for word, version in self.tags if word == tag), 0)
+
+    def record(self, name: str, wanted: int | str | None) -> FileRecord:
+        """The version with this number or tag; None: the newest. Raises :class:`NotFound`."""
+        version = self.tagged(wanted) if isinstance(wanted, str) else wanted
+        pointer = b"" if isinstance(wanted, int) else self.pointer(wanted or "")
+        for one in reversed(self.kept):
+            if version is None or one.version == version:
+                return one.record(name, self.tags, pointer)
+        raise not_found(name, wanted, self)
+
+
+def unpack(packed: bytes) -> VersionHistory:
+    highest, rows, *more = msgpack.unpackb(packed)
+    kept = [Version(*row) for row in rows]
+    return VersionHistory(highest, kept, *(tuple(map(tuple, pairs)) for pairs in more))
+
+
+def newest_to_wire(name: str, packed: bytes) -> dict[str, Any]:
+    """The newest version as :meth:`FileRecord.to_wire` returns it, without making a record: a
+    listing has up to 1,000."""
+    _, rows, *more = msgpack.unpackb(packed)
+    record = _to_wire(name, *rows[-1])
+    if more and more[0]:
+        record["tags"] = dict(more[0])
+    return record
+
+
+def holding_to_wire(name: str, packed: bytes, content: bytes) -> list[dict[str, Any]]:
+    """The versions with ``content`` in the same form, without tags."""
+    rows = msgpack.unpackb(packed)[1]
+    return [_to_wire(name, *row) for row in rows if row[1] == content]
+
+
+def _to_wire(
+    name: str,
+    version: int,
+    content: bytes,
+    size: int,
+    manifest_bytes: int,
+    piece_bytes: int,
+    owner: str,
+    group: str,
+    signature: bytes = b"",
+    account: bytes = b"",  # not for clients
+) -> dict[str, Any]:
+    record = {
+        "name": name,
+        "version": version,
+        "content": content,
+        "size": size,
+        "manifest_bytes": manifest_bytes,
+        "piece_bytes": piece_bytes,
+        "owner": owner,
+        "group": group,
+    }
+    if signature:
+        record["signature"] = signature
+    return record
+
+
+def to_pack(history: VersionHistory) -> tuple[object, ...]:
+    """The value to pack for a history."""
+    highest, kept, tags, pointers = history
+    rows = [one.row for one in kept]
+    if pointers:
+        return highest, rows, tags, pointers
+    return (highest, rows, tags) if tags else (highest, rows)
+
+
+def versions_to_keep(
+    name: str, history: VersionHistory, kept_max: int, wanted: int
+) -> Sequence[Version]:
+    """The present versions that are kept when a new one is published.
+
+    ``wanted``: untagged versions to keep by the retention policy, including the new one; 0: all.
+    With ``kept_max`` versions the oldest untagged one is dropped. Raises :class:`LimitReached` if
+    all have tags.
+    """
+    kept = history.kept
+    if len(kept) < (wanted or kept_max):
+        return kept
+    tagged = dict.fromkeys(version for _, version in history.tags)
+    if wanted:
+        newest = len(kept) + 1 - wanted
+        kept = [one for at, one in enumerate(kept) if at >= newest or one.version in tagged]
+        if len(kept) < kept_max:
+            return kept
+    for at, record in enumerate(kept):
+        if record.version not in tagged:
+            return [*kept[:at], *kept[at + 1 :]]
+    raise LimitReached(
+        f"{name!r} has {len(kept)} versions, limit {kept_max}, and all of them have tags; "
+        f"nothing was changed. Remove a tag or a version first"
+    )
+
+
+def not_found(name: str, wanted: int | str | None, history: VersionHistory) -> NotFound:
+    if wanted is None or not history.kept:
+        return NotFound(f"no file is named {name!r}")
+    if isinstance(wanted, str):
+        words = ", ".join(tag for tag, _ in history.tags) or "none"
+        return NotFound(f"{name!r} has no tag {wanted!r}; its tags: {words}")
+    numbers = ", ".join(str(record.version) for record in history.kept)
+    return NotFound(f"{name!r} has no version {wanted}; its versions: {numbers}")
+
+
+def require_expected(wanted: Tag | Untag, found: int) -> None:
+    """Raises :class:`Conflict` unless the tag is at the expected version. ``found`` 0: no such
+    tag."""
+    if wanted.expected is not None and wanted.expected != found:
+        raise Conflict(
+            f"{wanted.name}@{wanted.tag} is {f'version {found}' if found else 'no tag'}, expected "
+            f"{f'version {wanted.expected}' if wanted.expected else 'no tag'}; nothing was changed"
+        )
+
+
+def require_next(name: str, signature: bytes, history: VersionHistory) -> None:
+    """Raises :class:`Outdated` if a signature is not for the next version of ``name``."""
+    require_signed(name, signature, history.highest + 1, history.signed_ms)
+
+
+def require_signed(name: str, data: bytes, version: int, after_ms: int) -> None:
+    """Raises :class:`Outdated` if a signature is for another version, or not newer than the last
+    one about the same. An empty one is accepted: it is optional."""
+    if data and (version_of(data) != version or (after_ms and time_of(data) <= after_ms)):
+        raise Outdated(
+            f"{name!r} is signed for version {version_of(data)} at time {time_of(data)}, expected "
+            f"version {version} and a time after {after_ms}; nothing was changed. Sign again"
+        )
+
+
+def require_same(known: Version, wanted: Publish | NewFile) -> None:
+    """Raises :class:`BadRequest` if sizes differ although the content id, which fixes them, is the
+    same."""
+    versioned = f"{wanted.name}@v{known.version}"
+    for what in ("size", "manifest_bytes", "piece_bytes"):
+        if getattr(known, what) != getattr(wanted, what):
+            raise BadRequest(
+                f"{what} is {getattr(wanted, what)}, but {versioned!r} has the same content "
+                f"id with {getattr(known, what)}; the content id fixes it. Nothing was changed"
+            )

@@ -1,0 +1,557 @@
+"""Names and their versions: the permanent half of the tracker's state. Pure.
+
+Rules
+-----
+* A name has versions 1, 2, 3..., of which the newest ``versions_per_name_max`` are kept. A number
+  is never reused while the name exists. Removing the last version removes the name.
+* A new version drops the oldest one without a tag, once there are too many. If the retention policy
+  sets a lower number, it drops all older versions without a tag.
+* Publishing the newest content again changes nothing. Other content needs ``replace``.
+* The content id determines size, manifest length and piece length. A publish with the same id and
+  other values is refused.
+* What each key has published is counted (:mod:`tracker_raft.machine.access.accounts`).
+
+Storage ------- Millions of names must fit in memory and must not slow the garbage collector, which
+scans every object that can refer to others. So the record of a name is **one byte string**
+(:mod:`~machine.names.record`), which the digest hashes and a snapshot stores. The collector
+skips plain dicts of text and bytes (:mod:`tracker_raft.machine.wide_dict`), but not subclasses of
+dict. :mod:`~machine.names.name_index` has the names in order. UTF-8 sorts like code points,
+so byte order and the order of Python strings are the same.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import islice, repeat
+from operator import itemgetter
+from typing import Any, Final
+
+import msgpack
+
+from tracker_raft.config import MachineLimits
+from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
+from tracker_raft.machine.access.accounts import Account, AccountTable
+from tracker_raft.machine.access.namespaces import View
+from tracker_raft.machine.names import record as naming
+from tracker_raft.machine.names.content_index import ContentIndex
+from tracker_raft.machine.names.history import ChangeHistory
+from tracker_raft.machine.names.name_index import NameIndex
+from tracker_raft.machine.names.record import (
+    ACCOUNT_AT,
+    UNSIGNED,
+    NewName,
+    Version,
+    VersionHistory,
+    bound,
+    not_found,
+    row_of,
+    versions_to_keep,
+)
+from tracker_raft.machine.settings import ReplicatedSettings
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.swarm.unseeded import UnseededContents
+from tracker_raft.machine.wide_dict import WideDict, any_in, get_each, set_each
+from tracker_raft.protocol.changes import TAGGED, UNTAGGED, Place
+from tracker_raft.protocol.commands import (
+    FileRecord,
+    List,
+    NewFile,
+    Publish,
+    PublishMany,
+    Remove,
+    Tag,
+    Untag,
+    namespace_of,
+    split_reference,
+    split_version,
+)
+from tracker_raft.protocol.signatures import are_for_first_versions, time_of
+
+Homes = list[dict[str, bytes]]
+"""The dict of each name (:meth:`WideDict.homes`)."""
+
+LOOKUP_FILES_MAX: Final = 1_000
+"""Records in the reply to a look-up by content, like a page of ``list``. A content may have
+millions of names; ``more`` says that some were omitted."""
+
+TAG_BYTES_PAGE_MAX: Final = 96 * 1024
+"""Size of the tags in a page of ``list``, so that the page fits a frame."""
+HIDDEN_LOOKS_MAX: Final = 10_000
+"""Names of one content that are examined for somebody who does not see all. The others are left
+out."""
+_AFTER_SLASH: Final = "0"
+"""The character after ``/`` in the order of names."""
+_TAG_BYTES: Final = 8
+"""Bytes of a tag besides its text, at most."""
+HISTORY_BYTES_PAGE_MAX: Final = 256 * 1024
+"""Size of the records decoded for a page of ``list``, so that a page takes a few milliseconds. That
+is 1,000 names with two versions each, fewer with sixteen."""
+
+
+class Registry:
+    """All names. A method that raises has changed nothing."""
+
+    def __init__(
+        self,
+        limits: MachineLimits,
+        digest: Digest,
+        changes: ChangeHistory,
+        settings: ReplicatedSettings,
+        unseeded: UnseededContents,
+        accounts: AccountTable,
+    ) -> None:
+        self.versions = 0
+        """Versions of all names together."""
+        self._limits = limits
+        self._digest = digest
+        self._changes = changes
+        self._settings = settings
+        self._unseeded = unseeded
+        self.accounts = accounts
+        self._files: WideDict[str, bytes] = WideDict()
+        self._count = 0
+        self._names = NameIndex()
+        self._contents = ContentIndex()
+        self._pack = msgpack.Packer(use_bin_type=True).pack
+
+    def __len__(self) -> int:
+        return self._count
+
+    # -- writes -----------------------------------------------------------------------------------
+
+    def publish(self, wanted: Publish | NewFile, signature: bytes, key: str = "") -> dict[str, Any]:
+        """``key``: of the publisher; empty: it has none. Raises :class:`Conflict`,
+        :class:`LimitReached` or :class:`BadRequest`."""
+        account = self.accounts.of(key)
+        if wanted.name not in self._files:
+            self.accounts.require(account, 1, wanted.size)
+            return self._bind(wanted, signature, account)
+        history = self._check_bound(wanted, signature)
+        newest = history.kept[-1]
+        if newest.content != wanted.content:
+            self.accounts.require(account, newest.account != account.id, wanted.size)
+        self._unseeded.forget(wanted.content)  # the publisher is about to serve it
+        if newest.content == wanted.content:
+            return {"file": newest.record(wanted.name, history.tags).to_wire(), "created": False}
+        version = Version(history.highest + 1, *naming.fields_of(wanted, signature)[1:], account.id)
+        stay = versions_to_keep(wanted.name, history, *self._kept_max())
+        self._replace(wanted.name, history, version.version, [*stay, version])
+        return {"file": version.record(wanted.name, history.tags).to_wire(), "created": True}
+
+    def _kept_max(self) -> tuple[int, int]:
+        return self._limits.versions_per_name_max, self._settings.versions_kept
+
+    def _check_bound(self, wanted: Publish | NewFile, signature: bytes) -> VersionHistory:
+        """The history of a bound name. Raises if ``wanted`` cannot be published under it."""
+        history = self._history(wanted.name)
+        newest = history.kept[-1]
+        if newest.content == wanted.content:
+            naming.require_same(newest, wanted)
+        elif not wanted.replace:
+            raise Conflict(
+                f"{wanted.name!r} is bound to content {newest.content.hex()} as version "
+                f"{newest.version}, not to {wanted.content.hex()}; nothing was changed. "
+                f"Publish with replace to make it the next version"
+            )
+        else:
+            naming.require_next(wanted.name, signature, history)
+            versions_to_keep(wanted.name, history, *self._kept_max())
+        return history
+
+    def _bind(
+        self, wanted: Publish | NewFile, signature: bytes, account: Account
+    ) -> dict[str, Any]:
+        file = naming.fields_of(wanted, signature)
+        naming.require_next(wanted.name, signature, VersionHistory())
+        if not self.is_free(wanted.name):
+            raise LimitReached(
+                f"{self._count} names, limit {self._limits.files_max}; "
+                f"{wanted.name!r} was not published"
+            )
+        self.bind_one(file, self._changes.place[1], account)
+        return bound(file)
+
+    def homes(self, names: Sequence[str]) -> Homes | None:
+        """The dicts for these names, which must differ, as :meth:`bind` takes them. None: a name
+        exists already, or the limit is reached."""
+        if len(names) > self._limits.files_max - self._count:
+            return None
+        homes = self._files.homes(names)
+        return None if any_in(homes, names) else homes
+
+    def is_free(self, name: str) -> bool:
+        """Whether ``name`` is new and the limit is not reached."""
+        return name not in self._files and self._count < self._limits.files_max
+
+    def is_new(self, name: str) -> bool:
+        """Whether ``name`` has no version."""
+        return name not in self._files
+
+    def bind_one(self, file: NewName, position: int, account: Account | None = None) -> None:
+        """Bind one name that :meth:`is_free`. ``account``: of the publisher."""
+        name, content = file[:2]
+        id = b"" if account is None else account.id
+        if account is not None and id:
+            account.names += 1
+            account.size += file[2]
+        row = row_of(file[1:-1], file[-1], id)
+        packed = self._files[name] = self._pack((1, ((1, *row),)))
+        self._digest.add("file", name, packed)
+        self._names.add(name)
+        self._contents.add(content, name)
+        if self._unseeded:
+            self._unseeded.forget(content)
+        self._changes.published((name,), (packed,), (position,))
+        self._count += 1
+        self.versions += 1
+
+    def bind(
+        self,
+        homes: Homes,
+        columns: Sequence[Any],
+        positions: Iterable[int],
+        accounts: Sequence[Account] = (),
+    ) -> None:
+        """Bind new names that have :meth:`homes`.
+
+        This is the most frequent change, so each step handles all names at once. ``columns``: the
+        names and the other fields of :data:`~machine.names.record.NewName`, one sequence per
+        field, without that of the signatures if there are none; ``positions``: of the changes in
+        the current entry; ``accounts``: of the publishers, if the cluster has an identity.
+        """
+        names, contents, *others = columns
+        if accounts:
+            self.accounts.publish(accounts, others[0])
+            if len(columns) == UNSIGNED:
+                others.append(repeat(b""))
+            others.append([one.id for one in accounts])
+        rows: Iterable[tuple[Any, ...]] = zip(repeat(1), contents, *others)
+        if self.accounts.nobody in accounts:  # some have no certificate
+            rows = (row_of(row[:UNSIGNED], *row[UNSIGNED:]) for row in rows)
+        packed = [*map(self._pack, zip(repeat(1), zip(rows)))]
+        set_each(homes, names, packed)
+        self._digest.add_many([*zip(repeat("file"), names, packed)])
+        self._names.update(names)
+        self._contents.add_many(contents, names)
+        if self._unseeded:  # the publisher is about to serve it
+            for content in contents:
+                self._unseeded.forget(content)
+        self._changes.published(names, packed, positions)
+        self._count += len(names)
+        self.versions += len(names)
+
+    def publish_many(self, wanted: PublishMany, key: str = "") -> dict[str, Any]:
+        """Publish all files or none. Raises as :meth:`publish`, with the position of the file.
+
+        Each change has a log position of its own.
+        """
+        count = len(wanted.names)
+        index, position = self._changes.place
+        homes = self.homes(wanted.names)
+        signatures = wanted.whole_signatures
+        if signatures and not are_for_first_versions(signatures):
+            homes = None
+        if homes is not None:
+            numbers = wanted.sizes, wanted.manifest_bytes, wanted.piece_bytes
+            labels = wanted.owners or repeat("", count), wanted.groups or repeat("", count)
+            signed = (signatures,) if signatures else ()
+            columns = wanted.names, wanted.content_ids, *numbers, *labels, *signed
+            account = self.accounts.of(key)
+            self.accounts.require(account, count, sum(wanted.sizes))
+            accounts = [account] * count if key else []
+            self.bind(homes, columns, range(position, position + count), accounts)
+            return {"versions": [1] * count, "unchanged": []}
+        files = [*zip(wanted.files(), signatures or repeat(b""), strict=False)]
+        self._check_many(files, key)
+        versions, unchanged = [], []
+        for at, file in enumerate(files):
+            self._changes.place = index, position + at
+            done = self.publish(*file, key)
+            versions.append(done["file"]["version"])
+            if not done["created"]:
+                unchanged.append(at)
+        return {"versions": versions, "unchanged": unchanged}
+
+    def _check_many(self, files: Sequence[tuple[NewFile, bytes]], key: str) -> None:
+        """Raises if one of ``files``, each with its signature, cannot be published."""
+        new = sum(file.name not in self._files for file, _ in files)
+        if self._count + new > self._limits.files_max:
+            raise LimitReached(
+                f"{self._count} names and {new} more, limit {self._limits.files_max}; none was "
+                f"published"
+            )
+        account, names, size = self.accounts.of(key), new, sum(file.size for file, _ in files)
+        for at, (file, signature) in enumerate(files):
+            try:
+                if file.name in self._files:
+                    newest = self._check_bound(file, signature).kept[-1]
+                    if newest.content == file.content:
+                        size -= file.size
+                    else:
+                        names += newest.account != account.id
+                else:
+                    naming.require_next(file.name, signature, VersionHistory())
+            except (Conflict, LimitReached, BadRequest) as error:
+                raise type(error)(f"file {at} of {len(files)}: {error.message}") from None
+        self.accounts.require(account, names, size)
+
+    def remove(self, wanted: Remove) -> dict[str, Any]:
+        """Raises :class:`NotFound` or :class:`Outdated`."""
+        name, version = split_version(wanted.name)
+        history = self._history(name)
+        kept = history.kept
+        removed = kept if version is None else [r for r in kept if r.version == version]
+        if not removed:
+            raise not_found(name, version, history)
+        remaining = [] if version is None else [r for r in kept if r.version != version]
+        if remaining and wanted.pointer:
+            signed = name, wanted.pointer
+            naming.require_signed(*signed, remaining[-1].version, history.signed_ms)
+        self._replace(name, history, history.highest, remaining, wanted.pointer)
+        return {"removed": [one.record(name, history.tags).to_wire() for one in removed]}
+
+    def take_away(self, name: str, versions: Sequence[int], place: Place) -> int:
+        """Remove the untagged ones among these versions of ``name``; returns the number of changes.
+
+        Each is a change of its own from ``place`` on. If no version is left, there is one change.
+        """
+        index, position = place
+        history = self._history(name)
+        tagged = dict.fromkeys(version for _, version in history.tags)
+        going = [version for version in versions if version not in tagged]
+        if len(going) == len(history.kept):
+            self._changes.place = place
+            self._replace(name, history, history.highest, [])
+            return 1
+        for at, version in enumerate(going):
+            self._changes.place = index, position + at
+            remaining = [record for record in history.kept if record.version != version]
+            self._replace(name, history, history.highest, remaining)
+            history = self._history(name)
+        return len(going)
+
+    def tag(self, wanted: Tag) -> dict[str, Any]:
+        """Raises :class:`NotFound`, :class:`Conflict`, :class:`Outdated` or
+        :class:`LimitReached`."""
+        name, tag = wanted.name, wanted.tag
+        history = self._history(name)
+        record = history.record(name, wanted.version)
+        before = history.tagged(tag)
+        naming.require_expected(wanted, before)
+        if before == record.version:
+            return {"file": record.to_wire(), "before": before, "changed": False}
+        if not before and len(history.tags) >= self._limits.tags_per_name_max:
+            raise LimitReached(
+                f"{name!r} has {len(history.tags)} tags, limit {self._limits.tags_per_name_max}; "
+                f"{tag!r} was not added"
+            )
+        after_ms = time_of(history.pointer(tag))
+        naming.require_signed(f"{name}@{tag}", wanted.pointer, record.version, after_ms)
+        tags = tuple(sorted({**dict(history.tags), tag: record.version}.items()))
+        left = history._replace(tags=tags).with_pointers({tag: wanted.pointer})
+        self._pack_again(name, left)
+        self._changes.tagged(TAGGED, history.kept[-1].version, record, tag)
+        return {"file": replace(record, tags=tags).to_wire(), "before": before, "changed": True}
+
+    def untag(self, wanted: Untag) -> dict[str, Any]:
+        """Raises :class:`NotFound` or :class:`Conflict`."""
+        name, tag = wanted.name, wanted.tag
+        history = self._history(name)
+        record = history.record(name, tag)
+        naming.require_expected(wanted, record.version)
+        tags = tuple(pair for pair in history.tags if pair[0] != tag)
+        self._pack_again(name, history._replace(tags=tags).with_pointers({}))
+        self._changes.tagged(UNTAGGED, history.kept[-1].version, record, tag)
+        return {"file": replace(record, tags=tags).to_wire()}
+
+    def _pack_again(self, name: str, history: VersionHistory) -> None:
+        """Store the history of ``name``, which must be bound."""
+        self._digest.remove("file", name, self._files[name])
+        packed = self._files[name] = self._pack(naming.to_pack(history))
+        self._digest.add("file", name, packed)
+
+    def _replace(
+        self,
+        name: str,
+        history: VersionHistory,
+        highest: int,
+        after: list[Version],
+        pointer: bytes = b"",
+    ) -> None:
+        """Replace the versions of ``name``, which must be bound, by ``after``, and drop the tags of
+        removed versions. ``pointer``: the signed statement which version is the newest now."""
+        before = history.kept
+        if after:
+            numbers = {record.version: None for record in after}
+            tags = tuple(pair for pair in history.tags if pair[1] in numbers)
+            left = VersionHistory(highest, after, tags, history.pointers)
+            if pointer or history.pointers:
+                if after[-1].version == before[-1].version:
+                    pointer = pointer or history.pointer()
+                left = left.with_pointers({"": pointer})
+            self._pack_again(name, left)
+        else:
+            self._digest.remove("file", name, self._files[name])
+            del self._files[name]
+            self._count -= 1
+            self._names.remove(name)
+        self._recount(before, after)
+        self._changes.note(name, before, after)
+        self.versions += len(after) - len(before)
+        # Several versions of a name may have the same content; the index has the pair once. These
+        # are dicts, because the order of a set is not deterministic.
+        contents_before = dict.fromkeys(record.content for record in before)
+        contents_after = dict.fromkeys(record.content for record in after)
+        for content in contents_before:
+            if content not in contents_after and self._contents.remove(content, name):
+                self._unseeded.forget(content)
+        for content in contents_after:
+            if content not in contents_before:
+                self._contents.add(content, name)
+
+    def _recount(self, before: Sequence[Version], after: Sequence[Version]) -> None:
+        """Release what ``before``, all versions of a name, counted for, and count ``after``."""
+        for sign, versions in ((-1, before), (1, after)):
+            for one in versions:
+                if one.account:
+                    self.accounts.charge(one.account, sign * (one is versions[-1]), sign * one.size)
+
+    # -- reads ------------------------------------------------------------------------------------
+
+    def by_name(self, text: str) -> FileRecord:
+        """The record of ``name`` (newest version), ``name@vN`` or ``name@tag``. Raises
+        :class:`NotFound`."""
+        name, wanted = split_reference(text)
+        return self._history(name).record(name, wanted)
+
+    def next_version(self, name: str) -> tuple[int, int]:
+        """The number of the next version of ``name``, and the time of its newest signature."""
+        history = self._history(name)
+        return history.highest + 1, history.signed_ms
+
+    def by_content(self, content: bytes, sees: View | None = None) -> dict[str, Any]:
+        """The names and versions with ``content`` in name order, without tags. Raises
+        :class:`NotFound`.
+
+        Limited by :data:`LOOKUP_FILES_MAX` and :data:`HISTORY_BYTES_PAGE_MAX`; ``more`` says
+        whether there may be others. ``sees``: leave other names out; None: all are seen.
+        """
+        files: list[dict[str, Any]] = []
+        read_bytes = 0
+        names = self._contents.names_of(content)
+        if sees is not None:
+            names = filter(sees, islice(names, HIDDEN_LOOKS_MAX))
+        for name in names:
+            if read_bytes > HISTORY_BYTES_PAGE_MAX:
+                return {"files": files[:LOOKUP_FILES_MAX], "more": True}
+            packed = self._files[name]
+            read_bytes += len(packed)
+            files += naming.holding_to_wire(name, packed, content)
+            if len(files) > LOOKUP_FILES_MAX:
+                break
+        if not files:
+            raise NotFound(f"no name is bound to content {content.hex()}")
+        return {"files": files[:LOOKUP_FILES_MAX], "more": len(files) > LOOKUP_FILES_MAX}
+
+    def is_hidden(self, content: bytes, sees: View) -> bool:
+        """Whether ``content`` has names, and none that is seen."""
+        return next(self._contents.names_of(content), None) is not None and not self.is_seen(
+            content, sees
+        )
+
+    def is_seen(self, content: bytes, sees: View) -> bool:
+        """Whether ``content`` has a name that is seen."""
+        return any(map(sees, islice(self._contents.names_of(content), HIDDEN_LOOKS_MAX)))
+
+    def _seen_after(self, start: str, *, inclusive: bool, sees: View | None) -> Iterator[str]:
+        """The names from ``start`` on that are seen. Hidden namespaces are skipped as a whole."""
+        names = self._names.after(start, inclusive=inclusive)
+        if sees is None:
+            yield from names
+            return
+        while (name := next(names, None)) is not None:
+            if sees(name):
+                yield name
+            elif "/" in name:
+                names = self._names.after(namespace_of(name) + _AFTER_SLASH, inclusive=True)
+
+    def page(self, wanted: List, sees: View | None = None) -> dict[str, Any]:
+        """One page of a listing."""
+        start = max(wanted.prefix, wanted.after)
+        files: list[dict[str, Any]] = []
+        tag_bytes = read_bytes = 0
+        for name in self._seen_after(start, inclusive=start != wanted.after, sees=sees):
+            if not name.startswith(wanted.prefix):
+                break
+            full = tag_bytes > TAG_BYTES_PAGE_MAX or read_bytes > HISTORY_BYTES_PAGE_MAX
+            if full or len(files) == wanted.limit:
+                return {"files": files, "more": True}
+            packed = self._files[name]
+            read_bytes += len(packed)
+            record = naming.newest_to_wire(name, packed)
+            files.append(record)
+            if "tags" in record:
+                tag_bytes += sum(len(tag) + _TAG_BYTES for tag in record["tags"])
+        return {"files": files, "more": False}
+
+    def has_names_in(self, namespace: str) -> bool:
+        """Whether any name has this first segment."""
+        below = namespace + "/"
+        after = next(self._names.after(below), "")
+        return namespace in self._files or after.startswith(below)
+
+    def names_after(self, name: str, limit: int) -> list[str]:
+        """Up to ``limit`` names after ``name`` in order; from the first if ``name`` is empty."""
+        return list(islice(self._names.after(name or None), limit))
+
+    def names_of(self, content: bytes, limit: int) -> list[str]:
+        """The first names of ``content`` in order."""
+        return list(islice(self._contents.names_of(content), limit))
+
+    def versions_of(self, name: str) -> Sequence[Version]:
+        """The kept versions of ``name``, oldest first."""
+        return self._history(name).kept
+
+    def records_of(self, name: str) -> list[FileRecord]:
+        """The kept versions of ``name`` as records, oldest first."""
+        history = self._history(name)
+        records = [one.record(name, history.tags) for one in history.kept]
+        if pointer := history.pointer():
+            records[-1] = replace(records[-1], pointer=pointer)
+        return records
+
+    def _history(self, name: str) -> VersionHistory:
+        """The history of ``name``; empty if it is not bound."""
+        packed = self._files.get(name)
+        return VersionHistory() if packed is None else naming.unpack(packed)
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``files``: (name, history) in name order."""
+        return (Table("files", "file", itemgetter(1), self._rows_after, self._many_after),)
+
+    def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
+        for found in self._names.after(name):
+            yield found, (found, self._files[found])
+
+    def _many_after(self, name: str | None, most: int) -> tuple[list[str], list[Row]]:
+        names = [*islice(self._names.after(name), most)]
+        return names, [*zip(names, get_each(self._files.homes(names), names), strict=True)]
+
+    def load(self, rows: Iterable[tuple[str, bytes]]) -> None:
+        """Load rows of a snapshot, in order, into an empty registry."""
+        for name, packed in rows:
+            self._names.add(name)
+            self._files[name] = packed
+            self._count += 1
+            self._digest.add("file", name, packed)
+            versions = msgpack.unpackb(packed)[1]
+            self.versions += len(versions)
+            for row in versions:
+                if len(row) > ACCOUNT_AT:
+                    self.accounts.charge(row[ACCOUNT_AT], row is versions[-1], row[2])
+            for content in dict.fromkeys(row[1] for row in versions):
+                self._contents.add(content, name)

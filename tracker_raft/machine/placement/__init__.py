@@ -1,0 +1,1 @@
+"""Which hosts should have which names, and how far they are. Pure."""

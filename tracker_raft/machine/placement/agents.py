@@ -1,0 +1,255 @@
+"""Agents: the hosts that keep what is placed on them, and what they last said. Pure.
+
+Rules
+-----
+* An agent is *live* until its lease ends. Its heartbeat renews it together with the lease of the
+  same peer in the swarms.
+* One that went stays listed for ``agent_gone_ms``, so that people see which host is missing. If the
+  table is full, the one that went first is dropped for a new one. If a key has as many as it may,
+  that is the first one of this key.
+* One entry ends at most :data:`ENDED_MAX` leases. The next entries end the rest.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import cached_property
+from typing import Any, Final, NamedTuple
+
+import msgpack
+from sortedcontainers import SortedDict, SortedList
+
+from tracker_raft.config import MachineLimits
+from tracker_raft.errors import LimitReached
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.agents import (
+    HOST_LABEL,
+    AgentReport,
+    AgentState,
+    ReportAgent,
+    parse_labels,
+)
+
+ENDED_MAX: Final = 100
+"""Leases that one entry ends, which takes up to 30 ms with many placements."""
+
+
+class About(NamedTuple):
+    """What an agent says of itself."""
+
+    host: str
+    labels: str
+    store_bytes: int
+    store_limit_bytes: int
+    reports: tuple[AgentReport, ...]
+    actor: Actor | None
+    """Whose peer it is; None: the cluster has no identity."""
+
+    @classmethod
+    def of(cls, said: ReportAgent, actor: Actor | None) -> About:
+        reports = tuple(AgentReport(*one) for one in said.reports)
+        stored, limit = said.store_bytes, said.store_limit_bytes
+        return cls(said.host, said.labels, stored, limit, reports, actor)
+
+    @classmethod
+    def unpack(cls, packed: bytes) -> About:
+        host, labels, stored, limit, reports, actor = msgpack.unpackb(packed, use_list=False)
+        read = tuple(AgentReport(*one) for one in reports)
+        return cls(host, labels, stored, limit, read, None if actor is None else Actor(*actor))
+
+    def packed(self) -> bytes:
+        data: bytes = msgpack.packb(self)
+        return data
+
+
+class AgentRow:
+    """A row of ``agents``. It does not change."""
+
+    def __init__(self, peer: str, ttl_ms: int, expires_ms: int, gone: bool, packed: bytes) -> None:
+        self.peer = peer
+        self.ttl_ms = ttl_ms
+        self.expires_ms = expires_ms
+        self.gone = gone
+        self.packed = packed
+
+    @property
+    def row(self) -> tuple[str, int, int, bool, bytes]:
+        return self.peer, self.ttl_ms, self.expires_ms, self.gone, self.packed
+
+    @cached_property
+    def about(self) -> About:
+        return About.unpack(self.packed)
+
+    @cached_property
+    def labels(self) -> dict[str, str]:
+        """With that of the host."""
+        return {HOST_LABEL: self.about.host, **parse_labels(self.about.labels)}
+
+    def repeats(self, said: ReportAgent, actor: Actor | None) -> bool:
+        """Whether this report says what is known."""
+        return said.lease_ms == self.ttl_ms and About.of(said, actor) == self.about
+
+    def is_of(self, key: str) -> bool:
+        return self.about.actor is not None and self.about.actor.key == key
+
+    def has_rights_of(self, other: AgentRow) -> bool:
+        """Whether both belong to the same key, with the same role."""
+        one, two = self.about.actor, other.about.actor
+        if one is None or two is None:
+            return one is two
+        return (one.key, one.role) == (two.key, two.role)
+
+    def renewed(self, now_ms: int) -> AgentRow:
+        agent = AgentRow(self.peer, self.ttl_ms, now_ms + self.ttl_ms, False, self.packed)
+        agent.__dict__.update(about=self.about, labels=self.labels)
+        return agent
+
+    def seen_ms(self, now_ms: int) -> int:
+        """How long ago its last heartbeat was."""
+        return max(0, now_ms - self.expires_ms + self.ttl_ms)
+
+
+class AgentTable:
+    """All agents. A method that raises has changed nothing."""
+
+    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+        self._limits = limits
+        self._digest = digest
+        self._agents: SortedDict[str, AgentRow] = SortedDict()
+        self._per_key: dict[str, int] = {}
+        """Number of agents of each key."""
+        self._ends: SortedList[tuple[int, str]] = SortedList()
+        """(time, peer): when a live one is gone, and one that went is forgotten."""
+        self._gone: SortedList[tuple[int, str]] = SortedList()
+        """Those of them that went."""
+
+    def __len__(self) -> int:
+        return len(self._agents)
+
+    # -- writes -----------------------------------------------------------------------------------
+
+    def put(self, said: ReportAgent, actor: Actor | None, now_ms: int) -> AgentRow:
+        """Raises :class:`LimitReached`."""
+        if said.peer not in self._agents:
+            self._make_room(said.peer, actor)
+        packed = About.of(said, actor).packed()
+        agent = AgentRow(said.peer, said.lease_ms, now_ms + said.lease_ms, False, packed)
+        self._put(agent)
+        return agent
+
+    def _make_room(self, peer: str, actor: Actor | None) -> None:
+        """For a new agent. Raises :class:`LimitReached`."""
+        key = "" if actor is None or actor.is_operator else actor.key
+        for count, limit, of in (
+            (self._per_key.get(key, 0), self._limits.agents_per_key_max, key),
+            (len(self._agents), self._limits.agents_max, ""),
+        ):
+            if count < limit:
+                continue
+            first = next((one for one in self.gone() if not of or one.is_of(of)), None)
+            if first is None:
+                whose = " of yours" if of else ""
+                raise LimitReached(f"{count} agents{whose}, limit {limit}; {peer!r} was not added")
+            self._drop(first.peer)
+            return
+
+    def renew(self, peers: Iterable[object], now_ms: int) -> None:
+        """Renew the leases of the live ones among ``peers``."""
+        for peer in peers:
+            agent = self._agents.get(peer) if type(peer) is str else None
+            if agent is not None and not agent.gone and agent.expires_ms > now_ms:
+                self._put(agent.renewed(now_ms))
+
+    def expire(self, now_ms: int) -> list[str]:
+        """End leases; returns the peers that are gone."""
+        ended = list[str]()
+        while self._ends and self._ends[0][0] <= now_ms and len(ended) < ENDED_MAX:
+            agent = self._agents[self._ends[0][1]]
+            if agent.gone:
+                self._drop(agent.peer)
+            else:
+                self._put(AgentRow(agent.peer, agent.ttl_ms, agent.expires_ms, True, agent.packed))
+                ended.append(agent.peer)
+        return ended
+
+    def _end_of(self, agent: AgentRow) -> tuple[int, str]:
+        return agent.expires_ms + agent.gone * self._limits.agent_gone_ms, agent.peer
+
+    def _put(self, agent: AgentRow) -> None:
+        if agent.peer in self._agents:
+            self._drop(agent.peer)
+        self._agents[agent.peer] = agent
+        self._ends.add(self._end_of(agent))
+        if agent.gone:
+            self._gone.add(self._end_of(agent))
+        self._count(agent, 1)
+        self._digest.add("agent", *agent.row)
+
+    def _drop(self, peer: str) -> None:
+        agent = self._agents.pop(peer)
+        self._ends.remove(self._end_of(agent))
+        if agent.gone:
+            self._gone.remove(self._end_of(agent))
+        self._count(agent, -1)
+        self._digest.remove("agent", *agent.row)
+
+    def _count(self, agent: AgentRow, change: int) -> None:
+        if (actor := agent.about.actor) is not None:
+            self._per_key[actor.key] = self._per_key.get(actor.key, 0) + change
+            if not self._per_key[actor.key]:
+                del self._per_key[actor.key]
+
+    # -- reads ------------------------------------------------------------------------------------
+
+    def get(self, peer: str) -> AgentRow | None:
+        agent: AgentRow | None = self._agents.get(peer)
+        return agent
+
+    def live(self, peer: str) -> AgentRow | None:
+        agent = self.get(peer)
+        return None if agent is None or agent.gone else agent
+
+    def gone(self) -> Iterator[AgentRow]:
+        """Those that went, the first one first."""
+        return (self._agents[peer] for _, peer in self._gone)
+
+    def after(self, peer: str) -> Iterator[AgentRow]:
+        """The agents after ``peer``, in the order of peers."""
+        for found in self._agents.irange(peer, inclusive=(False, True)):
+            yield self._agents[found]
+
+    def next_expiry_ms(self) -> int | None:
+        return self._ends[0][0] if self._ends else None
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``agents``: (peer, ttl_ms, expires_ms, gone, packed) by peer."""
+        return (Table("agents", "agent", lambda item: item[1], self._rows_after),)
+
+    def _rows_after(self, peer: str | None) -> Iterator[tuple[str, Row]]:
+        for agent in self.after(peer or ""):
+            yield agent.peer, agent.row
+
+    def load(self, rows: Iterable[tuple[str, int, int, bool, bytes]]) -> list[AgentRow]:
+        """Returns the live ones."""
+        loaded = [AgentRow(*row) for row in rows]
+        for agent in loaded:
+            self._put(agent)
+        return [agent for agent in loaded if not agent.gone]
+
+
+def shown(agent: AgentRow, now_ms: int) -> dict[str, Any]:
+    """As in the reply to ``agents``."""
+    about = agent.about
+    return {
+        "peer": agent.peer,
+        "host": about.host,
+        "labels": about.labels,
+        "store_bytes": about.store_bytes,
+        "store_limit_bytes": about.store_limit_bytes,
+        "state": (AgentState.GONE if agent.gone else AgentState.LIVE).value,
+        "seen_ms": agent.seen_ms(now_ms),
+    }

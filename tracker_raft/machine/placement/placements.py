@@ -1,0 +1,399 @@
+"""Placements: which hosts should have which names, and how far they are. Pure.
+
+Rules
+-----
+* Whoever may write a name may place it. An agent gets only what its owner may see.
+* A placement follows its name: a new version or a moved tag changes what its agents should have. It
+  outlives the name. While nothing has the name, nothing is assigned.
+* Who has all of a content is known from the swarm, how far the others are from their reports.
+* What an agent should have is its *assignments*. Their *revision* is a hash of them. So all
+  trackers agree on it, and an agent can change to another one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from hashlib import blake2b
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+import msgpack
+
+from tracker_raft.config import MachineLimits
+from tracker_raft.errors import Conflict, LimitReached, NotFound
+from tracker_raft.machine.access.namespaces import NamespaceTable, View, rules
+from tracker_raft.machine.names.history import ChangeHistory
+from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.placement import agents
+from tracker_raft.machine.placement.agents import AgentTable
+from tracker_raft.machine.placement.progress import AgentProgress, DueVersion
+from tracker_raft.machine.placement.rendezvous import (
+    SLICE_WEIGHTS,
+    ChosenAgents,
+    MayHave,
+    PlacementKey,
+)
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.agents import ReportAgent
+from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.namespaces import namespace_of
+from tracker_raft.protocol.placements import (
+    COPIES_MAX,
+    AddPlacement,
+    EndPlacement,
+    ReadPlacements,
+    ReadRollout,
+)
+
+REVISION_BYTES: Final = 8
+
+
+class PlacementRow(NamedTuple):
+    """A row of ``placements``."""
+
+    name: str
+    on: str
+    copies: int
+    ends_ms: int
+    """0: it has no end."""
+    key: str
+    """Of who placed it; empty: the cluster has no identity."""
+
+
+class PlacementTable:
+    """All placements and agents. A method that raises has changed nothing.
+
+    ``show`` makes the record of a version as look-ups have it.
+    """
+
+    def __init__(
+        self,
+        limits: MachineLimits,
+        digest: Digest,
+        changes: ChangeHistory,
+        registry: Registry,
+        swarm: SwarmTable,
+        namespaces: NamespaceTable,
+        show: Callable[[FileRecord], dict[str, Any]],
+    ) -> None:
+        self.is_bound: Callable[[str], bool] = lambda name: False
+        """Whether a name that is not published is bound to an origin. It may then be placed, and is
+        assigned without a record."""
+        self._limits = limits
+        self._digest = digest
+        self._changes = changes
+        self._registry = registry
+        self._namespaces = namespaces
+        self._show = show
+        self._agents = AgentTable(limits, digest)
+        self.progress = AgentProgress(self._agents, swarm)
+        self._rows: dict[PlacementKey, PlacementRow] = {}
+        """There are few, so that they are put in order when that is needed."""
+        self._by_name: dict[str, dict[PlacementKey, None]] = {}
+        """By the name without its version or tag."""
+        self._next_end_ms: int | None = None
+        self._chosen = ChosenAgents(self._who_may_have)
+        self._rights = namespaces.generation
+        self._files: dict[str, dict[str, Any] | None] = {}
+        """Records by reference, until their names change."""
+        self._touched: dict[PlacementKey, None] = {}
+        """Placements whose names have changed."""
+        self._moved: dict[PlacementKey, None] = {}
+        """Those that refer to another version now. Their agents are not yet among the affected."""
+
+    # -- agents -----------------------------------------------------------------------------------
+
+    def report(self, said: ReportAgent, actor: Actor | None, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`LimitReached`."""
+        before = self._agents.get(said.peer)
+        agent = self._agents.put(said, actor, now_ms)
+        if before is not None and not before.has_rights_of(agent):
+            self._chosen.leave(agent.peer)  # and choose it again only for what it may have
+        self._chosen.enter(agent.peer, agent.labels)
+        return {"lease_ms": agent.ttl_ms}
+
+    def says_nothing_new(self, said: ReportAgent, actor: Actor | None) -> bool:
+        """Whether a report only renews the lease."""
+        agent = self._agents.live(said.peer)
+        return agent is not None and agent.repeats(said, actor)
+
+    def renew(self, peers: Iterable[object], now_ms: int) -> None:
+        self._agents.renew(peers, now_ms)
+
+    def expire(self, now_ms: int) -> None:
+        """End leases of agents, and placements."""
+        for peer in self._agents.expire(now_ms):
+            self._chosen.leave(peer)
+        if self._next_end_ms is not None and self._next_end_ms <= now_ms:
+            for key, row in [*self._rows.items()]:
+                if row.ends_ms and row.ends_ms <= now_ms:
+                    self._drop(key)
+
+    def next_expiry_ms(self) -> int | None:
+        times = self._agents.next_expiry_ms(), self._next_end_ms
+        return min((time_ms for time_ms in times if time_ms is not None), default=None)
+
+    # -- placements -------------------------------------------------------------------------------
+
+    def place(self, wanted: AddPlacement, actor: Actor | None, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
+        if not self.is_bound(wanted.name):
+            self._registry.by_name(wanted.name)  # raises if there is none
+        key = wanted.name, wanted.on
+        present = self._rows.get(key)
+        if present is None:
+            self._require_room(actor)
+        elif wanted.ttl_ms and not present.ends_ms:
+            raise Conflict(
+                f"{wanted.name!r} is placed on {wanted.on or 'all hosts'} already, without an end; "
+                f"nothing was done"
+            )
+        ends_ms = now_ms + wanted.ttl_ms if wanted.ttl_ms else 0
+        owner = "" if actor is None else actor.key
+        row = PlacementRow(*key, wanted.copies, ends_ms, owner)
+        if present is not None:
+            self._drop(key)
+        self._put(row)
+        return {"placement": _shown(row, now_ms), "hosts": self._chosen.count(key)}
+
+    def _require_room(self, actor: Actor | None) -> None:
+        own = 0
+        if actor is not None and not rules(actor):
+            own = sum(row.key == actor.key for row in self._rows.values())
+        for count, limit, whose in (
+            (own, self._limits.placements_per_key_max, "of yours"),
+            (len(self._rows), self._limits.placements_max, "in this cluster"),
+        ):
+            if count >= limit:
+                raise LimitReached(f"{count} placements {whose}, limit {limit}; nothing was placed")
+
+    def unplace(self, wanted: EndPlacement, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound`."""
+        ended = [row for row in self._of(wanted.name) if wanted.on in ("", row.on)]
+        if not ended:
+            raise NotFound(f"{self._not_placed(wanted.name, wanted.on)}; nothing was done")
+        for row in ended:
+            self._drop((row.name, row.on))
+        return {"placements": [_shown(row, now_ms) for row in ended]}
+
+    def _of(self, name: str) -> list[PlacementRow]:
+        """The placements of exactly this reference."""
+        return [row for row in self.rows() if row.name == name]
+
+    def _not_placed(self, name: str, on: str = "") -> str:
+        others = sorted(self._by_name.get(split_reference(name)[0], ()))
+        if not others:
+            return f"{name!r} is not placed"
+        texts = [f"{one!r} on {selector or 'all hosts'}" for one, selector in others[:3]]
+        return f"{name!r} is not placed{f' on {on}' if on else ''}, but {', '.join(texts)}"
+
+    def _put(self, row: PlacementRow) -> None:
+        key = row.name, row.on
+        self._rows[key] = row
+        self._by_name.setdefault(split_reference(row.name)[0], {})[key] = None
+        self._note_ends()
+        self._chosen.place(key, row.copies)
+        self._digest.add("placement", *row)
+        self._changes.named = self.names_changed
+
+    def _drop(self, key: PlacementKey) -> None:
+        row = self._rows.pop(key)
+        name = split_reference(row.name)[0]
+        del self._by_name[name][key]
+        if not self._by_name[name]:
+            del self._by_name[name]
+        self._note_ends()
+        self._chosen.unplace(key)
+        self._touched.pop(key, None)
+        self._moved.pop(key, None)
+        self._files.pop(row.name, None)
+        self._digest.remove("placement", *row)
+        if not self._rows:
+            self._changes.named = None
+
+    def _note_ends(self) -> None:
+        ends_ms = (row.ends_ms for row in self._rows.values() if row.ends_ms)
+        self._next_end_ms = min(ends_ms, default=None)
+
+    # -- who is affected --------------------------------------------------------------------------
+
+    def names_changed(self, names: Iterable[str]) -> None:
+        """These names have other versions or tags."""
+        for name in names:
+            self._touched.update(self._by_name.get(name, {}))
+
+    @property
+    def has_changed(self) -> bool:
+        """Whether :meth:`take_affected` has something to say."""
+        waiting = self._touched or self._moved or self._chosen.affected
+        return bool(waiting) or not self._chosen.is_settled
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether :meth:`assignments` is fast."""
+        return self._chosen.is_settled and self._rights == self._namespaces.generation
+
+    def take_affected(self) -> dict[str, None]:
+        """Agents whose assignments may have changed since the last call; call it again while
+        :attr:`has_changed`. Not among them: agents that may have more or fewer names now."""
+        self._update()
+        self._chosen.settle(SLICE_WEIGHTS)
+        left = SLICE_WEIGHTS
+        while self._moved and left > 0 and self._chosen.is_settled:
+            key = next(iter(self._moved))
+            del self._moved[key]
+            agents = self._chosen.of(key)
+            self._chosen.affected.update(dict.fromkeys(agents))
+            left -= max(self._cost(key), len(agents))
+        affected, self._chosen.affected = self._chosen.affected, {}
+        return affected
+
+    def _update(self) -> None:
+        """Take in changes of rights and names."""
+        if self._rights != self._namespaces.generation:
+            self._rights = self._namespaces.generation
+            self._chosen.choose_again()
+        touched, self._touched = self._touched, {}
+        names = dict.fromkeys(name for name, _ in touched)
+        before = {name: self._files.pop(name, None) for name in names}
+        for key in touched:
+            if _version_of(before[key[0]]) != _version_of(self._file(key[0])):
+                self._moved[key] = None
+
+    def _who_may_have(self, name: str) -> MayHave | None:
+        sees, agents = self._namespaces.readers(name), self._agents
+        if sees is None:
+            return None
+        return lambda peer: (agent := agents.get(peer)) is not None and sees(agent.about.actor)
+
+    def _cost(self, key: PlacementKey) -> int:
+        """How many agents are looked at to know those of a placement, at most."""
+        return 1 if self._namespaces.readers(key[0]) is None else len(self._agents)
+
+    # -- reads ------------------------------------------------------------------------------------
+
+    def assignments(self, peer: str) -> dict[str, Any]:
+        """The reply to ``assignments``. Raises :class:`NotFound`."""
+        if self._agents.live(peer) is None:
+            raise NotFound(f"agent {peer!r} has no lease here; report it again")
+        self._update()
+        found = list[dict[str, Any]]()
+        for name in sorted(dict.fromkeys(name for name, _ in self._chosen.placed_on(peer))):
+            file = self._file(name)
+            if file is not None:  # without tags all of them fit into a frame
+                shown = {key: value for key, value in file.items() if key != "tags"}
+                found.append({"name": name, "file": shown})
+            elif self.is_bound(name):
+                found.append({"name": name})
+        versions = [(one["name"], *_version_of(one.get("file"))) for one in found]
+        revision = blake2b(msgpack.packb(versions), digest_size=REVISION_BYTES)
+        return {"revision": revision.hexdigest(), "assignments": found}
+
+    def _file(self, name: str) -> dict[str, Any] | None:
+        """The record that ``name`` refers to now; None: there is none."""
+        if name not in self._files:
+            try:
+                self._files[name] = self._show(self._registry.by_name(name))
+            except NotFound:
+                self._files[name] = None
+        return self._files[name]
+
+    def page(self, wanted: ReadPlacements, sees: View | None, now_ms: int) -> dict[str, Any]:
+        """The reply to ``placements``."""
+        self._update()
+        found = [
+            row
+            for row in self.rows()
+            if row.name.startswith(wanted.prefix)
+            and row[:2] > (wanted.after, wanted.after_on)
+            and (sees is None or sees(row.name))
+        ]
+        rows, left = list[dict[str, Any]](), SLICE_WEIGHTS
+        possible: dict[tuple[str, str], int] = {}
+        for row in found[: wanted.limit]:
+            alike = row.on, namespace_of(row.name)
+            if alike not in possible:
+                if left <= 0:
+                    break  # the next page has the others
+                possible[alike] = self._chosen.count_possible(row[:2])
+                left -= self._cost(row[:2])
+            hosts = min(possible[alike], row.copies or COPIES_MAX)
+            rows.append({**_shown(row, now_ms), "hosts": hosts})
+        return {"placements": rows, "more": len(found) > len(rows)}
+
+    def agents_after(self, peer: str, limit: int, now_ms: int) -> dict[str, Any]:
+        """The reply to ``agents``."""
+        found = [*islice(self._agents.after(peer), limit + 1)]
+        rows = [agents.shown(agent, now_ms) for agent in found[:limit]]
+        return {"agents": rows, "more": len(found) > limit}
+
+    def rollout(self, wanted: ReadRollout) -> dict[str, Any]:
+        """The reply to ``rollout``. Raises :class:`NotFound`."""
+        rows = self._of(wanted.name)
+        if not rows:
+            raise NotFound(self._not_placed(wanted.name))
+        placed = [self.due((row.name, row.on)) for row in rows]
+        peers = {peer: None for one in placed for peer in one.peers}
+        unassigned, file = sum(one.unassigned for one in placed), placed[0].file
+        content = b"" if file is None else file["content"]
+        due = sorted(peer for peer in peers if peer > wanted.after)
+        hosts = [self.progress.row(peer, content) for peer in due[: wanted.limit]]
+        found = {"hosts": hosts, "unassigned": unassigned, "more": len(due) > wanted.limit}
+        if file is None:
+            return {**found, "bound": placed[0].is_bound}
+        return {"file": file, **found}
+
+    def __contains__(self, key: PlacementKey) -> bool:
+        return key in self._rows
+
+    def row(self, key: PlacementKey, now_ms: int) -> dict[str, Any]:
+        """A placement, as in the reply to ``place``."""
+        return _shown(self._rows[key], now_ms)
+
+    def due(self, key: PlacementKey) -> DueVersion:
+        """What the agents of a placement should have."""
+        self._update()
+        row, chosen = self._rows[key], self._chosen.of(key)
+        peers = dict.fromkeys(chosen)
+        if not row.copies:  # else another host took the place of one that is gone
+            peers.update(dict.fromkeys(self.progress.gone_from(row.on)))
+        file, unassigned = self._file(row.name), max(0, row.copies - len(chosen))
+        return DueVersion(file, file is None and self.is_bound(row.name), peers, unassigned)
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``agents``, and ``placements``: the fields of :class:`PlacementRow`, in their order."""
+        rows = Table("placements", "placement", lambda item: item[1:3], self._rows_after)
+        return (*self._agents.tables(), rows)
+
+    def _rows_after(self, key: PlacementKey | None) -> Iterator[tuple[PlacementKey, Row]]:
+        for row in self.rows():
+            if key is None or row[:2] > key:
+                yield row[:2], row
+
+    def rows(self) -> Iterator[PlacementRow]:
+        """All placements in order."""
+        for key in sorted(self._rows):
+            yield self._rows[key]
+
+    def load(self, rows: Iterable[Iterable[Any]]) -> None:
+        for row in rows:
+            self._put(PlacementRow(*row))
+
+    def load_agents(self, rows: Iterable[tuple[str, int, int, bool, bytes]]) -> None:
+        for agent in self._agents.load(rows):
+            self._chosen.enter(agent.peer, agent.labels)
+
+
+def _version_of(file: dict[str, Any] | None) -> tuple[int, bytes]:
+    """What a revision depends on, besides the name."""
+    return (0, b"") if file is None else (file["version"], file["content"])
+
+
+def _shown(row: PlacementRow, now_ms: int) -> dict[str, Any]:
+    left_ms = max(0, row.ends_ms - now_ms)
+    return {"name": row.name, "on": row.on, "copies": row.copies, "ttl_ms": left_ms}

@@ -1,0 +1,79 @@
+"""How far agents are with what they should have: reads for people. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any, NamedTuple
+
+from tracker_raft.machine.placement.agents import AgentRow, AgentTable
+from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.protocol.agents import parse_labels
+from tracker_raft.protocol.placements import RolloutState
+
+
+class DueVersion(NamedTuple):
+    """What the agents of one placement should have now."""
+
+    file: dict[str, Any] | None
+    """None: no version has the name."""
+    is_bound: bool
+    """Then agents read it at its origin."""
+    peers: dict[str, None]
+    """The agents, also those that are gone and were not replaced."""
+    unassigned: int
+    """Copies for which no agent is there."""
+
+
+class AgentProgress:
+    """Compares what agents should have with what they have."""
+
+    def __init__(self, agents: AgentTable, swarm: SwarmTable) -> None:
+        self._agents = agents
+        self._swarm = swarm
+
+    def gone_from(self, on: str) -> Iterator[str]:
+        """The agents that are gone and match a selector."""
+        selector = parse_labels(on)
+        for agent in self._agents.gone():
+            if selector.items() <= agent.labels.items():
+                yield agent.peer
+
+    def divide(self, peers: Iterable[str], content: bytes) -> tuple[list[str], list[str]]:
+        """Those of ``peers`` that have all of ``content``, and the others. Agents that
+        were forgotten meanwhile are left out."""
+        has, lacks = list[str](), list[str]()
+        for peer in peers:
+            agent = self._agents.get(peer)
+            if agent is not None:
+                is_there = not agent.gone and self._swarm.has_all(peer, content)
+                (has if is_there else lacks).append(peer)
+        return has, lacks
+
+    def row(self, peer: str, content: bytes) -> dict[str, Any]:
+        """How far a known agent is, as in the reply to ``rollout``."""
+        agent = self._agents.get(peer)
+        assert agent is not None  # the caller took it from this table
+        return progress_of(agent, content, self._swarm.has_all(peer, content))
+
+
+def progress_of(agent: AgentRow, content: bytes, has_all: bool | None) -> dict[str, Any]:
+    """``has_all``: whether the swarm knows it with all of ``content``; None: with nothing."""
+    said = next((one for one in agent.about.reports if one.content == content), None)
+    percent = rate_bytes_s = 0
+    state, message = RolloutState.FETCHING.value, ""
+    if agent.gone:
+        state = RolloutState.GONE.value
+    elif has_all:
+        state, percent = RolloutState.HAS.value, 100
+    elif said is not None:
+        _, state, percent, rate_bytes_s, message = said
+    elif has_all is None:
+        state = RolloutState.WAITING.value
+    return {
+        "peer": agent.peer,
+        "host": agent.about.host,
+        "state": state,
+        "percent": percent,
+        "rate_bytes_s": rate_bytes_s,
+        "message": message,
+    }

@@ -1,0 +1,1 @@
+"""Which peer serves which content, and contents that no peer serves. Pure."""

@@ -1,0 +1,142 @@
+"""Finds files that no peer serves, and removes them if the retention policy says so. Pure.
+
+Rules
+-----
+* While the policy needs it, passes go over all names. One slice of :data:`SLICE_NAMES` runs at the
+  end of an entry, at most every :data:`SLICE_GAP_MS` of logical time, so operations stay fast. A
+  leader without operations logs an empty entry when a slice is due.
+* A version is unseeded from the pass that finds no peer for it. That may be late by the time
+  between passes (:func:`_gap_ms`) and the duration of a pass, never early.
+* Removing an expired version is a change of its own, after those of the entry's operations.
+  Versions with a tag stay.
+* The state of a pass is replicated: it is in the digest and in snapshots. Without such a policy
+  there is none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.settings import ReplicatedSettings
+from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.machine.swarm.unseeded import UnseededContents
+from tracker_raft.protocol.changes import Place
+
+SLICE_NAMES: Final = 512
+"""Names checked in one slice, which takes 2 ms."""
+SLICE_REMOVALS: Final = 64
+"""A slice ends once it has removed this many versions."""
+SLICE_GAP_MS: Final = 100
+PASS_GAP_MIN_MS: Final = 1_000
+PASS_GAP_MAX_MS: Final = 60_000
+
+
+class Sweep:
+    """The running pass, or the time of the next one."""
+
+    def __init__(
+        self,
+        settings: ReplicatedSettings,
+        unseeded: UnseededContents,
+        registry: Registry,
+        swarm: SwarmTable,
+        digest: Digest,
+    ) -> None:
+        self.due_ms: int | None = None
+        """Logical time of the next slice; None if none is needed."""
+        self._after = ""
+        """The last name checked by the current pass; empty between passes."""
+        self._settings = settings
+        self._unseeded = unseeded
+        self._registry = registry
+        self._swarm = swarm
+        self._digest = digest
+
+    def begin(self, now_ms: int) -> None:
+        """Settings have changed: schedule a slice."""
+        if self._wanted or self._unseeded:
+            self._move(self._after, now_ms)
+
+    @property
+    def _wanted(self) -> bool:
+        return bool(self._settings.unseeded_after_ms or self._settings.remove_unseeded_after_ms)
+
+    def run(self, now_ms: int, place: Place) -> None:
+        """Run a slice if it is due. ``place``: the log position of its first change."""
+        if self.due_ms is None or now_ms < self.due_ms:
+            return
+        if self._wanted:
+            self._slice(now_ms, place)
+            return
+        self._unseeded.forget_some(SLICE_NAMES)
+        self._move("", now_ms + SLICE_GAP_MS if self._unseeded else None)
+
+    def _slice(self, now_ms: int, place: Place) -> None:
+        index, position = place
+        removed = 0
+        names = self._registry.names_after(self._after, SLICE_NAMES)
+        for name in names:
+            removed += self._look(name, now_ms, (index, position + removed))
+            if removed >= SLICE_REMOVALS:
+                self._move(name, now_ms + SLICE_GAP_MS)
+                return
+        if len(names) == SLICE_NAMES:
+            self._move(names[-1], now_ms + SLICE_GAP_MS)
+        else:
+            self._move("", now_ms + _gap_ms(self._settings))
+
+    def _look(self, name: str, now_ms: int, place: Place) -> int:
+        """Check one name: note unseeded versions and remove expired ones. Returns the number of
+        changes."""
+        over = []
+        for record in self._registry.versions_of(name):
+            if self._swarm.has(record.content):
+                continue
+            since_ms = self._unseeded.put(record.content, now_ms)
+            limit_ms = self._settings.remove_unseeded_after_ms
+            if limit_ms and now_ms - since_ms >= limit_ms:
+                over.append(record.version)
+        return self._registry.take_away(name, over, place) if over else 0
+
+    def _move(self, after: str, due_ms: int | None) -> None:
+        if self.due_ms is not None:
+            self._digest.remove("sweep", self._after, self.due_ms)
+        self._after, self.due_ms = after, due_ms
+        if due_ms is not None:
+            self._digest.add("sweep", after, due_ms)
+
+    def show(self, files: dict[str, Any], now_ms: int) -> dict[str, Any]:
+        """``files``, the reply to a read, with ``unsourced_ms`` added to the records of contents
+        that have been unseeded for long enough."""
+        least_ms = self._settings.unseeded_after_ms
+        if self._unseeded and least_ms:
+            for record in files["files"]:
+                since_ms = self._unseeded.get(record["content"])
+                if since_ms is not None and now_ms - since_ms >= least_ms:
+                    record["unsourced_ms"] = now_ms - since_ms
+        return files
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``sweep``: one row (name, logical time), or none."""
+        return (Table("sweep", "sweep", lambda item: 0, self._rows_after),)
+
+    def _rows_after(self, key: int | None) -> Iterator[tuple[int, Row]]:
+        if key is None and self.due_ms is not None:
+            yield 0, (self._after, self.due_ms)
+
+    def load(self, rows: Iterable[tuple[str, int]]) -> None:
+        for after, due_ms in rows:
+            self._move(after, due_ms)
+
+
+def _gap_ms(settings: ReplicatedSettings) -> int:
+    """Time between two passes: 1/8 of the shortest time in the policy, within limits."""
+    times_ms = (settings.unseeded_after_ms, settings.remove_unseeded_after_ms)
+    least_ms = min(time_ms for time_ms in times_ms if time_ms)
+    return min(max(least_ms // 8, PASS_GAP_MIN_MS), PASS_GAP_MAX_MS)
