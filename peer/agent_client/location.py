@@ -12,8 +12,8 @@ import socket
 from pathlib import Path
 from typing import Final
 
-from tracker_raft.net.local_users import listening_user
 from tracker_raft.settings import NO_AGENT
+from tracker_raft.system.syscalls import listening_user
 from tracker_raft.system.user_dirs import user_runtime
 
 SOCKET_NAME: Final = "agent.sock"

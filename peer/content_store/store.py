@@ -27,12 +27,12 @@ from peer.content_store.room import Room
 from peer.content_store.verification import VerificationPass
 from peer.storage import failpoints
 from peer.storage.destination import explained, free_bytes
-from peer.storage.open_files import sync_file_system
 from peer.storage.partial import current_umask
 from peer.storage.removal import remove
 from peer.storage.scan import Scanned
 from peer.throttle import Throttle
 from tracker_raft.errors import LocalError, NotFound
+from tracker_raft.system.syscalls import sync_file_system
 
 
 class ContentStore:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import time
 from typing import TYPE_CHECKING
 
 from peer.content.manifest import Manifest
 from tracker_raft.errors import LocalError, NotFound, Unavailable
+from tracker_raft.system import syscalls
 
 if TYPE_CHECKING:
     from peer.download.downloader import Download
@@ -53,7 +53,7 @@ class ArrivingFile:
             return 0
         self._wait_for(self._first + piece)
         with self._store.open(self._file) as fd:
-            count = os.preadv(fd, [view], position)
+            count = syscalls.read_into(fd, view, position)
         if count == 0:
             raise LocalError(f"the fetched data for {self._store.destination} was removed")
         return count

@@ -13,7 +13,6 @@ The download appears here as a :class:`~peer.download.task.Task`.
 from __future__ import annotations
 
 import itertools
-import os
 import select
 import time
 from collections import deque
@@ -49,6 +48,7 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.net.same_machine import label_here
 from tracker_raft.protocol.commands import Operation, PeerRecord
+from tracker_raft.system import syscalls
 
 BUFFER_BYTES_MIN = 256 * 1024
 """Small pieces are received together, up to this size."""
@@ -103,7 +103,7 @@ class DownloadConnection:
         """The one that the peer was shown."""
         self.places: set[str] = set()
         """The addresses dialled for it."""
-        self._wake_fd = -1
+        self._waker: syscalls.Waker | None = None
         self._retired = False
         self.dialled_at_s = time.monotonic()
         self.greeted = False
@@ -247,15 +247,16 @@ class DownloadConnection:
 
     def wake(self) -> None:
         """Make it ask for a new decision. Under the lock of the download."""
-        os.eventfd_write(self._wake_fd, 1)
+        if self._waker is not None:
+            self._waker.wake()
 
     def close(self) -> None:
         """After :meth:`transfer`, when no other thread wakes it any more."""
         if self._link is not None:
             self._link.close()
-        if self._wake_fd >= 0:
-            os.close(self._wake_fd)
-            self._wake_fd = -1
+        if self._waker is not None:
+            self._waker.close()
+            self._waker = None
 
     # -- asking -----------------------------------------------------------------------------------
 
@@ -280,8 +281,7 @@ class DownloadConnection:
                 self._pending.append(asked[-1])
             if isinstance(decision, Wait) and not self._pending:
                 # Under the same lock as the decision, so no event is missed.
-                if self._wake_fd < 0:
-                    self._wake_fd = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
+                self._waker = self._waker or syscalls.Waker()
                 self._task.waiting.add(self)
         frames = [self._new_ticket()]
         frames += [
@@ -314,10 +314,11 @@ class DownloadConnection:
         link = self._connected()
         poll = select.poll()
         poll.register(link.fileno(), select.POLLIN)
-        poll.register(self._wake_fd, select.POLLIN)
+        assert self._waker is not None
+        poll.register(self._waker, select.POLLIN)
         ready = {fd for fd, _ in poll.poll(0 if link.pending else seconds * 1000)}
-        if self._wake_fd in ready:
-            os.eventfd_read(self._wake_fd)
+        if self._waker.fileno() in ready:
+            self._waker.clear()
         if link.pending or link.fileno() in ready:
             message = link.receive_frame()
             if not self._take_announcement(message):

@@ -23,8 +23,8 @@ from peer.protocol.connection import is_this_machine
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.net.dialling import is_number
-from tracker_raft.net.local_users import listening_user
 from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.system.syscalls import listening_user
 
 ANSWER_S = 1.0
 """A holder that does not answer within this time, because it is stopped perhaps, is ignored."""

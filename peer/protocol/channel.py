@@ -27,6 +27,7 @@ from collections.abc import Iterator
 
 from tracker_raft.identity.principal import Principal
 from tracker_raft.net.same_machine import stays_here
+from tracker_raft.system import syscalls
 
 FILE_BYTES = 256 * 1024
 """Read from a file and encrypted with one call."""
@@ -89,7 +90,7 @@ class Channel:
 
     def send(self, data: bytes | memoryview, *, more: bool = False) -> None:
         """Send all of ``data``. ``more``: further data follows at once."""
-        self.connection.sendall(data, socket.MSG_MORE if more else 0)
+        self.connection.sendall(data, syscalls.more_follows() if more else 0)
 
     def send_now(self, data: bytes) -> int:
         """Send what the other side accepts without waiting, and return its size. The next call that
@@ -209,7 +210,7 @@ class TlsChannel(Channel):
     def send_file(self, fd: int, offset: int, size: int) -> int:
         if not self._buffer:
             self._buffer = memoryview(bytearray(FILE_BYTES))
-        got = os.preadv(fd, [self._buffer[:size]], offset)
+        got = syscalls.read_into(fd, self._buffer[:size], offset)
         if got:
             self.send(self._buffer[:got])
         return got

@@ -17,9 +17,8 @@ from tracker_raft.errors import Forbidden, Unavailable
 from tracker_raft.identity.principal import Principal
 from tracker_raft.net import blocking_tls, dialling
 from tracker_raft.net.same_machine import stays_here
+from tracker_raft.system import syscalls
 
-TCP_CONGESTION = 13
-"""``socket.TCP_CONGESTION`` where Python has it; the number is Linux's."""
 LOOK_UP_S = 3.0
 """Default limit for resolving a name."""
 
@@ -57,11 +56,8 @@ def tune(endpoint: socket.socket, host: str) -> None:
     if not is_loopback(host):
         return
     for name in (b"cubic", b"reno"):
-        try:
-            endpoint.setsockopt(socket.IPPROTO_TCP, TCP_CONGESTION, name)
-        except OSError:
-            continue  # not built in, or not allowed here
-        return
+        if syscalls.set_tcp_option(endpoint, "TCP_CONGESTION", name):
+            return
 
 
 def is_this_machine(host: str) -> bool:

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import os
 from pathlib import Path
@@ -13,6 +12,7 @@ from pathlib import Path
 from peer.storage.destination import exists, is_directory, is_filled, is_partial
 from peer.storage.removal import remove
 from tracker_raft.errors import LocalError
+from tracker_raft.system import syscalls
 
 RENAME_NOREPLACE = 1
 RENAME_EXCHANGE = 2
@@ -49,7 +49,7 @@ def give_name(part: Path, destination: Path, *, update: bool) -> bool:
 
 def _exchange(part: Path, destination: Path) -> None:
     try:
-        _rename(part, destination, RENAME_EXCHANGE)
+        syscalls.rename_with_flags(part, destination, RENAME_EXCHANGE)
     except OSError as error:
         if error.errno not in _UNSUPPORTED:
             raise
@@ -80,7 +80,7 @@ def _move_to_new(part: Path, destination: Path) -> None:
     """Move to a name that does not exist, even if it appeared a moment ago."""
     taken = False
     try:
-        _rename(part, destination, RENAME_NOREPLACE)
+        syscalls.rename_with_flags(part, destination, RENAME_NOREPLACE)
     except FileExistsError:
         taken = True
     except OSError as error:
@@ -91,14 +91,3 @@ def _move_to_new(part: Path, destination: Path) -> None:
             os.rename(part, destination)
     if taken:
         raise LocalError(f"{destination} appeared during the fetch; it was left as it is")
-
-
-def _rename(one: Path, other: Path, flags: int) -> None:
-    """renameat2 with flags. Raises :class:`OSError`."""
-    renameat2 = getattr(ctypes.CDLL(None, use_errno=True), "renameat2", None)
-    if renameat2 is None:
-        raise OSError(errno.ENOSYS, "no renameat2 in this C library")
-    at_cwd = -100
-    if renameat2(at_cwd, os.fsencode(one), at_cwd, os.fsencode(other), flags) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), str(other))

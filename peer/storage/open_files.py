@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
-import errno
 import os
 import threading
 from collections import OrderedDict
@@ -12,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tracker_raft.errors import LocalError
+from tracker_raft.system import syscalls
 
 OPEN_FILES_MAX = 128
 
@@ -73,31 +72,12 @@ class OpenFiles:
 
 def fill(fd: int, view: memoryview, offset: int) -> None:
     """Fill ``view`` from ``offset`` on. Raises :class:`LocalError` at the end of the file."""
-    filled = os.preadv(fd, [view], offset)
+    filled = syscalls.read_into(fd, view, offset)
     while filled < len(view):
-        size = os.preadv(fd, [view[filled:]], offset + filled)
+        size = syscalls.read_into(fd, view[filled:], offset + filled)
         if size == 0:
             raise LocalError(f"the file ends at {offset + filled} bytes")
         filled += size
-
-
-def reserve(fd: int, size: int) -> None:
-    """Give an open file its size, and reserve the space where the file system can.
-
-    This uses the system call directly: where it is missing, the C library would write a byte to
-    each block.
-    """
-    fallocate = getattr(ctypes.CDLL(None, use_errno=True), "fallocate64", None)
-    if fallocate is not None:
-        while fallocate(fd, 0, ctypes.c_longlong(0), ctypes.c_longlong(size)) != 0:
-            number = ctypes.get_errno()
-            if number in (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS):
-                break
-            if number != errno.EINTR:
-                raise OSError(number, os.strerror(number))
-        else:
-            return
-    os.ftruncate(fd, size)
 
 
 def write_all(fd: int, data: memoryview, offset: int) -> None:
@@ -112,20 +92,5 @@ def sync_path(place: str | Path) -> None:
     fd = os.open(place, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
         os.fsync(fd)
-    finally:
-        os.close(fd)
-
-
-def sync_file_system(place: str | Path) -> None:
-    """Sync everything that was written to the file system of ``place``."""
-    syncfs = getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)
-    if syncfs is None:
-        os.sync()
-        return
-    fd = os.open(place, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        if syncfs(fd) != 0:
-            number = ctypes.get_errno()
-            raise OSError(number, os.strerror(number), str(place))
     finally:
         os.close(fd)

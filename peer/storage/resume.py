@@ -31,6 +31,7 @@ from peer.content.manifest import FileEntry, Manifest
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.storage.holes import next_data
+from tracker_raft.system import syscalls
 
 THREADS_MAX = 4
 """Each has a buffer of one piece, up to 4 MiB."""
@@ -144,7 +145,7 @@ def _read(fd: int, data: memoryview, offset: int) -> bool:
     filled = 0
     try:
         while filled < len(data):
-            size = os.preadv(fd, [data[filled:]], offset + filled)
+            size = syscalls.read_into(fd, data[filled:], offset + filled)
             if size == 0:
                 return False
             filled += size

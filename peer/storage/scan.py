@@ -45,6 +45,7 @@ from peer.storage.holes import is_hole, zero_hash
 from peer.storage.mounts import type_name
 from peer.storage.shareable import check_empty, check_manifest_size
 from tracker_raft.errors import BadRequest, LocalError, TooLarge
+from tracker_raft.system import syscalls
 from tracker_raft.system.streams import UTF8_HINT, names_are_utf8
 
 SLICE_BYTES = 16 * 1024 * 1024
@@ -384,9 +385,9 @@ class _Hasher:
 def read_exactly(fd: int, view: memoryview, offset: int, source: SourceFile) -> None:
     """Fill ``view`` from ``offset`` of an open file. :class:`LocalError` if the file is too
     short."""
-    filled = os.preadv(fd, [view], offset)  # nearly always all of it
+    filled = syscalls.read_into(fd, view, offset)  # nearly always all of it
     while filled < len(view):
-        size = os.preadv(fd, [view[filled:]], offset + filled)
+        size = syscalls.read_into(fd, view[filled:], offset + filled)
         if size == 0:
             raise LocalError(f"{source.path} changed: it ends at {offset + filled} bytes")
         filled += size

@@ -49,7 +49,7 @@ from peer.storage.destination import (
 )
 from peer.storage.final_name import give_name
 from peer.storage.holes import ZeroPieces, write_sparse
-from peer.storage.open_files import OpenFiles, fill, reserve, sync_path, write_all
+from peer.storage.open_files import OpenFiles, fill, sync_path, write_all
 from peer.storage.partial import Partial, create
 from peer.storage.removal import remove
 from peer.storage.resume import (
@@ -63,6 +63,7 @@ from peer.storage.resume import (
 )
 from peer.storage.scan import Scanned, SourceFile
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
+from tracker_raft.system.syscalls import reserve
 
 _log = logging.getLogger(__name__)
 

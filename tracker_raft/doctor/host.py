@@ -12,6 +12,7 @@ from statistics import median
 import psutil
 
 from tracker_raft.doctor.host_checks import HostFacts
+from tracker_raft.system import syscalls
 from tracker_raft.system.descriptors import WANTED
 
 SYNCS = 8
@@ -46,7 +47,7 @@ def _syncs(place: Path) -> tuple[list[float], str]:
             for _ in range(SYNCS):
                 file.write(BLOCK)
                 begun_s = time.perf_counter()
-                os.fdatasync(file.fileno())
+                syscalls.sync_data(file.fileno())
                 found.append(time.perf_counter() - begun_s)
     except OSError as error:
         return [], error.strerror or str(error)

@@ -31,14 +31,6 @@ _OWNER_AT = _HEADER.size + 4 + 48 + 12
 _ANY_COOKIE = b"\xff" * 8
 _WAIT_S = 0.05
 ROOT = " (user 0)"
-_CREDENTIALS = struct.Struct("3i")
-"""Process, user and group."""
-
-
-def listening_user(connection: socket.socket) -> int:
-    """The user who listens at the other end of a connected Unix socket."""
-    told = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    return int(_CREDENTIALS.unpack(told)[1])
 
 
 def is_own_user(source: str) -> bool:

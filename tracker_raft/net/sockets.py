@@ -7,7 +7,6 @@ stays paced even if another congestion control is chosen later.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import errno
 import socket
 import ssl
@@ -17,6 +16,7 @@ from typing import Any, TypeVar
 from tracker_raft.config import Address
 from tracker_raft.net.same_machine import stays_here
 from tracker_raft.net.tls import TlsTransport
+from tracker_raft.system import syscalls
 
 TlsFor = Callable[[bool], ssl.SSLContext]
 """Returns the context for a connection. True: both ends are on this machine."""
@@ -27,8 +27,6 @@ CONGESTION_CONTROLS = (b"cubic", b"reno")
 heartbeats that is very low, and the first messages of an election waited for 50 to 150 ms. Linux
 lets every user choose reno."""
 
-TCP_RTO_MIN_US = 45
-"""Linux 6.16 and later; Python has no constant for it yet."""
 RTO_MIN_US = 50_000
 """Minimum time before a lost segment is sent again, instead of 200 ms. It must exceed the delay of
 an acknowledgement (40 ms), or each delayed one would count as a loss. A link recovers sooner after
@@ -41,11 +39,9 @@ def prompt(endpoint: socket.socket) -> None:
     Call it before ``connect`` or ``listen``; accepted connections inherit the options.
     """
     endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    with contextlib.suppress(OSError):  # an older kernel
-        endpoint.setsockopt(socket.IPPROTO_TCP, TCP_RTO_MIN_US, RTO_MIN_US)
+    syscalls.set_tcp_option(endpoint, "TCP_RTO_MIN_US", RTO_MIN_US)  # Linux 6.16 and later
     for name in CONGESTION_CONTROLS:
-        with contextlib.suppress(OSError):  # not on this machine, or not for this user
-            endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, name)
+        if syscalls.set_tcp_option(endpoint, "TCP_CONGESTION", name):
             return
 
 
@@ -152,5 +148,4 @@ def acknowledge_now(connection: socket.socket) -> None:
     After an interruption the congestion window is one segment, and stays so while there is little
     traffic. Each short message then waits for the acknowledgement of the one before.
     """
-    with contextlib.suppress(OSError):  # it is being closed
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+    syscalls.set_tcp_option(connection, "TCP_QUICKACK", 1)

@@ -10,7 +10,6 @@ Waiting for a snapshot, holding one and reading parts have limits, shared fairly
 from __future__ import annotations
 
 import asyncio
-import errno
 import os
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
@@ -25,6 +24,7 @@ from tracker_raft.raft.proposals.pending import NOWHERE, Reply, ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.snapshot import file as snapshots
 from tracker_raft.raft.snapshot.file import Snapshot
+from tracker_raft.system import syscalls
 
 PART_BYTES: Final = 256 * 1024
 HELD_S: Final = 60.0
@@ -185,7 +185,7 @@ class Backups:
         held.used_s = self._loop.time()
         held.read = wanted.offset + PART_BYTES >= held.size
         try:
-            data = _read_cached(held.file, wanted.offset)
+            data = syscalls.read_cached(held.file, PART_BYTES, wanted.offset)
             if data is None:
                 self._read_from_disk(held.file, wanted.offset, answer, asker)
                 return
@@ -232,18 +232,6 @@ def _was_read(settle: Callable[[Reply], None], reading: asyncio.Future[bytes]) -
         settle(Unavailable(f"the snapshot cannot be read: {error}").to_wire())
     else:
         settle({"ok": {"data": reading.result()}})
-
-
-def _read_cached(file: int, offset: int) -> bytes | None:
-    """Read up to a part from the page cache; None: it has nothing, or the system cannot tell."""
-    data = bytearray(PART_BYTES)
-    try:
-        size = os.preadv(file, [data], offset, os.RWF_NOWAIT)
-    except OSError as error:
-        if error.errno in (errno.EAGAIN, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS):
-            return None
-        raise
-    return bytes(data[:size])
 
 
 def _read(file: int, offset: int) -> bytes:

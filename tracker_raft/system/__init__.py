@@ -8,6 +8,7 @@
 * :mod:`huge_pages`: lets the connections of a killed process close sooner
 * :mod:`user_dirs`: the user's directories; :mod:`own_files`: files that only their owner may write
 * :mod:`this_machine`: its name, and what tells one start of it from the next
+* :mod:`syscalls`: system calls that may be missing, with fallbacks
 * :mod:`durable`: sync a directory; :mod:`tasks`: background tasks that are restarted
 
 Nothing here depends on trackers, peers or the protocol.

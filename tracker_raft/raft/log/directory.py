@@ -17,6 +17,7 @@ from typing import Protocol
 
 from tracker_raft.histogram import Histogram
 from tracker_raft.raft.log.inline_sync import DiskTrust
+from tracker_raft.system import syscalls
 from tracker_raft.system.descriptors import SHORT, Spare
 from tracker_raft.system.durable import sync_directory
 
@@ -74,7 +75,7 @@ class Directory:
     def allocate(self, name: str, size: int) -> None:
         file = self._opened(name, os.O_EXCL | FLAGS)
         try:
-            os.posix_fallocate(file, 0, size)
+            syscalls.allocate(file, size)
             os.fsync(file)
             self.sync_names()
         except OSError:
@@ -115,7 +116,7 @@ class Directory:
             view, offset = view[done:], offset + done
 
     def sync(self, name: str) -> None:
-        os.fdatasync(self._file(name))
+        syscalls.sync_data(self._file(name))
 
     def truncate(self, name: str, size: int) -> None:
         os.ftruncate(self._file(name), size)

@@ -232,8 +232,7 @@ def test_a_directory_of_a_lower_layer_is_replaced(
     def other_layer(one: Path, other: Path, flags: int) -> None:
         raise OSError(errno.EXDEV, os.strerror(errno.EXDEV))
 
-    assert callable(final_name._rename)
-    monkeypatch.setattr(final_name, "_rename", other_layer)
+    monkeypatch.setattr(final_name.syscalls, "rename_with_flags", other_layer)
     part, copy = tmp_path / ".copy.part", tmp_path / "copy"
     for path, text in ((part, "new"), (copy, "old")):
         path.mkdir()
@@ -363,7 +362,7 @@ def test_a_file_system_that_cannot_swap_will_do(
     def unsupported(one: Path, other: Path, flags: int) -> None:
         raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
 
-    monkeypatch.setattr(final_name, "_rename", unsupported)
+    monkeypatch.setattr(final_name.syscalls, "rename_with_flags", unsupported)
     part, copy = tmp_path / ".copy.part", tmp_path / "copy"
     for path, text in ((part, "new"), (copy, "old")):
         path.mkdir()
@@ -380,7 +379,9 @@ def test_a_swap_that_fails_says_why(tmp_path: Path) -> None:
     """Broken if an update that cannot be is told as done."""
     (tmp_path / "part").mkdir()
     with pytest.raises(FileNotFoundError, match="none"):
-        final_name._rename(tmp_path / "part", tmp_path / "none", final_name.RENAME_EXCHANGE)
+        final_name.syscalls.rename_with_flags(
+            tmp_path / "part", tmp_path / "none", final_name.RENAME_EXCHANGE
+        )
 
 
 # -- a part of a tree -----------------------------------------------------------------------------

@@ -1,0 +1,176 @@
+"""System calls that a platform, a C library or a build of Python may lack, each with a fallback.
+
+The Pythons of conda-forge are built for an old glibc, so Linux alone does not promise a call.
+Every call is looked up when it is used, and all raise :class:`OSError`.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import socket
+import struct
+import sys
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+_UNSUPPORTED = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
+_BLOCK_BYTES = 1 << 20
+_CREDENTIALS = struct.Struct("3i")
+"""Process, user and group."""
+_LINUX_TCP_OPTIONS = {"TCP_CONGESTION": 13, "TCP_RTO_MIN_US": 45}
+"""Options that the kernel may have although Python has no constant for them."""
+_AT_FDCWD = -100
+
+
+@cache
+def _library() -> ctypes.CDLL:
+    return ctypes.CDLL(None, use_errno=True)
+
+
+def _c_function(name: str) -> Any:
+    return getattr(_library(), name, None)
+
+
+def _last_error(*path: str) -> OSError:
+    number = ctypes.get_errno()
+    return OSError(number, os.strerror(number), *path)
+
+
+def sync_data(fd: int) -> None:
+    """Sync the contents of a file, if possible without its times."""
+    getattr(os, "fdatasync", os.fsync)(fd)
+
+
+def sync_file_system(place: str | Path) -> None:
+    """Sync everything that was written to the file system of ``place``."""
+    syncfs = _c_function("syncfs")
+    if syncfs is None:
+        os.sync()
+        return
+    fd = os.open(place, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        if syncfs(fd) != 0:
+            raise _last_error(str(place))
+    finally:
+        os.close(fd)
+
+
+def allocate(fd: int, size: int) -> None:
+    """Give an empty file ``size`` zero bytes that take their space on every file system."""
+    if hasattr(os, "posix_fallocate"):
+        os.posix_fallocate(fd, 0, size)
+        return
+    offset = 0
+    while offset < size:
+        offset += os.pwrite(fd, bytes(min(_BLOCK_BYTES, size - offset)), offset)
+
+
+def reserve(fd: int, size: int) -> None:
+    """Give an open file its size, and reserve the space where the file system can.
+
+    This uses the system call directly: where it is missing, the C library would write a byte to
+    each block.
+    """
+    fallocate = _c_function("fallocate64")
+    if fallocate is not None:
+        while fallocate(fd, 0, ctypes.c_longlong(0), ctypes.c_longlong(size)) != 0:
+            error = _last_error()
+            if error.errno in _UNSUPPORTED:
+                break
+            if error.errno != errno.EINTR:
+                raise error
+        else:
+            return
+    os.ftruncate(fd, size)
+
+
+def rename_with_flags(one: Path, other: Path, flags: int) -> None:
+    """``renameat2``; ``ENOSYS`` where it is missing, as from a kernel without it."""
+    renameat2 = _c_function("renameat2")
+    if renameat2 is None:
+        raise OSError(errno.ENOSYS, "no renameat2 in this C library")
+    if renameat2(_AT_FDCWD, os.fsencode(one), _AT_FDCWD, os.fsencode(other), flags) != 0:
+        raise _last_error(str(other))
+
+
+def read_into(fd: int, view: memoryview, offset: int) -> int:
+    """Read into ``view`` from ``offset`` on, and return how much; 0 at the end of the file."""
+    if hasattr(os, "preadv"):
+        return os.preadv(fd, [view], offset)
+    data = os.pread(fd, len(view), offset)
+    view[: len(data)] = data
+    return len(data)
+
+
+def read_cached(fd: int, size: int, offset: int) -> bytes | None:
+    """Read up to ``size`` bytes from the page cache; None: it has nothing, or cannot tell."""
+    if not (hasattr(os, "preadv") and hasattr(os, "RWF_NOWAIT")):
+        return None
+    data = bytearray(size)
+    try:
+        return bytes(data[: os.preadv(fd, [data], offset, os.RWF_NOWAIT)])
+    except NotImplementedError:  # built without preadv2
+        return None
+    except OSError as error:
+        if error.errno in (errno.EAGAIN, *_UNSUPPORTED):
+            return None
+        raise
+
+
+def more_follows() -> int:
+    """The flag of ``send`` that holds a short message back until the rest follows."""
+    return getattr(socket, "MSG_MORE", 0)
+
+
+def set_tcp_option(endpoint: socket.socket, name: str, value: int | bytes) -> bool:
+    """Set an option that only tunes a connection. False: this system or user does not have it."""
+    number = getattr(socket, name, None)
+    if number is None and sys.platform == "linux":
+        number = _LINUX_TCP_OPTIONS.get(name)
+    if number is not None:
+        with suppress(OSError):
+            endpoint.setsockopt(socket.IPPROTO_TCP, number, value)
+            return True
+    return False
+
+
+def listening_user(connection: socket.socket) -> int:
+    """The user who listens at the other end of a connected Unix socket.
+
+    Without ``SO_PEERCRED`` it is the owner of the socket's file, which ``bind`` has created.
+    """
+    if not hasattr(socket, "SO_PEERCRED"):
+        return os.lstat(connection.getpeername()).st_uid
+    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    return int(_CREDENTIALS.unpack(credentials)[1])
+
+
+class Waker:
+    """A descriptor that another thread makes readable: an eventfd, or else a pipe."""
+
+    def __init__(self) -> None:
+        if hasattr(os, "eventfd"):
+            self._reading = self._writing = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
+        else:
+            self._reading, self._writing = os.pipe()
+            os.set_blocking(self._reading, False)
+            os.set_blocking(self._writing, False)
+
+    def fileno(self) -> int:
+        return self._reading
+
+    def wake(self) -> None:
+        with suppress(BlockingIOError):  # full, so it is readable
+            os.write(self._writing, (1).to_bytes(8, sys.byteorder))
+
+    def clear(self) -> None:
+        with suppress(BlockingIOError):
+            os.read(self._reading, 1 << 16)
+
+    def close(self) -> None:
+        for fd in {self._reading, self._writing}:
+            os.close(fd)
