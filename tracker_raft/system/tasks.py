@@ -11,6 +11,7 @@ from collections.abc import Callable, Coroutine
 from time import perf_counter
 from typing import Any, Final
 
+from tracker_raft.backoff import backoff_s
 from tracker_raft.boundary import Boundary
 
 RESTART_MIN_S: Final = 0.1
@@ -52,7 +53,7 @@ def lasting(
     """
 
     async def restarting() -> None:
-        wait_s = RESTART_MIN_S
+        retries = 0
         while True:
             began_s = loop.time()
             try:
@@ -62,9 +63,9 @@ def lasting(
             else:
                 return
             if loop.time() - began_s >= LASTED_S:
-                wait_s = RESTART_MIN_S
-            await asyncio.sleep(wait_s)
-            wait_s = min(2 * wait_s, RESTART_MAX_S)
+                retries = 0
+            await asyncio.sleep(backoff_s(retries, RESTART_MIN_S, RESTART_MAX_S))
+            retries += 1
 
     return loop.create_task(restarting())
 

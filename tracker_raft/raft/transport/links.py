@@ -24,6 +24,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from tracker_raft.backoff import backoff_s
 from tracker_raft.boundary import Boundary
 from tracker_raft.config import Address, NodeConfig
 from tracker_raft.errors import BadRequest
@@ -437,8 +438,7 @@ class TcpLinks:
         return found
 
     async def _keep_dialling(self, node: str) -> None:
-        timing, attempts, failures = self.config.timing, 0, 0
-        wait_s = timing.reconnect_min_s
+        timing, attempts, failures, retries = self.config.timing, 0, 0, 0
         while True:
             if not (addresses := self._addresses(node)):
                 await asyncio.sleep(timing.reconnect_max_s)
@@ -459,12 +459,13 @@ class TcpLinks:
                 finally:
                     link.close("dialling stopped")  # cancelled before the other side sent its hello
                 if link.hello is not None:
-                    wait_s, failures = timing.reconnect_min_s, 0
+                    failures = retries = 0
             self._wanted[node].clear()
+            wait_s = backoff_s(retries, timing.reconnect_min_s, timing.reconnect_max_s)
+            retries += 1
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(wait_s * random.uniform(0.5, 1.0)):
                     await self._wanted[node].wait()
-            wait_s = min(wait_s * 2, timing.reconnect_max_s)
 
     def reconnect(self, node: str, done: Callable[[Reconnect], None]) -> None:
         """Try once to reach the process of ``node``: is it the run that was known?"""
