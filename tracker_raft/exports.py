@@ -13,12 +13,14 @@ from typing import Any
 
 
 def attach(
-    package: str, names: Mapping[str, str]
+    package: str, names: Mapping[str, str], renamed: Mapping[str, str] | None = None
 ) -> tuple[Callable[[str], Any], Callable[[], list[str]], list[str]]:
     """``__getattr__``, ``__dir__`` and ``__all__`` of ``package``.
 
     ``names``: by module of the package, the public names that it holds, divided by spaces.
+    ``renamed``: the successor of each deprecated name.
     """
+    successors = renamed or {}
     module_of = {name: module for module, held in names.items() for name in held.split()}
 
     def get(name: str) -> Any:
@@ -26,6 +28,13 @@ def attach(
             value = getattr(import_module(f"{package}.{module_of[name]}"), name)
             setattr(sys.modules[package], name, value)
             return value
+        if name in successors:
+            # ``import *`` fetches every name: warn only code that mentions this one.
+            if name in sys._getframe(1).f_code.co_names:
+                from tracker_raft.deprecated import warn
+
+                warn(f"{package}.{name}", successors[name])
+            return get(successors[name])
         if not name.startswith("_"):
             try:
                 return import_module(f"{package}.{name}")
@@ -37,4 +46,4 @@ def attach(
     def listed() -> list[str]:
         return sorted({*vars(sys.modules[package]), *module_of})
 
-    return get, listed, sorted(module_of)
+    return get, listed, sorted({*module_of, *successors})
