@@ -56,7 +56,6 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity.principal import Principal
 from tracker_raft.net.acceptor import TLS_FIRST_BYTE, TLS_REFUSAL
-from tracker_raft.net.same_machine import label_here
 from tracker_raft.protocol.commands import Operation, PeerRecord
 
 REQUESTS_QUEUED_MAX = 64
@@ -326,11 +325,8 @@ class UploadConnection:
     def _answer_question(self, number: int, operation: Operation) -> None:
         announcements = self._host.announcements
         if isinstance(operation, Hello):
-            features = list(FEATURES)
-            if self._channel.stays_here and not self._host.up.limited:
-                features.append(label_here(messages.UNLIMITED))
             hello = {"protocol": PEER_PROTOCOL_VERSION, "peer": self._host.peer}
-            self._reply(number, {**hello, "features": features})
+            self._reply(number, {**hello, "features": list(FEATURES)})
         elif isinstance(operation, GetManifest):
             encoded = announcements.find(operation.content).encoded
             self._reply(number, {"bytes": len(encoded)}, encoded)

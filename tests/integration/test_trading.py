@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import patch
 
 import pytest
 from hypothesis import given
@@ -31,7 +30,6 @@ from peer.protocol import messages
 from peer.protocol.channel import Channel
 from peer.protocol.connection import Lost
 from peer.protocol.messages import Answered, Cancel, GetPieces, Have, Hello, Pass
-from peer.swarm import local_seeder
 from peer.swarm.brain import Swarm
 from peer.upload import connection as upload
 from peer.upload import seeder as seeder_module
@@ -41,7 +39,6 @@ from peer.upload.seeder import Seeder
 from peer.upload.slots import SLOT_IDLE_S
 from tracker_raft import wire
 from tracker_raft.errors import BadRequest, Busy, NotFound
-from tracker_raft.net.same_machine import label_here
 
 UNHURRIED = dataclasses.replace(QUICK, progress_timeout_s=10.0, stall_timeout_s=20.0)
 """For seeders that are held back: slow is not stalled."""
@@ -141,58 +138,6 @@ def test_partial_peers_complete_each_other(world: World) -> None:
     assert all(trader.download.snapshot()["bytes_done"] == 64 * PIECE for trader in traders)
     sent = world.seeders["seeder"].bytes_sent
     assert sent < 2.5 * 64 * PIECE, f"{sent / 64 / PIECE:.1f} copies"
-
-
-@pytest.mark.parametrize(
-    ("stays_here", "limit", "here"),
-    [(True, None, True), (False, None, False), (True, 10**9, False)],
-)
-def test_the_swarm_knows_an_unlimited_seeder_on_this_machine(
-    world: World,
-    monkeypatch: pytest.MonkeyPatch,
-    stays_here: bool,
-    limit: int | None,
-    here: bool,
-) -> None:
-    """Broken if a local seeder is one peer among many, or if one with an upload limit is the only
-    source."""
-    limits = dataclasses.replace(QUICK, up_bytes_s=limit)
-    content = world.seed(world.random_file(4), limits=limits)
-    if not stays_here:
-        monkeypatch.setattr(Channel, "stays_here", property(lambda _: False))
-    with patch.object(Swarm, "connected", autospec=True, side_effect=Swarm.connected) as connected:
-        world.fetch(content)
-    assert {call.kwargs["is_here"] for call in connected.call_args_list} == {here}
-
-
-def test_other_peers_are_needed_again_when_the_local_seeder_stops(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Broken if a fetch on the machine of a seeder uses the network, or ends with that seeder."""
-    monkeypatch.setattr(local_seeder, "HERE_BYTES_S", 1.0)
-    path = world.random_file(3000)
-    content = world.seed(path, "here")
-    world.seed(path, "far")
-    far = world.seeders["far"]
-    port = world.seeders["here"].address.port
-
-    def is_of_local_seeder(channel: Channel) -> bool:
-        ends = channel.connection.getsockname(), channel.connection.getpeername()
-        return port in (end[1] for end in ends)
-
-    monkeypatch.setattr(Channel, "stays_here", property(is_of_local_seeder))
-    download = world.download(content, limits=dataclasses.replace(QUICK, down_bytes_s=2000 * PIECE))
-    far_before: list[int] = []
-
-    def look(_: object) -> None:
-        if download.snapshot()["bytes_done"] and not far_before and not far.connections:
-            far_before.append(far.bytes_sent)
-            world.seeders["here"].close()
-
-    download._progress = look
-    download.run()
-    assert far_before, "the other seeder was left"
-    assert far.bytes_sent > far_before[0]
 
 
 def test_what_is_read_is_fetched_first(world: World) -> None:
@@ -495,4 +440,4 @@ def test_a_hello_says_what_is_understood(world: World) -> None:
     world.seed(world.random_file(1))
     with Asker(world.seeders["seeder"].address) as asker:
         again = asker.ask(Hello(PEER_PROTOCOL_VERSION, "asker"))
-        assert set(again["features"]) == {"news", "cancel", "turns", label_here("unlimited")}
+        assert set(again["features"]) == {"news", "cancel", "turns"}
