@@ -46,7 +46,6 @@ from peer.swarm.decisions import (
 )
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
-from tracker_raft.net.same_machine import label_here
 from tracker_raft.protocol.commands import Operation, PeerRecord
 from tracker_raft.system import syscalls
 
@@ -112,8 +111,8 @@ class DownloadConnection:
         """Whether any content was requested."""
         self.bytes_verified = 0
         self.wrong_pieces = 0
-        self.left: Disconnect | None = None
-        """Set when it ended because the peer had nothing to give, or was not needed."""
+        self.rested = False
+        """Whether it ended because the peer had nothing to give."""
         self.bytes_payload = 0
         """Received bytes of manifest and pieces, right or wrong: the peer is alive."""
 
@@ -126,12 +125,6 @@ class DownloadConnection:
     def stays_here(self) -> bool:
         """Whether the peer is on this machine."""
         return self._link is not None and self._link.stays_here
-
-    @property
-    def is_unlimited_here(self) -> bool:
-        """Whether the peer is on this machine for certain, and has no upload limit. Known after
-        :meth:`greet`."""
-        return self.stays_here and label_here(messages.UNLIMITED) in self._features
 
     def open(self, allowed: AddressCheck = allow_all) -> None:
         """Connect, unless the peer did. Raises :class:`Lost`,
@@ -213,7 +206,7 @@ class DownloadConnection:
                 elif isinstance(decision, Wait):
                     self._wait(decision.again_s)
                 elif isinstance(decision, Done | GiveUp | Disconnect):
-                    self.left = decision if isinstance(decision, Disconnect) else None
+                    self.rested = isinstance(decision, Disconnect)
                     return
         finally:
             with self._task.changed:

@@ -53,8 +53,6 @@ class DownloadConnections:
         """Dial the peers that are wanted and may be tried now."""
         peers = self.peers
         candidates, usable = peers.usable(now_s)
-        if self._task.swarm.is_supplied(now_s):  # by a seeder on this machine
-            candidates = [one for one in candidates if one.connected]
         wanted = _connections_wanted(usable) if self._task.store else 1
         places = peers.free_places(now_s, any_payload=self._ended_counts.received_bytes > 0)
         places = min(places, THREADS_MAX - len(self._threads))
@@ -209,12 +207,7 @@ class DownloadConnections:
                 self.peers.rest(entry, time.monotonic())
                 return False
             local = connection.stays_here
-            self._task.swarm.connected(
-                entry.peer,
-                greeting.has,
-                start_at=greeting.start_at,
-                is_here=connection.is_unlimited_here,
-            )
+            self._task.swarm.connected(entry.peer, greeting.has, start_at=greeting.start_at)
             if greeting.exchanged:
                 for record in greeting.exchanged:
                     self.peers.learn_from_peer(record, named_locally=local)
@@ -240,8 +233,8 @@ class DownloadConnections:
         if trouble:
             peers.broke(entry, trouble, now_s, fruitless=fruitless)
             entry.retry_at_s = max(entry.retry_at_s, now_s + outcome.retry_s)
-        elif connection.left is not None:
-            (peers.spare if connection.left.soon else peers.rest)(entry, now_s)
+        elif connection.rested:
+            peers.rest(entry, now_s)
         self._decide(entry, connection, outcome)
 
     def _decide(self, entry: Entry, connection: DownloadConnection, outcome: Outcome) -> None:

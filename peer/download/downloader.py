@@ -389,8 +389,7 @@ class Download:
                 if not self.swarm.done:
                     now_s = time.monotonic()
                     self._connections.connect(now_s)
-                    if not self.swarm.is_supplied(now_s):
-                        self._service.invite(partial(self._peers.unreached, now_s))
+                    self._service.invite(partial(self._peers.unreached, now_s))
                     self.changed.wait(TICK_S)
                 done = self.swarm.done and self._failure is None
                 moment = self._moment()
