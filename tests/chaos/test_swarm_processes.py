@@ -131,14 +131,16 @@ def swarm_under_fire(
     assert traded > mib * MIB, "nobody took anything from another"
 
 
-@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.seconds(30)
 @pytest.mark.tracker_cluster(nodes=1)
 def test_a_small_swarm_under_fire(tracker_cluster: ChaosCluster, tmp_path: Path) -> None:
     """Broken if killed, paused and lying peers keep four honest ones from a file."""
     swarm_under_fire(tracker_cluster, tmp_path, mib=32, peers=6, limit_s=60)
 
 
-@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.seconds(30)
 @pytest.mark.tracker_cluster(nodes=1)
 def test_a_swarm_of_sixteen_under_fire(tracker_cluster: ChaosCluster, tmp_path: Path) -> None:
     """Broken if the same happens to a swarm of sixteen around a larger file."""

@@ -100,7 +100,8 @@ def secrets_of(people: People) -> set[bytes]:
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.seconds(30)
 @needs_namespaces
 def test_three_hosts_as_written(hosts: dict[str, tuple[str, ...]], tmp_path: Path) -> None:
     """Broken if a newcomer who types what the page says has no file on the other hosts, or if a
