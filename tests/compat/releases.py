@@ -1,0 +1,98 @@
+"""Released versions, taken from the git history, as programs that a test can run."""
+
+from __future__ import annotations
+
+import io
+import os
+import subprocess
+import sys
+import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from waiting import wait_until
+
+ROOT = Path(__file__).resolve().parents[2]
+LIMIT_S = 120
+
+PROGRAMS_OF = ("b588d32f", "4a7ea541")
+"""Programs that were written against these commits keep working."""
+DATA_OF = ("bdaa75d2", *PROGRAMS_OF)
+"""What these commits stored opens whole."""
+
+
+@dataclass(frozen=True)
+class Release:
+    """The packages in ``source``, run in ``home`` by a user who has nothing else."""
+
+    source: Path
+    home: Path
+
+    @classmethod
+    def of(cls, commit: str, home: Path) -> Release:
+        archive = subprocess.run(
+            ["git", "archive", commit, "tracker_raft", "peer"], cwd=ROOT, capture_output=True
+        )
+        if archive.returncode != 0:
+            problem = f"commit {commit} is not in this checkout: {archive.stderr.decode()}"
+            (pytest.fail if os.environ.get("CI") else pytest.skip)(problem)
+        with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
+            files.extractall(home / commit, filter="data")
+        return cls(home / commit, home)
+
+    def _start(self, arguments, **streams) -> subprocess.Popen:
+        own = {key: value for key, value in os.environ.items() if not key.startswith("P2P_")}
+        for kind in ("DATA_HOME", "CONFIG_HOME", "CACHE_HOME", "STATE_HOME", "RUNTIME_DIR"):
+            place = self.home / kind.lower()
+            place.mkdir(mode=0o700, exist_ok=True)
+            own[f"XDG_{kind}"] = str(place)
+        return subprocess.Popen(
+            [sys.executable, "-P", *map(str, arguments)],
+            cwd=self.home,
+            env={**own, "HOME": str(self.home), "PYTHONPATH": str(self.source)},
+            stdin=subprocess.DEVNULL,
+            text=True,
+            **streams,
+        )
+
+    def python(self, *arguments) -> str:
+        """The standard output; fails unless the status is 0."""
+        with self._start(arguments, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+            try:
+                output, errors = process.communicate(timeout=LIMIT_S)
+            finally:
+                process.kill()
+        assert process.returncode == 0, f"{arguments}:\n{output}{errors}"
+        return output
+
+    def run(self, *arguments) -> str:
+        """``p2p-cluster ARGUMENTS``."""
+        return self.python("-m", "peer", *arguments)
+
+    @contextmanager
+    def serving(self, *arguments) -> Iterator[Path]:
+        """A command that stays, from the moment it serves. Gives the file with its output."""
+        log = self.home / f"{arguments[0]}.log"
+        with (
+            log.open("w") as output,
+            self._start(("-m", "peer", *arguments), stdout=output, stderr=output) as process,
+        ):
+            try:
+                wait_until(
+                    lambda: "serving" in log.read_text() or process.poll() is not None, "it serves"
+                )
+                assert process.poll() is None, log.read_text()
+                yield log
+            finally:
+                process.terminate()
+
+    @contextmanager
+    def cluster(self, directory: str, *options) -> Iterator[None]:
+        self.run("up", 3, "--detach", "--data-dir", directory, *options)
+        try:
+            yield
+        finally:
+            self.run("down", "--data-dir", directory)
