@@ -18,6 +18,7 @@ The packages, in the order to read them. The docstring of each one lists its mod
 * :mod:`peer.download`: runs a download that :mod:`peer.swarm` decides.
 * :mod:`peer.upload`: serves pieces.
 * :mod:`peer.announce`: makes this peer and its contents known to the trackers.
+* :mod:`peer.fetcher`: takes one request from its name to its destination.
 * :mod:`peer.node`: the composition root, :class:`Peer`. :mod:`peer.api` and :mod:`peer.following`
   have the functions :func:`share`, :func:`fetch`, :func:`open`, :func:`list_files` and
   :func:`follow`.

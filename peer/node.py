@@ -13,74 +13,50 @@ import dataclasses
 import glob
 import os
 import secrets
-import tempfile
 import threading
 import time
 from collections.abc import Callable, Sequence
-from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Self
 
-from peer.agent_client.connection import LocalAgent
-from peer.agent_client.fetching import AgentFetch
-from peer.agent_client.location import find_socket
-from peer.agent_client.reading import open_through
 from peer.announce.copies import COPIES_POLL_S, wait_for_copies
 from peer.announce.file_monitor import INTERVAL_S
 from peer.announce.lease import LEASE_S
 from peer.announce.publishing import Shared, hashed, publish_each, publish_one, version_meant
-from peer.announce.service import SharingService, local_address
+from peer.announce.service import SharingService
 from peer.announce.tracker_location import TrackerLocation
-from peer.announce.trackers import PeerFinder, Trackers
+from peer.announce.trackers import Trackers
 from peer.content.manifest import Manifest
 from peer.counters import FetchCounters
 from peer.download.downloader import Download, DownloadOptions
-from peer.download.fetch import Fetch, Wanted, fetch_or_find, stop_of
-from peer.download.interfaces import PieceSource, TrackerView
-from peer.download.neighbours import Neighbours
-from peer.download.partial_service import PartialService
-from peer.download.reader import ContentReader, buffered
+from peer.download.request import FetchRequest
+from peer.fetcher.fetcher import Fetcher
+from peer.fetcher.resolver import TrackerResolver
+from peer.fetcher.sources import Sources
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
-from peer.protocol.replies import asked_text, checked_record
+from peer.protocol.replies import asked_text
 from peer.protocol.tls import PeerTls
 from peer.storage import scan
-from peer.storage.destination import place_for
-from peer.storage.local_copy import LocalCopy
 from peer.storage.resume import LocalPieces
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.trust.decision import signers_of
-from tracker_raft.client.trust.verification import Verification
 from tracker_raft.config import Address
-from tracker_raft.errors import BadRequest, NotFound, NotTrusted, P2PError
+from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.protocol.commands import (
-    PIECE_BYTES_MIN,
     FileRecord,
-    PeerRecord,
     check_new_name,
     check_peer,
     content_bytes,
-    parse_content_hex,
 )
 from tracker_raft.settings import NO_AGENT, PieceEncryption, Settings, pieces_of, trackers_meant
 from tracker_raft.system.this_machine import host_name
-from tracker_raft.system.user_dirs import user_state
 
 if TYPE_CHECKING:
     from peer.monitoring import PeerMonitoring
     from peer.origin.fetching import Read
     from peer.origin.lingering import Lingering
     from tracker_raft.http.port import Handler
-
-
-NO_LINK = (
-    "only files in the store of an agent can be linked, and only a whole content; nothing was "
-    "fetched. 'p2p-cluster agent' starts an agent"
-)
-
-REPLACED_MAX = 3
-"""Versions that may appear while a name is looked up and verified."""
 
 
 class Peer:
@@ -158,32 +134,33 @@ class Peer:
             agent=NO_AGENT if agent is False else agent if isinstance(agent, str) else None,
             origins=None if origins is None else tuple(origins),
         )
-        self.zone, self._agent, self._origins = meant.zone, meant.agent, meant.origins
-        self._limits, self._fetches = _with_rates(limits or PeerLimits(), meant), FetchCounters()
-        self._signed_by = signed_by
+        self.zone = meant.zone
+        limits, self._fetches = _with_rates(limits or PeerLimits(), meant), FetchCounters()
         self._owns_trackers, self._process = client is None, os.getpid()
         self._trackers: Trackers = TrackerClient(settings=meant) if client is None else client
-        self._location = TrackerLocation(getattr(self._trackers, "configured", None))
+        location = TrackerLocation(getattr(self._trackers, "configured", None))
         try:
-            self._tls = _identity_of(self._trackers, meant.pieces)
-            self.id = _own_id(self.id, self._tls)
-            self._service = self._make_service(meant, lease_s, watch_s)
+            tls = _identity_of(self._trackers, meant.pieces)
+            self.id = _own_id(self.id, tls)
+            self._service = SharingService(
+                self._trackers,
+                self.id,
+                meant,
+                location,
+                limits=limits,
+                lease_s=lease_s,
+                watch_s=watch_s,
+                tls=tls,
+            )
             self._monitoring = None if http is None else self._serve_http(http)
         except P2PError:
             self._close_trackers()
             raise
-
-    def _make_service(self, settings: Settings, lease_s: float, watch_s: float) -> SharingService:
-        return SharingService(
-            self._trackers,
-            self.id,
-            settings,
-            self._location,
-            limits=self._limits,
-            lease_s=lease_s,
-            watch_s=watch_s,
-            tls=self._tls,
+        self._resolver = TrackerResolver(self._trackers, signed_by)
+        sources = Sources(
+            self.id, meant, limits, self._trackers, location, tls, self._service, self._fetches
         )
+        self._fetcher = Fetcher(self._resolver, sources, self.publish_read)
 
     def _serve_http(self, bind: str) -> PeerMonitoring:
         # Imported here: it loads libraries that others do not need.
@@ -315,6 +292,7 @@ class Peer:
         timeout_s: float | None = None,
         cancel: threading.Event | None = None,
         link: bool = False,
+        verify: bool = False,
         local: LocalPieces | None = None,
         on_start: Callable[[Download], None] | None = None,
         on_manifest: Callable[[Manifest], object] | None = None,
@@ -334,6 +312,7 @@ class Peer:
         name. ``stall_timeout_s`` (once ``timeout_s``): fail after this time without a byte from any
         peer. ``deadline_s``: fail after this time. ``cancel``: once it is set, raise
         :class:`Cancelled`. ``link``: make hard links to the store of this machine's agent.
+        ``verify``: hash the linked files first; everything else is always hashed.
         ``local``: what need not be fetched. ``on_start`` gets the download, and ``on_manifest`` the
         manifest, before anything is written.
 
@@ -342,77 +321,24 @@ class Peer:
         """
         if seed and include:
             raise BadRequest("a part of a directory cannot be seeded; fetch all of it")
-        until_s = None if deadline_s is None else time.monotonic() + deadline_s
-        options = DownloadOptions(
-            include, update, durable, sequential, until_s, on_manifest=on_manifest, local=local
-        )
-        silence_s = timeout_s if stall_timeout_s is None else stall_timeout_s
-        prepare = partial(self._download, stall_timeout_s=silence_s, seed=seed, on_start=on_start)
-        asked = asked_text(name_or_id)
-        wanted = partial(_wanted, dest, options, asked, link, progress, cancel)
-        return self._fetch_asked(
-            *(asked, signed_by, deadline_s, wanted),
-            prepare=prepare,
-            stopped=stop_of(cancel, until_s),
-            takes_turns=not include and local is None,
+        until_s = _until(deadline_s)
+        request = FetchRequest(
+            asked_text(name_or_id),
+            DownloadOptions(
+                include, update, durable, sequential, until_s, on_manifest=on_manifest, local=local
+            ),
+            dest,
+            signed_by,
+            link=link,
+            verify=verify,
             seed=seed,
+            stall_timeout_s=timeout_s if stall_timeout_s is None else stall_timeout_s,
+            cancel=cancel,
+            progress=progress,
+            on_start=on_start,
             on_withdrawn=on_withdrawn,
         )
-
-    def _fetch_asked(
-        self,
-        asked: str,
-        signed_by: str | Sequence[str],
-        deadline_s: float | None,
-        wanted: Callable[[bytes, FileRecord | None], Wanted],
-        *,
-        prepare: Callable[..., Download],
-        stopped: Callable[[], bool],
-        takes_turns: bool,
-        seed: bool,
-        on_withdrawn: Callable[[str], object] | None,
-    ) -> Fetched:
-        """Look up what was asked for, and fetch it from peers or from its origin."""
-        try:
-            content, record = self._look_up(asked, signed_by, deadline_s)
-        except NotFound:
-            read = self._read_origin(asked, signed_by, wanted, prepare, stopped)
-            if read is not None:
-                if seed:
-                    self.publish_read(asked, read, read.scanned(), on_withdrawn)
-                return read.fetched
-            content, record = self._look_up(asked, signed_by, deadline_s)
-        what = wanted(content, record)
-        direct = partial(prepare, what, record, takes_turns=takes_turns)
-        return self._fetch(what, record, direct, seed=seed, on_withdrawn=on_withdrawn)
-
-    def _fetch(
-        self,
-        wanted: Wanted,
-        record: FileRecord | None,
-        direct: Callable[[], Download],
-        *,
-        seed: bool,
-        on_withdrawn: Callable[[str], object] | None,
-    ) -> Fetched:
-        """The agent of this machine fetches, if there is one, unless this process wants to serve
-        the content, to have a part of it, or to have it in order."""
-        options, stop = wanted.options, stop_of(wanted.cancel, wanted.options.until_s)
-        alone = seed or bool(options.include) or options.sequential
-        agent = None if alone else self._find_agent()
-        start: Callable[[], Fetch] = direct
-        if agent is not None:
-            start = partial(AgentFetch, agent, wanted, direct)
-        elif wanted.link:
-            raise BadRequest(NO_LINK)
-        copy = LocalCopy(wanted.destination, wanted.content, record, stop, wanted.progress)
-        there, fetched = fetch_or_find(
-            copy, start, whole=not options.include, seed=seed, cancel=wanted.cancel
-        )
-        if seed and there is not None:
-            self._service.serve(there, on_withdrawn)
-        self._fetches.found(already_there=fetched.already_there)
-        return fetched
+        return self._fetcher.fetch(request)
 
     def open(
         self,
@@ -432,23 +358,14 @@ class Peer:
         is called when the file is closed. Until then the fetched data is in the directory for
         temporary files. This method and the reads raise what :meth:`fetch` raises.
         """
-        until_s = None if deadline_s is None else time.monotonic() + deadline_s
-        content, record = self._look_up(asked_text(name_or_id), signed_by, deadline_s)
-
-        def start(destination: Path) -> Download:
-            options = DownloadOptions(include=(f"/{glob.escape(path)}",) if path else ())
-            return self._download(
-                Wanted(content, destination, options),
-                record,
-                stall_timeout_s=timeout_s if stall_timeout_s is None else stall_timeout_s,
-            )
-
-        def direct() -> ContentReader:
-            return ContentReader(start, path, Path(tempfile.mkdtemp(prefix="p2p-open-")), until_s)
-
-        if (agent := self._find_agent()) is None:
-            return buffered(direct(), on_close)
-        return open_through(agent, content, path, direct, on_close)
+        include = (f"/{glob.escape(path)}",) if path else ()
+        request = FetchRequest(
+            asked_text(name_or_id),
+            DownloadOptions(include, until_s=_until(deadline_s)),
+            signed_by=signed_by,
+            stall_timeout_s=timeout_s if stall_timeout_s is None else stall_timeout_s,
+        )
+        return self._fetcher.open(request, path, on_close)
 
     def list_files(
         self,
@@ -461,13 +378,9 @@ class Peer:
         """The manifest of a content, with the path and size of each file in
         :attr:`~peer.content.manifest.Manifest.files`. Nothing else is fetched. Raises what
         :meth:`fetch` raises."""
-        until_s = None if deadline_s is None else time.monotonic() + deadline_s
-        content, record = self._look_up(asked_text(name_or_id), signed_by, deadline_s)
-        with tempfile.TemporaryDirectory(prefix="p2p-list-") as place:
-            options = DownloadOptions(until_s=until_s, only_manifest=True)
-            wanted = Wanted(content, Path(place, "content"), options)
-            download = self._download(wanted, record, stall_timeout_s=stall_timeout_s)
-            return download.list()
+        asked, options = asked_text(name_or_id), DownloadOptions(until_s=_until(deadline_s))
+        request = FetchRequest(asked, options, signed_by=signed_by, stall_timeout_s=stall_timeout_s)
+        return self._fetcher.list_files(request)
 
     def read_origin(
         self,
@@ -483,40 +396,8 @@ class Peer:
         the result by :meth:`publish_read`. None: the name has no origin, or is published by now.
         """
         options = DownloadOptions(on_manifest=on_manifest)
-
-        def wanted(draft: bytes, _: FileRecord | None) -> Wanted:
-            return Wanted(draft, Path(place(draft)), options, name, cancel=cancel)
-
-        prepare = partial(self._download, stall_timeout_s=None, seed=True)
-        return self._read_origin(name, (), wanted, prepare, stop_of(cancel, None))
-
-    def _read_origin(
-        self,
-        name: str,
-        signed_by: str | Sequence[str],
-        wanted: Callable[[bytes, FileRecord | None], Wanted],
-        prepare: Callable[..., Download],
-        stopped: Callable[[], bool],
-    ) -> Read | None:
-        """Fetch a name that is bound to an origin (:mod:`peer.origin`). ``prepare`` makes the
-        download of what is ``wanted``. None: it has none, or is published by now."""
-        if "@" in name or parse_content_hex(name) is not None:
-            return None
-        # Imported here: it loads libraries that others do not need.
-        from peer.origin.fetching import BoundFetch
-        from peer.origin.interfaces import OriginTrackers
-
-        if not isinstance(trackers := self._trackers, OriginTrackers):
-            return None
-
-        def start(content: bytes, source: PieceSource) -> Download:
-            unsigned = FileRecord(name, 1, content, 0, 1, PIECE_BYTES_MIN)
-            self.verify(unsigned, name, signed_by)
-            self._service.start()  # what is read here must reach the others
-            return prepare(wanted(content, None), None, source=source)
-
-        final = partial(self.list_files, name, signed_by=signed_by)
-        return BoundFetch(name, trackers, self.id, self._origins, start, final, stopped).run()
+        request = FetchRequest(name, options, seed=True, cancel=cancel)
+        return self._fetcher.read_origin(request, place)
 
     def publish_read(
         self,
@@ -534,69 +415,6 @@ class Peer:
             self._lingering = Lingering(self._service, self._trackers)
         to = self._trackers, self._service, self._lingering
         publish_read(*to, name, read, scanned, on_withdrawn)
-
-    def _find_agent(self) -> LocalAgent | None:
-        """The agent of this machine. None also with a rate limit, which is for this process."""
-        limits = self._limits
-        if limits.up_bytes_s is not None or limits.down_bytes_s is not None:
-            return None
-        place, trackers = find_socket(self._agent), getattr(self._trackers, "endpoints", ())
-        return None if place is None else LocalAgent(place, trackers)
-
-    def _download(
-        self,
-        wanted: Wanted,
-        record: FileRecord | None,
-        *,
-        stall_timeout_s: float | None,
-        seed: bool = False,
-        takes_turns: bool = False,
-        on_start: Callable[[Download], None] | None = None,
-        source: PieceSource | None = None,
-    ) -> Download:
-        """``takes_turns``: of several fetches on this machine one uses the network."""
-
-        content = wanted.content
-
-        def report(moment: Progress) -> None:
-            if wanted.cancel is not None and wanted.cancel.is_set():
-                download.cancel()
-            if wanted.progress is not None:
-                wanted.progress(moment)
-
-        limits = self._limits
-        if stall_timeout_s is not None:
-            limits = dataclasses.replace(limits, stall_timeout_s=stall_timeout_s)
-        # Other fetches would wait for this one, so a fetch with a rate limit takes no turn.
-        takes_turns = takes_turns and limits.up_bytes_s is None and limits.down_bytes_s is None
-        running = self._service.for_download(seed=seed, local=takes_turns)
-        own, service, neighbours = PeerRecord(self.id, "", False, self.zone), None, None
-        if running is not None:
-            service = PartialService(content, running.seeder, running.lease, seed=seed)
-            own = dataclasses.replace(own, address=str(running.address))
-            if takes_turns:
-                local = str(local_address(running.seeder.address))
-                neighbours = Neighbours(content, dataclasses.replace(own, address=local))
-        manifest_bytes = record.manifest_bytes if record else None
-        tickets = None if self._tls is None else self._tls.tickets
-        finder = PeerFinder(self._trackers, content, tickets=tickets)
-        download = Download(
-            content,
-            wanted.destination,
-            TrackerView(finder, manifest_bytes, self._location.any_local),
-            own,
-            wanted.options,
-            service=service,
-            neighbours=neighbours,
-            limits=limits,
-            tls=self._tls,
-            progress=report,
-            counters=self._fetches,
-            source=source,
-        )
-        if on_start is not None:
-            on_start(download)
-        return download
 
     @property
     def client(self) -> TrackerClient:
@@ -651,11 +469,7 @@ class Peer:
     def verify(self, record: FileRecord, asked: str, signed_by: str | Sequence[str] = ()) -> None:
         """Raise :class:`~tracker_raft.errors.NotTrusted` unless ``record``, the answer to a look-up
         of the name ``asked``, is signed as :meth:`fetch` requires."""
-        signed_by = signed_by or self._signed_by
-        if self._verification is not None:
-            self._verification.check(record, asked, signers_of(signed_by))
-        elif signed_by:
-            raise BadRequest("nothing is signed in a cluster without identity; nothing was fetched")
+        self._resolver.verify(record, asked, signed_by)
 
     def verified(
         self, record: FileRecord, asked: str, signed_by: str | Sequence[str] = ()
@@ -665,54 +479,11 @@ class Peer:
         Another process of this user may have seen that first, and then the older one is refused.
         Raises also what trackers raise.
         """
-        for _ in range(REPLACED_MAX):
-            try:
-                self.verify(record, asked, signed_by)
-                return record
-            except NotTrusted:
-                newest = checked_record(self._trackers.lookup(asked), asked)
-                if newest == record:
-                    raise
-                record = newest
-        self.verify(record, asked, signed_by)
-        return record
-
-    @cached_property
-    def _verification(self) -> Verification | None:
-        """None: the cluster has no identity, so nothing is signed."""
-        credentials: Credentials | None = getattr(self._trackers, "identity", None)
-        return None if credentials is None else Verification(credentials, user_state())
-
-    def _look_up(
-        self, name_or_id: str, signed_by: str | Sequence[str], deadline_s: float | None
-    ) -> tuple[bytes, FileRecord | None]:
-        options = {} if deadline_s is None else {"deadline_s": deadline_s}
-        content = parse_content_hex(name_or_id)
-        if content is None:
-            record = checked_record(self._trackers.lookup(name_or_id, **options), name_or_id)
-            record = self.verified(record, name_or_id, signed_by)
-            return record.content, record
-        if signed_by:
-            raise BadRequest("a content id needs no signature; nothing was fetched")
-        try:
-            return content, checked_record(self._trackers.lookup(content, **options), name_or_id)
-        except NotFound:
-            return content, None  # it may be served without a name
+        return self._resolver.verified(record, asked, signed_by)
 
 
-def _wanted(
-    dest: str | os.PathLike[str] | None,
-    options: DownloadOptions,
-    asked: str,
-    link: bool,
-    progress: Callable[[Progress], None] | None,
-    cancel: threading.Event | None,
-    content: bytes,
-    record: FileRecord | None,
-) -> Wanted:
-    """What was ``asked`` for, once it is looked up. Raises what :func:`place_for` raises."""
-    path = place_for(dest, asked, record, update=options.update)
-    return Wanted(content, path, options, asked, link, progress, cancel)
+def _until(deadline_s: float | None) -> float | None:
+    return None if deadline_s is None else time.monotonic() + deadline_s
 
 
 def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:

@@ -231,6 +231,11 @@ def _print_copies(copies: int, as_json: bool) -> None:
     is_flag=True,
     help="Make hard links to the store of this machine's agent. The files are read-only.",
 )
+@click.option(
+    "--verify",
+    is_flag=True,
+    help="With --link: hash the linked files first. Everything else is always hashed.",
+)
 @click.option("--sequential", is_flag=True, help="Fetch the pieces in order.")
 @click.option("--seed", is_flag=True, help="Serve the content afterwards, until Ctrl-C.")
 @timeout_option("Fail after this many seconds without a byte from any peer.")
@@ -255,6 +260,7 @@ def get(
     include: tuple[str, ...],
     signed_by: tuple[str, ...],
     link: bool,
+    verify: bool,
     sequential: bool,
     seed: bool,
     timeout_s: float,
@@ -287,6 +293,7 @@ def get(
                     include=include,
                     update=update,
                     link=link,
+                    verify=verify,
                     sequential=sequential,
                     seed=seed,
                     progress=report,

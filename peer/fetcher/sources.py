@@ -1,0 +1,108 @@
+"""Chooses where the bytes of a request come from: this machine's agent, or peers."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from peer.agent_client.connection import LocalAgent
+from peer.agent_client.fetching import AgentFetch
+from peer.agent_client.location import find_socket
+from peer.announce.service import SharingService, local_address
+from peer.announce.tracker_location import TrackerLocation
+from peer.announce.trackers import PeerFinder, Trackers
+from peer.counters import FetchCounters
+from peer.download.downloader import Download
+from peer.download.interfaces import PieceSource, TrackerView
+from peer.download.neighbours import Neighbours
+from peer.download.partial_service import PartialService
+from peer.download.request import ResolvedRequest
+from peer.limits import PeerLimits
+from peer.progress import Progress
+from peer.protocol.tls import PeerTls
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.settings import Settings
+
+NO_LINK = (
+    "only files in the store of an agent can be linked, and only a whole content; nothing was "
+    "fetched. 'p2p-cluster agent' starts an agent"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """What one peer can fetch from."""
+
+    peer: str
+    settings: Settings
+    limits: PeerLimits
+    trackers: Trackers
+    location: TrackerLocation
+    tls: PeerTls | None
+    service: SharingService
+    counters: FetchCounters
+
+    def choose(self, request: ResolvedRequest) -> AgentFetch | Download:
+        """The agent fetches, if there is one, unless this process wants to serve the content, to
+        have a part of it, or to have it in order."""
+        options = request.options
+        takes_turns = not options.include and options.local is None
+        agent = None if request.seed or options.include or options.sequential else self.agent()
+        if agent is not None:
+            return AgentFetch(agent, request, lambda: self.download(request, takes_turns))
+        if request.link:
+            raise BadRequest(NO_LINK)
+        return self.download(request, takes_turns)
+
+    def agent(self) -> LocalAgent | None:
+        """The agent of this machine. None also with a rate limit, which is for this process."""
+        place = None if self._is_limited else find_socket(self.settings.agent)
+        return None if place is None else LocalAgent(place, getattr(self.trackers, "endpoints", ()))
+
+    @property
+    def _is_limited(self) -> bool:
+        return self.limits.up_bytes_s is not None or self.limits.down_bytes_s is not None
+
+    def download(
+        self, request: ResolvedRequest, takes_turns: bool = False, source: PieceSource | None = None
+    ) -> Download:
+        """A download from peers, and from ``source``. ``takes_turns``: of several fetches on this
+        machine one uses the network."""
+
+        def report(moment: Progress) -> None:
+            if request.cancelled():
+                download.cancel()
+            if request.progress is not None:
+                request.progress(moment)
+
+        content, record, limits = request.content, request.record, self.limits
+        if request.stall_timeout_s is not None:
+            limits = replace(limits, stall_timeout_s=request.stall_timeout_s)
+        # Other fetches would wait for this one, so a fetch with a rate limit takes no turn.
+        takes_turns = takes_turns and not self._is_limited
+        running = self.service.for_download(seed=request.seed, local=takes_turns)
+        own, service, neighbours = PeerRecord(self.peer, "", False, self.settings.zone), None, None
+        if running is not None:
+            service = PartialService(content, running.seeder, running.lease, seed=request.seed)
+            own = replace(own, address=str(running.address))
+            if takes_turns:
+                local = str(local_address(running.seeder.address))
+                neighbours = Neighbours(content, replace(own, address=local))
+        finder = PeerFinder(self.trackers, content, tickets=self.tls.tickets if self.tls else None)
+        download = Download(
+            content,
+            request.destination,
+            TrackerView(finder, record.manifest_bytes if record else None, self.location.any_local),
+            own,
+            request.options,
+            service=service,
+            neighbours=neighbours,
+            limits=limits,
+            tls=self.tls,
+            progress=report,
+            counters=self.counters,
+            source=source,
+        )
+        if request.on_start is not None:
+            request.on_start(download)
+        return download
