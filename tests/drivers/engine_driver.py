@@ -74,7 +74,6 @@ class Member:
     def follower_lags(self, node: str) -> None: ...
 
     def close(self) -> None:
-        self.engine.destroy()
         self.storage.close()
 
     # -- messages in -----------------------------------------------------------------------------

@@ -11,9 +11,9 @@ from engine_driver import Member, acknowledgement, append, entry
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
-from pysyncobj import SyncObj
 
 from tracker_raft.raft.engine.engine import Engine, Role
+from tracker_raft.raft.engine.library import SyncObj
 
 
 class LibraryEngine(Engine):

@@ -7,8 +7,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-import pysyncobj.syncobj
-
 from tests.sim.disk import FAST_S, SimDisk, SimWriter
 from tests.sim.network import Network, SimLinks
 from tests.sim.violations import Rule, Violation
@@ -23,6 +21,7 @@ from tracker_raft.config import (
     WireLimits,
 )
 from tracker_raft.errors import Damaged, Internal, P2PError
+from tracker_raft.raft.engine.library import syncobj
 from tracker_raft.raft.log.inline_sync import STALL_S
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.log.segments import Identity
@@ -184,8 +183,8 @@ class SimNode:
 
     def _globals(self, process: Process) -> None:
         """What the library keeps as globals of its module belongs to whoever runs now."""
-        pysyncobj.syncobj.monotonicTime = process.time
-        pysyncobj.syncobj.random = self.cluster.world.random
+        syncobj.monotonicTime = process.time
+        syncobj.random = self.cluster.world.random
 
     def _failed(self, reason: str) -> None:
         if "was removed from the cluster" in reason:

@@ -10,8 +10,6 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 
-import pysyncobj.syncobj
-
 from tests.sim.admissions import Admissions
 from tests.sim.authorities import CertifiedTrackers
 from tests.sim.certified import CertifiedClient
@@ -26,6 +24,7 @@ from tests.sim.watchers import SimWatcher
 from tests.sim.workload import SimClient
 from tests.sim.world import World
 from tracker_raft.config import RaftTiming
+from tracker_raft.raft.engine.library import syncobj
 from tracker_raft.versions import NEWEST
 
 FAULTY_S = 8.0
@@ -81,12 +80,11 @@ def ids_of(seed: int) -> list[str]:
 @contextmanager
 def library_globals() -> Iterator[None]:
     """The simulation sets what the library keeps as globals; put them back afterwards."""
-    module = pysyncobj.syncobj
-    before = module.monotonicTime, module.random
+    before = syncobj.monotonicTime, syncobj.random
     try:
         yield
     finally:
-        module.monotonicTime, module.random = before
+        syncobj.monotonicTime, syncobj.random = before
 
 
 def run(

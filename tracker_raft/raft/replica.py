@@ -314,7 +314,6 @@ class Replica:
         stopping = ShuttingDown("this tracker is stopping; not run")
         self._proposals.refuse_all(stopping)
         self._reconfiguration.refuse_all(stopping)
-        self.engine.destroy()
 
     # -- turns (TurnTaker) -------------------------------------------------------------------------
 

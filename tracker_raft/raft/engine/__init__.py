@@ -1,6 +1,7 @@
-"""PySyncObj as published, driven by hand. Only this package knows its private names.
+"""PySyncObj, driven by hand. Only this package imports it or knows its private names.
 
 * :mod:`engine`: the library without its threads, sockets and pickle
 * :mod:`fast_path`: the part of its tick that a write needs
+* :mod:`library`: the engine's own instance of the library's module, which others do not see
 * :mod:`filters`: checks and corrects each message. Pure
 """

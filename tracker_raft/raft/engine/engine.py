@@ -1,27 +1,21 @@
 """PySyncObj as this project uses it: ticked by hand, without threads, sockets or pickle.
 
-This module and :mod:`tracker_raft.raft.engine.fast_path`, its base, are the only ones that know the
-library's private names. They are written for one version of its source (``pysyncobj==0.3.17``).
+It is written for one version of the library's source (``pysyncobj==0.3.17``).
 ``tests/unit/tracker_raft/raft/engine/test_engine_guard.py`` fails with a clear message when another
-one is installed.
+one is installed. ``docs/architecture.md`` says which parts of Raft are left to the library.
 
-What is used: the transport, ``createJournal``, ``doTick(0)``, the name-mangled
-``__doApplyCommand``, ``__tryLogCompaction``, ``__generateRaftTimeout`` and the two deadlines. The
-library never campaigns by itself: :meth:`Engine.campaign` lets it.
+The library never campaigns by itself: :meth:`Engine.campaign` lets it.
 """
 
 from __future__ import annotations
 
 import math
-import time
 import zlib
 from collections.abc import Callable, Collection
 from enum import Enum
 from operator import attrgetter
-from typing import Any, NoReturn, Protocol
+from typing import Any, Protocol
 
-import pysyncobj.serializer
-import pysyncobj.syncobj
 from pysyncobj import FAIL_REASON, SyncObjConf
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
@@ -30,6 +24,7 @@ from tracker_raft.config import RaftTiming
 from tracker_raft.errors import Unsupported
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.engine.fast_path import LEADS, LogMotion, Sender
+from tracker_raft.raft.engine.library import syncobj
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership import configuration
 from tracker_raft.wire import Message
@@ -77,13 +72,6 @@ class Role(Enum):
 _ROLES = tuple(Role)
 
 
-class _NoPoller:
-    """The library polls its own sockets at the end of a tick; here it has none."""
-
-    def poll(self, timeout: float) -> None:
-        return None
-
-
 class _NoSnapshots:
     """Replaces the library's snapshots: it has none here, and reports which follower needs one."""
 
@@ -121,23 +109,6 @@ class _EngineTransport(Transport):  # type: ignore[misc]  # the library is untyp
         return self._send(node.id, message)
 
 
-class _NoPickle:
-    """Replaces pickle in the library. A call is a defect, and harmless."""
-
-    @staticmethod
-    def _refuse(*_: object) -> NoReturn:
-        raise RuntimeError("pickle is not used on any wire or disk of this project")
-
-    load = loads = dump = dumps = _refuse
-
-
-# The library reads CLOCK_MONOTONIC_RAW, which drifts from the event loop's clock. Deadlines pass
-# between the two, so both must read the same clock.
-pysyncobj.syncobj.monotonicTime = time.monotonic
-pysyncobj.syncobj.pickle = _NoPickle
-pysyncobj.serializer.pickle = _NoPickle
-
-
 class Engine(LogMotion):
     """One node's consensus."""
 
@@ -163,6 +134,7 @@ class Engine(LogMotion):
         self._asked_to_campaign = False
         conf = SyncObjConf(
             autoTick=False,
+            journalFile=journal,
             appendEntriesUseBatch=True,
             appendEntriesPeriod=timing.heartbeat_s,
             appendEntriesBatchSizeBytes=timing.append_batch_bytes,
@@ -175,18 +147,13 @@ class Engine(LogMotion):
             dynamicMembershipChange=False,
             onStateChanged=lambda old, new: host.role_changed(Role(old), Role(new)),
         )
-        create = pysyncobj.syncobj.createJournal
-        pysyncobj.syncobj.createJournal = lambda _: journal
-        try:
-            super().__init__(
-                EngineNode(node),
-                [EngineNode(other) for other in others],
-                conf,
-                nodeClass=EngineNode,
-                transport=_EngineTransport(self.send),
-            )
-        finally:
-            pysyncobj.syncobj.createJournal = create
+        super().__init__(
+            EngineNode(node),
+            [EngineNode(other) for other in others],
+            conf,
+            nodeClass=EngineNode,
+            transport=_EngineTransport(self.send),
+        )
         self.nodes = EngineNodes({str(node.id): node for node in self.otherNodes})
         """Every node that was ever linked or a member: the very objects that key the library's
         tables, so look-ups need no comparison."""
@@ -195,7 +162,6 @@ class Engine(LogMotion):
         self.members: dict[str, EngineNode] = {}
         """The other voters and learners."""
         self.set_members(others, ())
-        self._poller = _NoPoller()
         self._SyncObj__serializer = _NoSnapshots(self._follower_lags)
         self.installed(applied)
 
@@ -259,7 +225,7 @@ class Engine(LogMotion):
             member = self.members[node]
             self._SyncObj__raftNextIndex[member] = self._log.last_index + 1
             self._SyncObj__raftMatchIndex[member] = 0
-            self._SyncObj__lastResponseTime[member] = pysyncobj.syncobj.monotonicTime()
+            self._SyncObj__lastResponseTime[member] = syncobj.monotonicTime()
         for node in before.keys() - self.members.keys():
             self._SyncObj__raftNextIndex.pop(before[node], None)
             self._SyncObj__raftMatchIndex.pop(before[node], None)
@@ -285,7 +251,7 @@ class Engine(LogMotion):
     @property
     def leads(self) -> bool:
         """It is the leader and has applied the no-op of its own term: only now may it
-        propose (D2)."""
+        propose."""
         noop: int = self._SyncObj__noopIDx or 0
         return self.role is Role.LEADER and bool(self.raftLastApplied >= noop)
 
@@ -395,7 +361,7 @@ class Engine(LogMotion):
     def record_response(self, node: EngineNode) -> None:
         """As the leader: ``node`` follows, even if a disk delays its acknowledgement."""
         if self.role is Role.LEADER:
-            self._SyncObj__lastResponseTime[node] = pysyncobj.syncobj.monotonicTime()
+            self._SyncObj__lastResponseTime[node] = syncobj.monotonicTime()
 
     def last_response_s(self, node: EngineNode) -> float:
         """As the leader: monotonic time of the last answer of ``node``."""

@@ -15,8 +15,9 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from pysyncobj import FAIL_REASON, SyncObj, syncobj
+from pysyncobj import FAIL_REASON
 
+from tracker_raft.raft.engine.library import SyncObj, syncobj
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.wire import Message
 

@@ -26,8 +26,6 @@ from collections import deque
 from collections.abc import Callable
 from typing import overload
 
-from pysyncobj.journal import Journal
-
 from tracker_raft.errors import LocalError
 from tracker_raft.raft.log import records
 from tracker_raft.raft.log.directory import DiskWriter, Storage
@@ -56,8 +54,8 @@ def failed(error: OSError) -> LocalError:
     return LocalError(f"the journal failed: {error}; this node cannot go on")
 
 
-class SegmentJournal(Journal):  # type: ignore[misc]  # the library is untyped
-    """The journal that PySyncObj writes to: an implementation of ``pysyncobj.journal.Journal``.
+class SegmentJournal:
+    """The journal that PySyncObj writes to: it has the methods of the library's ``Journal``.
 
     Positions in :meth:`deleteEntriesFrom` and ``[]`` count from the first entry kept; the library
     computes them. All entries kept are also held in memory.
@@ -344,8 +342,8 @@ class SegmentJournal(Journal):  # type: ignore[misc]  # the library is untyped
     def getRaftCommitIndex(self) -> int:
         return 1
 
-    def _destroy(self) -> None:
-        """The node closes storage and writer, not the library."""
+    def onOneSecondTimer(self) -> None:
+        """Nothing is left to a timer."""
 
     def __repr__(self) -> str:
         return (

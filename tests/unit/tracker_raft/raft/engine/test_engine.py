@@ -6,13 +6,13 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import pysyncobj.syncobj
 import pytest
 from engine_driver import REGULAR, Member, acknowledgement, append, entry
 
 from tracker_raft.config import RaftTiming
 from tracker_raft.raft.engine.engine import Role
 from tracker_raft.raft.engine.fast_path import APPLY_BYTES_MAX, COMMIT_TOLD_S
+from tracker_raft.raft.engine.library import syncobj
 
 
 @pytest.fixture
@@ -192,7 +192,7 @@ def test_the_time_a_leader_stood_still_is_nobodys_silence(
 ) -> None:
     """Broken: a leader that waited for a processor steps down although everybody follows it."""
     now_s = [1000.0]
-    monkeypatch.setattr(pysyncobj.syncobj, "monotonicTime", lambda: now_s[0])
+    monkeypatch.setattr(syncobj, "monotonicTime", lambda: now_s[0])
     member.lead()
     engine, (one, two) = member.engine, member.nodes.values()
     engine.record_response(one)

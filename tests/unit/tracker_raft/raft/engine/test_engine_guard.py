@@ -8,11 +8,14 @@ new hashes here:
 * the messages and their fields in ``tracker_raft/raft/engine/filters.py``: run ``test_filters.py``,
   whose raw halves say which defects are still there;
 * the journal's interface in ``tracker_raft/raft/log/journal.py``;
-* the places that pickle: all of them must still be reached through the two stubs.
+* the places that pickle, and what the library shares within a process: all of them must still be
+  reached through the globals that ``tracker_raft/raft/engine/library.py`` replaces.
 """
 
 from __future__ import annotations
 
+import ast
+import gzip
 import hashlib
 import importlib.metadata
 import pickle
@@ -22,12 +25,12 @@ from pathlib import Path
 
 import pysyncobj
 import pysyncobj.journal
-import pysyncobj.serializer
-import pysyncobj.syncobj
 import pytest
 from engine_driver import Member, append
 
 from tracker_raft.raft.engine.engine import Role
+from tracker_raft.raft.engine.library import syncobj
+from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.wire import Message
 
 ROOT = Path(__file__).resolve().parents[5]
@@ -56,6 +59,46 @@ def test_the_version_is_pinned() -> None:
     assert importlib.metadata.version("pysyncobj") == VERSION
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     assert f"pysyncobj=={VERSION}" in project["dependencies"]
+
+
+def test_the_journal_has_the_methods_of_the_librarys() -> None:
+    """Broken: a tick ends with an AttributeError."""
+    methods = [name for name in vars(pysyncobj.journal.Journal) if not name.startswith("_")]
+    assert methods
+    assert [name for name in methods if not hasattr(SegmentJournal, name)] == []
+
+
+def library_names(path: Path, private: set[str]) -> set[str]:
+    """What a file imports of the library, and which of its private names it uses."""
+    found = set()
+    for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+        match node:
+            case ast.Import(names=names):
+                found |= {one.name for one in names if one.name.startswith("pysyncobj")}
+            case ast.ImportFrom(module=str(module), names=names):
+                for name in (f"{module}.{one.name}" for one in names):
+                    if name.startswith(("pysyncobj", "tracker_raft.raft.engine.library")):
+                        found.add(name)
+            case ast.Attribute(attr=name) | ast.FunctionDef(name=name) | ast.Constant(str(name)):
+                if name in private or "_SyncObj__" in name:
+                    found.add(name)
+    return found
+
+
+def test_only_the_engine_knows_the_library() -> None:
+    """Broken: another version of the library would need a search through the whole source."""
+    private = {name for name in vars(pysyncobj.SyncObj) if name[0] == "_" and name[1] != "_"}
+    engine = ROOT / "tracker_raft" / "raft" / "engine"
+    assert {"pysyncobj.node.Node", "_getLeader", "_SyncObj__raftState"} <= library_names(
+        engine / "engine.py", private
+    )
+    outside = {
+        str(path.relative_to(ROOT)): names
+        for package in ("tracker_raft", "peer")
+        for path in (ROOT / package).rglob("*.py")
+        if engine not in path.parents and (names := library_names(path, private))
+    }
+    assert outside == {}
 
 
 # -- no pickle -------------------------------------------------------------------------------------
@@ -93,12 +136,11 @@ def member(tmp_path: Path) -> Iterator[Member]:
     member.close()
 
 
-@pytest.mark.parametrize("module", [pysyncobj.syncobj, pysyncobj.serializer])
 @pytest.mark.parametrize("name", ["load", "loads", "dump", "dumps"])
-def test_pickle_is_out_of_reach(module: object, name: str) -> None:
+def test_pickle_is_out_of_reach(name: str) -> None:
     """Broken: whoever reaches the Raft port runs code in the tracker."""
     with pytest.raises(RuntimeError, match="pickle is not used"):
-        getattr(module.pickle, name)(b"")  # type: ignore[attr-defined]  # the stub
+        getattr(syncobj.pickle, name)(b"")
 
 
 @pytest.mark.parametrize("kind", [2, 3], ids=["membership", "version"])
@@ -148,12 +190,22 @@ def test_past_the_filters_there_is_still_no_pickle(member: Member, bomb: bytes) 
     assert Planted.ran == []
 
 
+def test_past_the_filters_a_snapshot_of_the_library_is_not_loaded(
+    member: Member, bomb: bytes
+) -> None:
+    """Broken: the library's serializer, which has a pickle of its own, is within reach."""
+    snapshot = {"type": "append_entries", "term": 1, "commit_index": 1}
+    with pytest.raises(AttributeError, match="setTransmissionData"):
+        member.raw("n2", {**snapshot, "serialized": (gzip.compress(bomb), True, True)})
+    assert Planted.ran == []
+
+
 def test_the_engine_keeps_to_its_seams(member: Member) -> None:
     """Broken: the library opens a socket, starts a thread or compacts behind the adapter's back."""
     conf = member.engine.conf
     assert not conf.autoTick
     assert not conf.dynamicMembershipChange
-    assert conf.journalFile is None
+    assert conf.journalFile is member.journal
     assert conf.fullDumpFile is None
     assert conf.appendEntriesUseBatch
     member.engine.forceLogCompaction()

@@ -1,0 +1,63 @@
+"""The engine's own instance of the module ``pysyncobj.syncobj``.
+
+The library finds its clock, its journal and pickle among the globals of that module, and has no
+arguments for them. Replacing them there would change every ``SyncObj`` of the process. So the
+installed file is loaded a second time, as a module that is not in ``sys.modules``, and only the
+globals of that instance are replaced. They are set once, so engines may be made in any thread.
+"""
+
+from __future__ import annotations
+
+import importlib.util
+import time
+from typing import Any, NoReturn
+
+
+class _NoPickle:
+    """Replaces pickle. A call is a defect, and harmless."""
+
+    @staticmethod
+    def _refuse(*_: object) -> NoReturn:
+        raise RuntimeError("pickle is not used on any wire or disk of this project")
+
+    load = loads = dump = dumps = _refuse
+
+
+class _NoPoller:
+    """The library polls its own sockets at the end of a tick; here it has none."""
+
+    def poll(self, timeout: float) -> None:
+        return None
+
+
+class _NoResolver:
+    """Each ``SyncObj`` writes its settings into the DNS cache that all of them share."""
+
+    def setTimeouts(self, cache_s: float, failure_cache_s: float) -> None:
+        return None
+
+    def setPreferredAddrFamily(self, family: str | None) -> None:
+        return None
+
+
+def _load() -> Any:
+    spec = importlib.util.find_spec("pysyncobj.syncobj")
+    if spec is None or spec.loader is None:
+        raise ImportError("pysyncobj.syncobj is not installed")
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    vars(module).update(
+        pickle=_NoPickle,
+        Serializer=lambda *_: None,  # it would unpickle; the engine sets its own
+        createJournal=lambda journal: journal,  # ``journalFile`` holds the journal itself
+        createPoller=lambda _: _NoPoller(),
+        globalDnsResolver=_NoResolver,
+        # The library reads CLOCK_MONOTONIC_RAW, which drifts from the event loop's clock. Deadlines
+        # pass between the two, so both must read the same clock.
+        monotonicTime=time.monotonic,
+    )
+    return module
+
+
+syncobj: Any = _load()
+SyncObj: Any = syncobj.SyncObj
