@@ -140,7 +140,7 @@ class Peer:
         self._trackers: Trackers = TrackerClient(settings=meant) if client is None else client
         location = TrackerLocation(getattr(self._trackers, "configured", None))
         try:
-            tls = _identity_of(self._trackers, meant.pieces)
+            tls = self._tls = _identity_of(self._trackers, meant.pieces)
             self.id = _own_id(self.id, tls)
             self._service = SharingService(
                 self._trackers,

@@ -56,6 +56,9 @@ class Fetched:
     by_agent: bool = False
     """It came from the store of this machine's agent. The peers and bytes are those of the agent,
     which may have served several such fetches with them."""
+    verified_s: float | None = None
+    """For links, which read nothing: when the store last verified their bytes, in Unix time. None:
+    this fetch hashed them."""
 
 
 class RateMeter:

@@ -18,7 +18,7 @@ from peer.progress import Fetched, Progress
 from tracker_raft.cli.common import emit_json
 from tracker_raft.output.escape import shown
 from tracker_raft.output.printing import echo
-from tracker_raft.output.units import size
+from tracker_raft.output.units import duration, size
 
 LINE_INTERVAL_S = 2.0
 JSON_INTERVAL_S = 0.5
@@ -119,6 +119,13 @@ def print_fetched(fetched: Fetched, peer: str, as_json: bool) -> None:
         return
     if fetched.already_there:
         echo(f"{fetched.path}: already there, {size(fetched.bytes)}, verified")
+        return
+    if fetched.verified_s is not None:
+        age = duration(max(time.time() - fetched.verified_s, 0))
+        echo(
+            f"{fetched.path}: {size(fetched.bytes)} linked from the store of this machine's agent, "
+            f"not read; last verified {age} ago (--verify hashes them now)"
+        )
         return
     if fetched.by_agent and not fetched.peers:
         echo(

@@ -234,7 +234,8 @@ def _print_copies(copies: int, as_json: bool) -> None:
 @click.option(
     "--verify",
     is_flag=True,
-    help="With --link: hash the linked files first. Everything else is always hashed.",
+    help="With --link, hash the stored files first, and fetch damaged ones again. Copies are "
+    "always hashed.",
 )
 @click.option("--sequential", is_flag=True, help="Fetch the pieces in order.")
 @click.option("--seed", is_flag=True, help="Serve the content afterwards, until Ctrl-C.")

@@ -131,7 +131,5 @@ class Fetcher:
             options = DownloadOptions()
             return self.list_files(FetchRequest(name, options, signed_by=request.signed_by))
 
-        allowed = sources.settings.origins
-        return BoundFetch(
-            name, trackers, sources.peer, allowed, start, final, request.stopped
-        ).run()
+        peer, allowed = sources.peer, sources.settings.origins
+        return BoundFetch(name, trackers, peer, allowed, start, final, request.stopped).run()
