@@ -10,6 +10,7 @@ differ in the bytes alone, so none of them is favoured by its client.
 from __future__ import annotations
 
 import asyncio
+import ssl
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
@@ -127,7 +128,7 @@ class Client(asyncio.BufferedProtocol, ABC):
 Made = Sequence[tuple[Place, Callable[[], Client]]]
 
 
-async def connected(made: Made, tls: sockets.TlsFor | None = None) -> list[Client]:
+async def connected(made: Made, tls: ssl.SSLContext | None = None) -> list[Client]:
     """All of them, each greeted by its server; by TLS if ``tls`` is given."""
     clients = [await sockets.connect(make, Address(*place), tls) for place, make in made]
     async with asyncio.timeout(ANSWER_S):
@@ -141,7 +142,7 @@ async def closed_loop(
     seconds: float,
     cpu_s: Callable[[], float],
     warm_s: float = 0.5,
-    tls: sockets.TlsFor | None = None,
+    tls: ssl.SSLContext | None = None,
 ) -> dict[str, float]:
     """Every client asks as soon as it is answered, for so long; ``cpu_s`` of the servers."""
     clients = await connected(made, tls)

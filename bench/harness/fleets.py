@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import ssl
 import subprocess
 import time
 from abc import ABC, abstractmethod
@@ -29,8 +30,6 @@ from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.launch import NODE_COMMAND, Launch, bring_up
 from tracker_raft.cluster.ports import LOOPBACK
 from tracker_raft.identity.credentials import Credentials, Trust
-from tracker_raft.net.same_machine import offers
-from tracker_raft.net.sockets import TlsFor
 from tracker_raft.protocol.commands import BATCH_FILES_MAX, NewFile
 from tracker_raft.testing.namespaces import NamespaceNetwork
 
@@ -122,13 +121,12 @@ class OurFleet:
     def endpoints(self) -> list[str]:
         return self._cluster.endpoints
 
-    def tls(self, *, far: bool = False) -> TlsFor | None:
-        """What clients connect with; None: without TLS. ``far``: they keep it, as clients of other
-        machines do."""
+    def tls(self) -> ssl.SSLContext | None:
+        """What clients connect with; None: without TLS."""
         identity = self._cluster.identity
         if identity is None:
             return None
-        return lambda is_near: identity.client(Trust.TRACKERS, offers=offers(is_near and not far))
+        return identity.client(Trust.TRACKERS)
 
     def endpoint_of(self, node: str) -> str:
         return self._cluster.endpoint(node)

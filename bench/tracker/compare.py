@@ -44,12 +44,8 @@ WHERE = "import tracker_raft; print(tracker_raft.__file__)"
 class Side:
     """One of the two clusters, and its clients."""
 
-    def __init__(
-        self, name: str, fleet: OurFleet, *, observed: bool = False, far: bool = False
-    ) -> None:
-        """``observed``: while it has work, others watch it. ``far``: its clients use TLS as those
-        of other machines do."""
-        self._far = far
+    def __init__(self, name: str, fleet: OurFleet, *, observed: bool = False) -> None:
+        """``observed``: while it has work, others watch it."""
         self._watched = fleet.http_addresses if observed else []
         self.name = name
         self.fleet = fleet
@@ -63,7 +59,7 @@ class Side:
 
     async def connect(self, count: int) -> None:
         """``count`` clients, spread over the trackers, the first of them at the leader."""
-        leader, tls = self.fleet.wait_ready(), self.fleet.tls(far=self._far)
+        leader, tls = self.fleet.wait_ready(), self.fleet.tls()
         nodes = sorted(self.fleet.nodes, key=lambda node: node != leader)
         found = [self.fleet.endpoint_of(node).rpartition(":") for node in nodes]
         places: list[Place] = [(host, int(port)) for host, _, port in found]
@@ -139,11 +135,6 @@ def version(command: Sequence[str], checkout: Path) -> dict[str, Any]:
     help="With identity: both clusters with --against, else only this one.",
 )
 @click.option(
-    "--far",
-    is_flag=True,
-    help="With --secure: the clients keep TLS after the handshake, as those of other machines do.",
-)
-@click.option(
     "--observed",
     is_flag=True,
     help="This cluster is scraped each second, and its live page is open in ten browsers. Use "
@@ -164,7 +155,6 @@ def version(command: Sequence[str], checkout: Path) -> dict[str, Any]:
 def compare(
     against: Path | None,
     secure: bool,
-    far: bool,
     observed: bool,
     sizes: tuple[int, ...],
     starts: int,
@@ -175,7 +165,7 @@ def compare(
 ) -> None:
     """Writes of two versions, or with and without identity or observers, in short slices."""
     settings: dict[str, Any] = {"starts": starts, "pairs": pairs, "seconds": seconds}
-    settings |= {"clients": list(sizes), "secure": secure, "far": far, "observed": observed}
+    settings |= {"clients": list(sizes), "secure": secure, "observed": observed}
     result = measure.Result("compare", settings)
     command = NODE_COMMAND if against is None else command_of(against)
     settings[THIS] = version(NODE_COMMAND, measure.ROOT)
@@ -188,7 +178,7 @@ def compare(
                 OTHER: OurFleet(Path(folder, OTHER), command=command, secure=both),
             }
             sides = [
-                Side(name, stack.enter_context(fleet), observed=observed and name == THIS, far=far)
+                Side(name, stack.enter_context(fleet), observed=observed and name == THIS)
                 for name, fleet in fleets.items()
             ]
             for count in sizes:

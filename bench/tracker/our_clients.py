@@ -7,13 +7,13 @@ skip it.
 from __future__ import annotations
 
 import random
+import ssl
 from collections.abc import Callable, Sequence
 
 from bench.harness.clients import Client, Place, Tally
 from bench.tracker.load import FIRST_ID, FRAME_BYTES_MAX, PIECE_BYTES, packed, sessions
 from tracker_raft import wire
 from tracker_raft.config import PROTOCOL_VERSION
-from tracker_raft.net.sockets import TlsFor
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import Level, Lookup, NewFile
 from tracker_raft.protocol.entries import pack_operation
@@ -155,7 +155,7 @@ async def our_publishes(
     count: int,
     operations: int = 1,
     kind: Callable[[Tally, int, int], Client] = OurPublishes,
-    tls: TlsFor | None = None,
+    tls: ssl.SSLContext | None = None,
 ) -> list[tuple[Place, Callable[[], Client]]]:
     """Clients that publish, each in a session, spread over the trackers at ``places``."""
     host, port = places[0]

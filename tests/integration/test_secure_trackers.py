@@ -25,7 +25,6 @@ from tracker_raft.cluster import Cluster
 from tracker_raft.config import MIB, Address
 from tracker_raft.identity.credentials import DIRECTORY, Credentials, Trust
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.net import same_machine
 from tracker_raft.protocol.commands import OpenSession
 from tracker_raft.raft.membership.identity import NodeHello
 
@@ -297,25 +296,19 @@ def test_files_are_shared_and_fetched(trackers: Trackers, tmp_path: Path) -> Non
         stranger.list()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
-@pytest.mark.parametrize("way", ["this user", "another user", "another machine"])
-def test_only_this_user_of_this_machine_can_see_requests(
-    trackers: Trackers, monkeypatch: pytest.MonkeyPatch, way: str
-) -> None:
-    """Broken: names, or the secrets of request sessions, cross a network in the clear; or somebody
-    who took the port of a tracker reads along. Or one machine encrypts for itself."""
-    if way == "another machine":
-        monkeypatch.setattr(same_machine, "clear_here", lambda: "p2p-clear-of-another-machine")
-    user = 65534 if way == "another user" else os.geteuid()
-    name = f"seen/by-{way.replace(' ', '-')}"
+def test_requests_are_encrypted_on_one_machine_too(trackers: Trackers) -> None:
+    """Broken: somebody between a client and a tracker reads names, or the secrets of request
+    sessions."""
+    name = "seen/by-nobody"
     target = Address("127.0.0.1", trackers.ports(trackers.cluster.leader())[0])
     with (
-        Middle(target, user=user) as middle,
+        Middle(target) as middle,
         TrackerClient([str(middle.address)], identity=trackers.cluster.identity) as client,
     ):
         publish(client, name)
         assert client.lookup(name).name == name
-    assert (name.encode() in middle.seen) == (way == "this user")
+    assert middle.seen
+    assert name.encode() not in middle.seen
 
 
 @pytest.mark.full

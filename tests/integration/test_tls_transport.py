@@ -10,7 +10,6 @@ import ssl
 import struct
 import warnings
 from collections.abc import Callable, Coroutine
-from functools import partial
 from typing import Any
 
 import pytest
@@ -128,75 +127,34 @@ def test_every_byte_arrives_in_order_whatever_the_sizes(authorities: Authorities
     run(authorities, story)
 
 
-def test_tls_ends_after_the_handshake_and_no_byte_is_lost(authorities: Authorities) -> None:
-    """Broken: the first request, which comes together with the end of TLS, is lost or torn."""
-    chance = random.Random(7)
-    near = offers(True)
-
-    async def story(ends: Ends) -> None:
-        n1 = authorities.credentials(AccessRole.TRACKER, "n1")
-        ends.server = n1.server(Trust.CLIENTS, offers=near)
-        context = authorities.credentials(AccessRole.READER, "ann").client(
-            Trust.TRACKERS, offers=near
-        )
-        for size in (0, 1, 5000, 200_000):
-            data = chance.randbytes(size)
-            app, transport, client = await ends.open()
-
-            def talk(client: socket.socket, data: bytes) -> bytes:
-                secure, _ = blocking_tls.handshake(client, context, WAIT_S)
-                with secure:
-                    blocking_tls.end(secure, WAIT_S, accepted=False)
-                    connection = socket.socket(fileno=secure.detach())
-                with connection:
-                    connection.setblocking(True)
-                    connection.sendall(data)
-                    connection.shutdown(socket.SHUT_WR)
-                    return b"".join(iter(partial(connection.recv, 65536), b""))
-
-            talking = asyncio.create_task(asyncio.to_thread(talk, client, data))
-            assert await app.made is transport
-            transport.write(data)
-            transport.write(b"end")
-            while len(app.received) < size:  # noqa: ASYNC110 nobody tells
-                await asyncio.sleep(0.001)
-            assert Principal.of(transport.get_extra_info("peercert")).name == "ann"
-            transport.close()
-            assert await talking == data + b"end"
-            assert await app.lost is None
-            assert app.received == data
-            assert transport.is_closing()
-
-    run(authorities, story)
-
-
-def test_both_ends_in_the_event_loop_end_tls(authorities: Authorities) -> None:
-    """Broken: links between the trackers of one machine are never made."""
+@pytest.mark.parametrize(("accepts", "dials"), [((), ()), (offers(True), ()), ((), offers(True))])
+def test_links_stay_encrypted_also_with_a_tracker_that_offers_to_end_tls(
+    authorities: Authorities, accepts: tuple[str, ...], dials: tuple[str, ...]
+) -> None:
+    """Broken: no link is made with a tracker of release 0.2.0 on the same machine."""
 
     async def story(ends: Ends) -> None:
         n1, n2 = (authorities.credentials(AccessRole.TRACKER, name) for name in ("n1", "n2"))
         loop = asyncio.get_running_loop()
         listener = socket.create_server(("127.0.0.1", 0))
         listener.setblocking(False)
-        near = offers(True)
 
         async def accept() -> App:
             accepted, _ = await loop.sock_accept(listener)
             app = App()
-            context = n1.server(Trust.TRACKERS, offers=near)
+            context = n1.server(Trust.TRACKERS, offers=accepts)
             transport = TlsTransport(context, app, ends.shaken.append, server_side=True)
             await loop.connect_accepted_socket(lambda: transport, accepted)
             return app
 
         accepting = asyncio.create_task(accept())
         address = Address("127.0.0.1", listener.getsockname()[1])
-        calling = await sockets.connect(
-            App, address, lambda is_near: n2.client(Trust.TRACKERS, offers=offers(is_near))
-        )
+        calling = await sockets.connect(App, address, n2.client(Trust.TRACKERS, offers=dials))
         called = await accepting
         for app, other, name in ((calling, called, "n1"), (called, calling, "n2")):
             transport = await app.made
             assert Principal.of(transport.get_extra_info("peercert")).name == name
+            assert transport.get_extra_info("ssl_object").selected_alpn_protocol() is None
             transport.write(name.encode())
             while not other.received:  # noqa: ASYNC110 nobody tells
                 await asyncio.sleep(0.001)

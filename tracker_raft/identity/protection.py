@@ -43,13 +43,11 @@ class Protection:
         """Whether connections without TLS are accepted."""
         return self.credentials is None or self.offered
 
-    def accept(
-        self, *trusts: Trust, anonymous: bool = False, offers: tuple[str, ...] = ()
-    ) -> ssl.SSLContext | None:
+    def accept(self, *trusts: Trust, anonymous: bool = False) -> ssl.SSLContext | None:
         """The context to accept a connection now, as :meth:`Credentials.server` returns it; None:
         there is no TLS."""
         own = self.credentials
-        return None if own is None else own.server(*trusts, anonymous=anonymous, offers=offers)
+        return None if own is None else own.server(*trusts, anonymous=anonymous)
 
     def require(self) -> None:
         """Accept only TLS from now on. Raises ``OSError``."""

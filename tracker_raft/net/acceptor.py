@@ -105,8 +105,7 @@ class PendingConnection:
 class Acceptor:
     """One port. ``says`` encodes a refusal; if it returns no bytes, the connection is just
     closed. ``tls`` returns the context for a connection that begins TLS; None: it is refused.
-    ``near_tls``: the same for connections of this user within this machine, which may end TLS after
-    the handshake. ``clear``: whether others are accepted."""
+    ``clear``: whether others are accepted."""
 
     def __init__(
         self,
@@ -116,7 +115,6 @@ class Acceptor:
         what: str,
         says: Callable[[P2PError], bytes] = lambda error: b"",
         tls: Callable[[], ssl.SSLContext | None] = lambda: None,
-        near_tls: Callable[[], ssl.SSLContext | None] | None = None,
         clear: Callable[[], bool] = lambda: True,
     ) -> None:
         self.admission = admission
@@ -125,7 +123,6 @@ class Acceptor:
         self._what = what
         self._says = says
         self._tls = tls
-        self._near_tls = near_tls or tls
         self._clear = clear
         self._loop = asyncio.get_running_loop()
         self._waiting: dict[socket.socket, PendingConnection] = {}
@@ -257,9 +254,7 @@ class Acceptor:
         del self._waiting[connection]
         try:
             made = self._factory(pending.place)
-            is_near = pending.begins_tls and self._local_users.is_own(connection)
-            tls = self._near_tls if is_near else self._tls
-            if pending.begins_tls and (context := tls()) is not None:
+            if pending.begins_tls and (context := self._tls()) is not None:
                 assert isinstance(made, asyncio.BufferedProtocol)
                 shaken = partial(self._shaken, pending)
                 made = pending.tls = TlsTransport(context, made, shaken, server_side=True)

@@ -1,4 +1,4 @@
-"""Connections within one machine use TLS for their handshake only.
+"""Peers within one machine use TLS for their handshake only. Trackers always keep it.
 
 There is no network that somebody could listen to, and the same cores would encrypt and decrypt. So
 both sides show their certificates, end TLS, and continue on the same TCP connection.
@@ -21,7 +21,7 @@ from tracker_raft.config import is_loopback
 from tracker_raft.system.this_machine import boot_id
 
 CLEAR: Final = "p2p-clear"
-"""End TLS after the handshake, wherever the other side is. Only peers offer it, if set to."""
+"""End TLS after the handshake, wherever the other side is. Peers offer it if set to."""
 ENCRYPTED: Final = "p2p-crypt"
 
 
@@ -35,13 +35,6 @@ def _boot() -> bytes:
 def clear_here() -> str:
     """The protocol that ends TLS between processes of this machine."""
     return f"p2p-clear-{hashlib.sha256(_boot()).hexdigest()[:16]}"
-
-
-@cache
-def label_here(label: str) -> str:
-    """``label`` with a hash that only processes of this machine know. It says nothing about the
-    hash of another label."""
-    return f"{label}-{hashlib.sha256(label.encode() + _boot()).hexdigest()[:16]}"
 
 
 def offers(is_near: bool) -> tuple[str, ...]:

@@ -14,12 +14,9 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from tracker_raft.config import Address
-from tracker_raft.net.same_machine import stays_here
 from tracker_raft.net.tls import TlsTransport
 from tracker_raft.system import syscalls
 
-TlsFor = Callable[[bool], ssl.SSLContext]
-"""Returns the context for a connection. True: both ends are on this machine."""
 Made = TypeVar("Made", bound=asyncio.BufferedProtocol)
 
 CONGESTION_CONTROLS = (b"cubic", b"reno")
@@ -90,7 +87,9 @@ def _listener(family: int, kind: int, protocol: int, place: Any, backlog: int) -
     return listener
 
 
-async def connect(factory: Callable[[], Made], address: Address, tls: TlsFor | None = None) -> Made:
+async def connect(
+    factory: Callable[[], Made], address: Address, tls: ssl.SSLContext | None = None
+) -> Made:
     """Connect with the options of :func:`prompt`, and by TLS if ``tls`` is given. Raises
     ``OSError`` when no address accepts, :class:`ssl.SSLError` when the handshake fails."""
     loop = asyncio.get_running_loop()
@@ -117,7 +116,9 @@ async def connect(factory: Callable[[], Made], address: Address, tls: TlsFor | N
     raise problem
 
 
-async def _open(factory: Callable[[], Made], endpoint: socket.socket, tls: TlsFor | None) -> Made:
+async def _open(
+    factory: Callable[[], Made], endpoint: socket.socket, tls: ssl.SSLContext | None
+) -> Made:
     loop = asyncio.get_running_loop()
     if tls is None:
         return (await loop.create_connection(factory, sock=endpoint))[1]
@@ -131,8 +132,7 @@ async def _open(factory: Callable[[], Made], endpoint: socket.socket, tls: TlsFo
         else:
             shaken.set_exception(error)
 
-    context = tls(stays_here(endpoint))
-    transport = TlsTransport(context, made, settle, server_side=False)
+    transport = TlsTransport(tls, made, settle, server_side=False)
     await loop.create_connection(lambda: transport, sock=endpoint)
     try:
         await shaken

@@ -9,9 +9,6 @@ How it works
 :class:`TlsTransport` is the protocol of the socket's transport, and the transport of the
 application's protocol, which shares its receive buffer. Everything that one read of the socket
 brings is decrypted and handed over at once, so nothing is left when the application pauses reading.
-
-Within one machine TLS ends after the handshake (:mod:`tracker_raft.net.same_machine`). The socket's
-transport then delivers to the application's protocol directly.
 """
 
 from __future__ import annotations
@@ -23,7 +20,6 @@ from contextlib import suppress
 from typing import Any
 
 from tracker_raft.net.blocking_tls import refusal
-from tracker_raft.net.same_machine import ends_tls
 
 RECORD_BYTES_MAX = 16 * 1024 + 512
 """A TLS record, with its header. Part of one may be left from the last read."""
@@ -62,8 +58,6 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._server_side = server_side
         self._ready = False
         """The application's protocol has the connection."""
-        self._ends = self._clear = False
-        """TLS is being ended; it has ended."""
         self._error: Exception | None = None
         self._aborted = False
         self._closing = True
@@ -86,11 +80,9 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self._incoming.write(self._encrypted[:nbytes])
-        if self._ends:
-            self._end_tls()
-        elif not self._ready:
+        if not self._ready:
             self._shake()
-        if self._ready and not self._closing and not self._clear:
+        if self._ready and not self._closing:
             self._read()
 
     def _shake(self) -> None:
@@ -103,37 +95,9 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._fail(error)
         else:
             self._flush()
-            self._ends = ends_tls(self._tls)
-            if self._ends:
-                self._end_tls()
-            else:
-                self._begin()
-
-    def _begin(self) -> None:
-        self._ready = True
-        self._shaken(None)
-        self._protocol.connection_made(self)
-
-    def _end_tls(self) -> None:
-        """End TLS as far as the received data allows. The accepting side does so first, and the
-        other one continues in the clear right behind its own end."""
-        try:
-            if not self._server_side and self._tls.read(1):
-                raise ssl.SSLError("sent data before it ended TLS")
-            self._tls.unwrap()
-        except ssl.SSLWantReadError:
-            self._flush()
-        except ssl.SSLError as error:
-            self._fail(error)
-        else:
-            self._flush()
-            self._ends, self._clear = False, True
-            assert self._transport is not None
-            self._transport.set_protocol(self._protocol)
-            self._begin()
-            if rest := self._incoming.read():
-                self._buffer[: len(rest)] = rest
-                self._protocol.buffer_updated(len(rest))
+            self._ready = True
+            self._shaken(None)
+            self._protocol.connection_made(self)
 
     def _read(self) -> None:
         buffer, size, over = self._buffer, 0, False
@@ -186,10 +150,6 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
     def write(self, data: bytes | bytearray | memoryview) -> None:
         if self._closing:
             return
-        if self._clear:
-            assert self._transport is not None
-            self._transport.write(data)
-            return
         written = self._tls.write(data)
         if written < len(data):
             rest = memoryview(data)
@@ -227,10 +187,9 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
     def close(self) -> None:
         """Send what is pending, and close without waiting for the other side."""
         if self._transport is not None and not self._closing:
-            if not self._clear:
-                with suppress(ssl.SSLError):  # it would wait for the answer
-                    self._tls.unwrap()
-                self._flush()
+            with suppress(ssl.SSLError):  # it would wait for the answer
+                self._tls.unwrap()
+            self._flush()
             self._closing = True
             self._transport.close()
 

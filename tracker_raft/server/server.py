@@ -25,7 +25,6 @@ from tracker_raft.identity.tickets import TicketSigner
 from tracker_raft.net.acceptor import CLEAR_REFUSAL, Acceptor
 from tracker_raft.net.admission import Admission, AdmissionLimits, is_local
 from tracker_raft.net.budgets import BudgetUse
-from tracker_raft.net.same_machine import offers
 from tracker_raft.output.rare_log import RareLog
 from tracker_raft.raft.proposals.pending import ReplyCallback
 from tracker_raft.raft.replica import Replica
@@ -108,7 +107,6 @@ class Server:
             what="client port",
             says=self._refused,
             tls=self._tls,
-            near_tls=partial(self._tls, is_near=True),
             clear=lambda: self._protection.accepts_clear,
         )
         self._tasks: list[asyncio.Task[None]] = []
@@ -126,10 +124,9 @@ class Server:
             ) from error
         self._tasks.append(self.loop.create_task(self._run_every_second()))
 
-    def _tls(self, *, is_near: bool = False) -> ssl.SSLContext | None:
+    def _tls(self) -> ssl.SSLContext | None:
         """To accept a client with. Without a certificate it may join."""
-        trusts = Trust.CLIENTS, Trust.TRACKERS
-        return self._protection.accept(*trusts, anonymous=True, offers=offers(is_near))
+        return self._protection.accept(Trust.CLIENTS, Trust.TRACKERS, anonymous=True)
 
     def _signer(self) -> TicketSigner | None:
         """Signs the tickets of peers; None: the cluster has no identity."""

@@ -1,9 +1,7 @@
 """Opens connections to trackers: a name is looked up, then TCP, then TLS if the client has an
 identity.
 
-With an identity every connection begins with TLS, and only a tracker's certificate is accepted. It
-goes on without TLS if both ends agree that they are on one machine
-(:mod:`tracker_raft.net.same_machine`).
+With an identity every connection begins with TLS, and only a tracker's certificate is accepted.
 """
 
 from __future__ import annotations
@@ -18,7 +16,6 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Credentials, Trust, client_context, trust_in
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.net import blocking_tls, dialling, sockets
-from tracker_raft.net.same_machine import ends_tls, offers, stays_here
 
 JOIN = "'p2p-cluster join LINE' gets a certificate, and an operator's 'invite' prints LINE"
 HANDSHAKE_SILENCES = 4.0
@@ -114,9 +111,9 @@ class TlsClient:
         self._credentials = credentials
         self.context()
 
-    def context(self, *, is_near: bool = False) -> ssl.SSLContext:
-        """For the next connection. ``is_near``: it stays on this machine."""
-        return self._credentials.client(Trust.TRACKERS, offers=offers(is_near))
+    def context(self) -> ssl.SSLContext:
+        """For the next connection."""
+        return self._credentials.client(Trust.TRACKERS)
 
     def check_time(self) -> None:
         """Raise :class:`ConnectionLost` if this client's certificate has ended."""
@@ -129,9 +126,8 @@ class TlsClient:
             )
 
     def handshake(self, sock: socket.socket, deadline: Deadline) -> socket.socket:
-        """``sock`` after a handshake, with TLS unless it stays on this machine. Raises
-        :class:`ConnectionLost`, and ``sock`` is then closed."""
-        context = self.context(is_near=stays_here(sock))
+        """``sock`` with TLS. Raises :class:`ConnectionLost`, and ``sock`` is then closed."""
+        context = self.context()
         try:
             secure, principal = blocking_tls.handshake(sock, context, deadline.left_s())
         except TimeoutError as error:
@@ -143,17 +139,7 @@ class TlsClient:
         if principal.role is not AccessRole.TRACKER:
             secure.close()
             raise ConnectionLost(f"is {principal}, expected a tracker", forbidden=True)
-        return self._without_tls(secure, deadline) if ends_tls(secure) else secure
-
-    def _without_tls(self, secure: ssl.SSLSocket, deadline: Deadline) -> socket.socket:
-        with secure:
-            try:
-                blocking_tls.end(secure, deadline.left_s(), accepted=False)
-            except TimeoutError as error:
-                raise ConnectionLost("did not end the TLS handshake", silent=True) from error
-            except OSError as error:
-                raise broken(error) from error
-            return socket.socket(fileno=secure.detach())
+        return secure
 
     def __repr__(self) -> str:
         return f"<TlsClient {self._credentials!r}>"
@@ -167,7 +153,7 @@ class PinnedTls(TlsClient):
         self._context = client_context()
         trust_in(self._context, authorities)
 
-    def context(self, *, is_near: bool = False) -> ssl.SSLContext:
+    def context(self) -> ssl.SSLContext:
         return self._context
 
     def check_time(self) -> None:

@@ -14,8 +14,6 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.identity.protection import Protection
-from tracker_raft.net.same_machine import offers
-from tracker_raft.net.sockets import TlsFor
 
 
 class LinkTls:
@@ -33,15 +31,15 @@ class LinkTls:
         self._is_revoked = is_revoked
         self._has_certificate = has_certificate
 
-    def accept(self, *, is_near: bool = False) -> ssl.SSLContext | None:
+    def accept(self) -> ssl.SSLContext | None:
         """To accept links and probes with."""
-        return self._own.accept(Trust.TRACKERS, offers=offers(is_near))
+        return self._own.accept(Trust.TRACKERS)
 
     def accepts_clear(self) -> bool:
         """Whether links and probes without TLS are accepted."""
         return self._own.accepts_clear
 
-    def dial(self, node: str, attempt: int = 0) -> TlsFor | None:
+    def dial(self, node: str, attempt: int = 0) -> ssl.SSLContext | None:
         """To connect to ``node``; None: without TLS. If both may be right, ``attempt`` selects one,
         the more probable one for 0."""
         own = self._own.credentials
@@ -49,7 +47,7 @@ class LinkTls:
             return None
         if self._own.offered and self._has_certificate(node) == bool(attempt % 2):
             return None
-        return lambda is_near: own.client(Trust.TRACKERS, offers=offers(is_near))
+        return own.client(Trust.TRACKERS)
 
     def require(self, transport: asyncio.BaseTransport, node: str) -> None:
         """Raise :class:`BadRequest` unless the other side has the certificate of ``node``, or needs

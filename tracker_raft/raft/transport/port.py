@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from functools import partial
 
 from tracker_raft import wire
 from tracker_raft.config import NodeConfig
@@ -55,7 +54,6 @@ class RaftPort:
             what="Raft port",
             says=refusal,
             tls=tls.accept,
-            near_tls=partial(tls.accept, is_near=True),
             clear=tls.accepts_clear,
         )
 

@@ -59,8 +59,7 @@ async def _ask(links: ProbeHost, node: str, address: Address, me: NodeHello) -> 
     """Send a hello and read the answer. A node that does not know this one is shown the
     configuration."""
     limit = attested.BYTES_MAX
-    context = links.tls.dial(node)
-    tls = None if context is None else context(False)
+    tls = links.tls.dial(node)
     reader, writer = await asyncio.open_connection(
         address.host, address.port, ssl=tls, server_hostname=None if tls is None else ""
     )
