@@ -50,9 +50,6 @@ from tracker_raft.protocol.commands import (
 
 CANCELS_MAX = 1024
 FEATURES_MAX = 64
-UNLIMITED = "unlimited"
-"""The feature of a peer on the same machine that has no upload limit. It is sent with a hash
-(:func:`~tracker_raft.net.same_machine.label_here`), which a peer behind a tunnel does not know."""
 EXCHANGED_MAX = 32
 """Peers named in one reply."""
 ADDRESS_BYTES_MAX = 300

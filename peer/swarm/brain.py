@@ -28,8 +28,6 @@ Rules, each tested under its name (``tests/unit/peer/swarm/test_brain.py``,
 * **receivers take turns, too**: while :data:`DELIVERING_MAX` crowded peers deliver, another one of
   them gets no request, unless it is much faster or a reader waits. Otherwise some peers receive
   from many at a time, and others from few.
-* **a seeder on this machine is enough**: while one delivers well, there are no connections to
-  others (:mod:`peer.swarm.local_seeder`).
 * **the seeder is spared**: while enough partial peers have requests, a complete peer gets one
   request at a time. Many peers ask it, so its uplink stays busy, and the partial peers do the rest.
 * **runs by rate and time**: a run is what the peer delivers in :data:`~peer.swarm.rates.RUN_S`.
@@ -64,7 +62,6 @@ from peer.swarm.decisions import (
     RequestRun,
     Wait,
 )
-from peer.swarm.local_seeder import has_all_here, is_supplied
 from peer.swarm.picker import PickerPeer, Priorities, pick
 from peer.swarm.rates import run_bytes
 from peer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
@@ -122,21 +119,15 @@ class Swarm:
     # -- facts ------------------------------------------------------------------------------------
 
     def connected(
-        self,
-        peer: str,
-        has: Ranges | None = None,
-        *,
-        start_at: int | None = None,
-        is_here: bool = False,
+        self, peer: str, has: Ranges | None = None, *, start_at: int | None = None
     ) -> None:
-        """``peer`` accepts requests. ``has``: its pieces, None for all. ``is_here``: it is on this
-        machine, and has no upload limit.
+        """``peer`` accepts requests. ``has``: its pieces, None for all.
 
         A second connection can only add to its pieces.
         """
         state = self._peers.get(peer)
         if state is None:
-            state = self._peers[peer] = PeerState(self._clipped(has), start_at, is_here=is_here)
+            state = self._peers[peer] = PeerState(self._clipped(has), start_at)
             self._count_in(state.has)
         elif state.has is not None:
             before, now = state.has, self._clipped(has)
@@ -292,8 +283,6 @@ class Swarm:
             return Wait(min(state.busy_until_s - now_s, 1.0))
         if self._pieces is None:
             return self._next_for_manifest(peer, now_s)
-        if not has_all_here(state) and self.is_supplied(now_s):
-            return Wait() if state.outstanding else Disconnect(soon=True)
         if state.queued:
             return self._rest_or_wait(state, now_s)
         if not self._has_room(state, now_s, self._pieces):
@@ -312,10 +301,6 @@ class Swarm:
     def useless(self, peer: str) -> str | None:
         """Why ``peer`` gets no further requests, or None."""
         return self._banned.get(peer) or self._given_up.get(peer)
-
-    def is_supplied(self, now_s: float) -> bool:
-        """Whether a complete peer on this machine delivers so well that no other is needed."""
-        return is_supplied(self._peers.values(), now_s)
 
     def busy_peers(self, now_s: float) -> list[str]:
         """Connected peers that accept no requests now."""

@@ -34,9 +34,6 @@ class Wait:
 class Disconnect:
     """Close the connections to this peer; it may be tried again later."""
 
-    soon: bool = False
-    """It has something to give that is not needed now."""
-
 
 @dataclass(frozen=True, slots=True)
 class GiveUp:

@@ -35,8 +35,6 @@ __all__ = ("EXCHANGED_PEERS_MAX", "FRUITLESS_MAX", "KNOWN_PEERS_MAX", "KnownPeer
 KNOWN_PEERS_MAX = 2048
 SILENT_TIMES = 4
 """Back-off of peers that never answered, as a multiple, up to the same maximum."""
-SPARED_REST_S = 0.25
-"""A peer that was not needed is tried again after this time, if it is by then."""
 BUSY_REST_S = 1.0
 """A busy peer that made room for another one is tried again after this time or twice as long."""
 INVITE_S, INVITE_DOUBLINGS_MAX = 3.0, 4
@@ -154,10 +152,6 @@ class KnownPeers(Generic[Connection]):
     def rest(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
         """The peer had nothing to give; retry much later."""
         known_peer.retry_at_s = now_s + reach.RETRY_MAX_S * self._random.uniform(1.0, 2.0)
-
-    def spare(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
-        """The peer is not needed now; retry as soon as it is."""
-        known_peer.retry_at_s = now_s + SPARED_REST_S
 
     def leave_busy(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
         """The peer has others to serve, and makes room for one that was not tried; retry soon."""

@@ -49,11 +49,6 @@ class Rate:
         """Time since its last bytes; 0.0 without outstanding requests."""
         return max(now_s - self._since_s, 0.0) if self._since_s is not None else 0.0
 
-    @property
-    def measured_s(self) -> float:
-        """How long it has been measured; older time fades."""
-        return self._seconds
-
     def bytes_s(self, now_s: float) -> float | None:
         """Bytes per second, including the present silence; None before the first bytes."""
         if not self._bytes:

@@ -50,8 +50,6 @@ class PeerState:
     """Others waited for it when it got its last request."""
     has_turn: bool = False
     """It said that it can send, and got no request since."""
-    is_here: bool = False
-    """On this machine, and without an upload limit."""
     bytes: int = 0
 
     def has_all(self, first: int, end: int) -> bool:

@@ -119,8 +119,13 @@ class Seeder:
         self._sessions: dict[UploadConnection, threading.Thread] = {}
         self._places: dict[UploadConnection, Place] = {}
         self._invited: dict[bytes, TakeIn] = {}
-        self._acceptor = threading.Thread(target=self._accept_all, name="seeder-accept")
-        self._announcer = threading.Thread(target=self._announce_all, name="seeder-announce")
+        # Daemons: an unclosed peer is closed at exit, which waits for all other threads first.
+        self._acceptor = threading.Thread(
+            target=self._accept_all, name="seeder-accept", daemon=True
+        )
+        self._announcer = threading.Thread(
+            target=self._announce_all, name="seeder-announce", daemon=True
+        )
         self._acceptor.start()
         self._announcer.start()
 
@@ -313,7 +318,9 @@ class Seeder:
     def _admit(self, channel: Channel, host: str) -> None:
         now_s = time.monotonic()
         session = UploadConnection(self, channel, host)
-        thread = threading.Thread(target=self._serve, args=(session,), name="seeder-serve")
+        thread = threading.Thread(
+            target=self._serve, args=(session,), name="seeder-serve", daemon=True
+        )
         source = source_of(host)
         with self._lock:
             reason = self._bans.reason(source, now_s)

@@ -23,7 +23,6 @@ from peer.swarm.brain import (
     Swarm,
 )
 from peer.swarm.decisions import Disconnect, Done, GiveUp, RequestManifest, RequestRun, Wait
-from peer.swarm.local_seeder import HERE_BYTES_S, HERE_MEASURED_S, HERE_SILENT_S
 from tracker_raft.errors import BadRequest
 
 PIECE = 1024
@@ -463,60 +462,6 @@ def test_receivers_take_turns_too() -> None:
     assert not asked_while_four_deliver(1e6, of_others=1e6)
     assert asked_while_four_deliver(1e6, of_others=1e6, silent_s=DELIVERING_S), "they are slow"
     assert asked_while_four_deliver(1e6, of_others=1e6 / MUCH_FASTER - 1)
-
-
-def test_a_seeder_on_this_machine_is_enough() -> None:
-    """Broken if pieces come over the network although a local seeder has them all."""
-
-    def spared(delivered_for_s: float, bytes_s: float, silent_s: float = 0.0) -> bool:
-        swarm = swarm_of(4_000_000, "partial")
-        swarm.connected("here", is_here=True)
-        began_s = NOW_S - delivered_for_s - silent_s
-        decision = swarm.next("here", began_s)
-        assert isinstance(decision, RequestRun)
-        if delivered_for_s:
-            count = int(bytes_s * delivered_for_s / PIECE)
-            swarm.arrived("here", decision.run, decision.run.first, count, NOW_S - silent_s)
-        return swarm.next("partial", NOW_S) == Disconnect(soon=True)
-
-    long_s = HERE_MEASURED_S + 0.1
-    assert spared(long_s, HERE_BYTES_S * 1.1)
-    assert not spared(long_s, HERE_BYTES_S * 0.9), "it is slow"
-    assert spared(0.1, HERE_BYTES_S * 0.1), "too early to say"
-    assert spared(0.0, 0.0, silent_s=HERE_SILENT_S / 2)
-    assert not spared(0.0, 0.0, silent_s=HERE_SILENT_S), "it may be paused"
-
-
-def test_only_a_usable_seeder_on_this_machine_is_enough() -> None:
-    """Broken if other peers get no requests while the local seeder cannot send."""
-    swarm = swarm_of(40, "other")
-    swarm.connected("here", Ranges((0, 39)), is_here=True)
-    run = ask(swarm, "other")  # the local peer lacks a piece
-    swarm.announced("here", 39, 1)
-    ask(swarm, "here")
-    assert isinstance(swarm.next("other", NOW_S), Wait)
-    swarm.ended("other", run)
-    assert swarm.next("other", NOW_S) == Disconnect(soon=True)
-    swarm.busy("here", NOW_S + 1)
-    ask(swarm, "other")
-    swarm.lost("here")
-    ask(swarm, "other")
-    swarm.connected("here", is_here=True)
-    swarm.connected("there too", is_here=True)
-    ask(swarm, "here")
-    ask(swarm, "there too")
-
-
-def test_a_seeder_on_this_machine_may_hang_before_the_first_piece() -> None:
-    """Broken if other peers get no requests until the local seeder has sent the manifest."""
-    swarm = Swarm(random.Random(1))
-    swarm.connected("here", is_here=True)
-    swarm.connected("other")
-    assert isinstance(swarm.next("here", NOW_S), RequestManifest)
-    assert not swarm.is_supplied(NOW_S)
-    assert isinstance(swarm.next("other", NOW_S + MANIFEST_WAIT_S), RequestManifest)
-    swarm.described(PieceMap([40 * PIECE], PIECE))
-    ask(swarm, "other")
 
 
 def test_receivers_decline_only_turns_that_others_wait_for() -> None:
