@@ -5,6 +5,8 @@ Rules
 * A frame longer than its limit is refused from its length prefix, before it is read into memory.
 * The body is a msgpack map with string keys. Extension types and trailing data are refused.
   (msgpack cannot refuse its own timestamp type, which decodes to a float.)
+* Decoding takes time for each value, and one byte can be a value. So a frame from a client or a
+  peer may have :data:`VALUES_MAX` of them. They are counted before any is built.
 * Raw payload (pieces) follows its header frame outside the framing, so that ``sendfile`` can serve
   it; the header has its length. :class:`FrameDecoder` is therefore for control connections only.
   The piece exchange reads header and payload by exact length, with :func:`frame_length` and
@@ -30,6 +32,13 @@ HEADER_BYTES = HEADER.size
 (HTTP,) = HEADER.unpack(b"HTTP")
 """How the reply of a web server begins, read as a length."""
 Message = dict[str, Any]
+VALUES_MAX = 16_384
+"""Twice the values of the largest request, a batch of 1,000 files in eight arrays."""
+UNCOUNTED_BYTES = 1024
+"""Whatever a body of this size holds or announces, it is decoded quickly."""
+_MAPS = frozenset({*range(0x80, 0x90), 0xDE, 0xDF})
+_ARRAYS = frozenset({*range(0x90, 0xA0), 0xDC, 0xDD})
+"""The first bytes of msgpack's containers."""
 
 
 class _Packers(threading.local):
@@ -75,11 +84,40 @@ def _refuse_extension(code: int, data: bytes) -> NoReturn:
     raise ValueError(f"extension type {code}")
 
 
-def decode_body(body: bytes | bytearray | memoryview) -> Message:
-    """Decode the map in a frame body. Raises :class:`BadRequest` for anything else.
+def _require_few_values(body: bytes | bytearray | memoryview, values_max: int) -> None:
+    """Raise :class:`TooLarge` as soon as the containers in ``body`` announce too many values.
+
+    msgpack's own limits are for each container alone. It also allocates an array from its header,
+    so a few nested headers would take gigabytes.
+    """
+    unpacker = msgpack.Unpacker(max_buffer_size=len(body))
+    unpacker.feed(body)
+    tell, skip = unpacker.tell, unpacker.skip
+    seen, announced = 0, 1
+    try:
+        while seen < announced <= values_max:
+            seen += 1
+            first = body[tell()]
+            if first in _ARRAYS:
+                announced += unpacker.read_array_header()
+            elif first in _MAPS:
+                announced += 2 * unpacker.read_map_header()
+            else:
+                skip()
+    except (IndexError, ValueError, msgpack.exceptions.UnpackException):
+        return  # decoding fails at the same place, and says why
+    if announced > values_max:
+        raise TooLarge(f"frame with {announced} values or more, limit {values_max}; not read")
+
+
+def decode_body(body: bytes | bytearray | memoryview, values_max: int | None = None) -> Message:
+    """Decode the map in a frame body. Raises :class:`BadRequest` for anything else, and
+    :class:`TooLarge` for more than ``values_max`` values, keys and containers included.
 
     Arrays become tuples: they are immutable, and PySyncObj compares log entries as tuples.
     """
+    if values_max is not None and len(body) > UNCOUNTED_BYTES:
+        _require_few_values(body, values_max)
     message = decode(body)
     if type(message) is not dict:
         raise BadRequest(f"frame body is {type(message).__name__}, expected a map")
@@ -115,8 +153,9 @@ def decode(body: bytes | bytearray | memoryview) -> Any:
 class FrameDecoder:
     """Bytes in, messages out. One per connection; must not be used after an error."""
 
-    def __init__(self, frame_bytes_max: int) -> None:
+    def __init__(self, frame_bytes_max: int, values_max: int | None = None) -> None:
         self.frame_bytes_max = frame_bytes_max
+        self.values_max = values_max
         self._buffer = bytearray()
 
     @property
@@ -138,7 +177,7 @@ class FrameDecoder:
             or HEADER.unpack_from(data)[0] != size
         ):
             return None
-        return decode_body(data[HEADER_BYTES:])
+        return decode_body(data[HEADER_BYTES:], self.values_max)
 
     @property
     def begun(self) -> bool:
@@ -166,7 +205,7 @@ class FrameDecoder:
                 end = start + HEADER_BYTES + length
                 if len(buffer) < end:
                     break
-                message = decode_body(buffer[start + HEADER_BYTES : end])
+                message = decode_body(buffer[start + HEADER_BYTES : end], self.values_max)
                 start = end
                 yield message
         finally:

@@ -137,7 +137,7 @@ class PeerConnection:
         self.receive_into(self._header)
         body = memoryview(bytearray(wire.frame_length(self._header, frame_bytes_max)))
         self.receive_into(body)
-        return wire.decode_body(body)
+        return wire.decode_body(body, wire.VALUES_MAX)
 
     def receive_into(self, view: memoryview) -> None:
         """Fill ``view``."""

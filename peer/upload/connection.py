@@ -97,7 +97,7 @@ class UploadConnection:
         self._buffer = memoryview(bytearray(0))
         self._queue: deque[tuple[int, Operation]] = deque()
         self._cancelled: set[int] = set()
-        self._decoder = wire.FrameDecoder(HELLO_BYTES_MAX)
+        self._decoder = wire.FrameDecoder(HELLO_BYTES_MAX, wire.VALUES_MAX)
         self._sending = threading.Lock()
         self._unsent = b""
         """The rest of an announcement. Guarded by ``_sending``."""

@@ -191,7 +191,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.joined = False
         """Whether a peer joined a swarm through this connection."""
         self.read_s = server.loop.time()  # when the current requests were received
-        self._decoder = wire.FrameDecoder(HELLO_BYTES_MAX)
+        self._decoder = wire.FrameDecoder(HELLO_BYTES_MAX, wire.VALUES_MAX)
         self._at_hand: Iterator[wire.Message] | None = None
         """Requests received and not handled yet. Reading is paused until they are."""
         self._jobs: deque[Callable[[], None]] = deque()
