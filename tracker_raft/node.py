@@ -15,7 +15,7 @@ import secrets
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
@@ -30,7 +30,6 @@ from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import Protection
 from tracker_raft.monitoring.monitor import Monitor
 from tracker_raft.monitoring.source import DiskFacts, Source
-from tracker_raft.raft.cpu_yield import CpuYield
 from tracker_raft.raft.log.directory import Directory, DiskWriter, ThreadWriter
 from tracker_raft.raft.log.inline_sync import DiskTrust
 from tracker_raft.raft.log.segments import Identity
@@ -42,9 +41,8 @@ from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server.admin import Admin
 from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.server import Server
-from tracker_raft.system import descriptors, tasks
+from tracker_raft.system import descriptors
 from tracker_raft.system.few_events import FewEvents
-from tracker_raft.system.huge_pages import move_as_it_grows
 from tracker_raft.system.own_files import FILE_MODE, make_directories, open_own
 
 log = logging.getLogger(__name__)
@@ -55,7 +53,6 @@ REMOVED_NAME = "removed"
 SWITCH_S = 0.0005
 """Interval for switching threads, instead of Python's 5 ms. Under load all clients wait for the
 thread that syncs the journal."""
-YIELD: Callable[[], None] = getattr(os, "sched_yield", lambda: None)  # macOS has none
 LOOK_S = 2.0
 """Interval for checking that the data directory still exists."""
 DRAIN_S = 1.0
@@ -269,7 +266,6 @@ class Tracker:
             links=links,
             scheduler=loop,
             on_fatal=self._failed,
-            yield_cpu=CpuYield(YIELD, loop.time).yield_cpu,
             boundary=self.boundary,
         )
         links.owner = replica
@@ -336,10 +332,7 @@ class Tracker:
 
     def _serves(self, writer: DiskWriter, loop: asyncio.AbstractEventLoop) -> None:
         """Log that the tracker serves, and stop it when its data directory is gone. The writer's
-        thread checks that, because a hanging disk must not block the event loop. From now on its
-        memory is looked after as well, until the event loop ends.
-        """
-        self._memory = tasks.lasting(loop, self.boundary, "memory", move_as_it_grows)
+        thread checks that, because a hanging disk must not block the event loop."""
         config, directory = self.config, self.config.data_dir
         log.info("serving clients on %s, trackers on %s", config.client_bind, config.raft_bind)
         held = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

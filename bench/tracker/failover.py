@@ -44,10 +44,6 @@ KINDS = (*map(str, Fault), ROLL, IDLE, LOAD)
 KINDS_BY_DEFAULT = ("kill", "term", "stop", "drop", ROLL)
 BLOCK = 10
 """Faults of one contender before the next one's turn."""
-LOOK_S = 5.0
-"""Longer than trackers wait before they look for new memory."""
-SETTLED_S = 120.0
-"""A run gives up after this time."""
 BROKEN_MAX = 3
 """Turns of a contender that broke off, after which it is struck no more."""
 LOAD_CONNECTIONS = 6
@@ -96,7 +92,6 @@ def running(contender: str, kind: str, folder: Path, settings: Settings) -> Iter
         fleet: Fleet = stack.enter_context(make_fleet(contender, folder, network))
         if isinstance(fleet, OurFleet) and settings.names:
             fleet.register(settings.names)
-            wait_settled(fleet)
         if contender == OBSERVED:
             assert isinstance(fleet, OurFleet)
             stack.enter_context(observed(fleet.http_addresses))
@@ -105,22 +100,6 @@ def running(contender: str, kind: str, folder: Path, settings: Settings) -> Iter
         finally:
             if settings.logs is not None:
                 keep_logs(fleet, settings.logs / folder.name)
-
-
-def wait_settled(fleet: Fleet) -> None:
-    """Wait until no more memory of the trackers moves to huge pages. Raises TimeoutError."""
-    before_kib, until_s = -1, time.monotonic() + SETTLED_S
-    while (now_kib := sum(huge_kib(fleet.pid(node)) for node in fleet.nodes)) != before_kib:
-        if time.monotonic() > until_s:
-            raise TimeoutError(f"memory still moved to huge pages after {SETTLED_S} s")
-        before_kib = now_kib
-        time.sleep(LOOK_S)
-
-
-def huge_kib(pid: int) -> int:
-    """What a process has in huge pages."""
-    rollup = Path(f"/proc/{pid}/smaps_rollup").read_text("ascii")
-    return int(rollup.partition("AnonHugePages:")[2].split()[0])
 
 
 def needs_network(kind: str) -> bool:

@@ -48,8 +48,6 @@ class LogPipeline:
         if engine.may_tick:
             if engine.role is Role.FOLLOWER:
                 outgoing.flush()  # sync and acknowledge new entries before applying older ones
-                if engine.applies_more:
-                    self._turns.yield_cpu()  # the leader may wait for this processor
             if full or proposals.waiting:
                 proposals.hand_on(now_s)
             engine.send_what_is_new(now_s)

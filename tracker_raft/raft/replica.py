@@ -87,7 +87,6 @@ class Replica:
         links: Links,
         scheduler: Scheduler,
         on_fatal: Callable[[str], None],
-        yield_cpu: Callable[[], object] = lambda: None,
         boundary: Boundary | None = None,
     ) -> None:
         self.config = config
@@ -103,7 +102,7 @@ class Replica:
         self._closed = False
         self.membership = membership_at_start(config, journal, recovered.members)
         timeout = ElectionTimeout(config.timing.election_timeout_s)
-        self._turns = turns = TurnScheduler(scheduler, timeout, self, yield_cpu)
+        self._turns = turns = TurnScheduler(scheduler, timeout, self)
         self.take_requested_turn = turns.do_requested
         self.kick = turns.kick
         self._outgoing = Outgoing(config, links, journal, writer, turns, timeout, self)

@@ -51,16 +51,9 @@ class TurnTaker(Protocol):
 class TurnScheduler:
     """Calls ``taker`` for what was requested or is due."""
 
-    def __init__(
-        self,
-        scheduler: Scheduler,
-        timeout: ElectionTimeout,
-        taker: TurnTaker,
-        yield_cpu: Callable[[], object] = lambda: None,
-    ) -> None:
-        """``timeout`` learns how late the loop is. ``yield_cpu()`` lets other processes run."""
+    def __init__(self, scheduler: Scheduler, timeout: ElectionTimeout, taker: TurnTaker) -> None:
+        """``timeout`` learns how late the loop is."""
         self.time = scheduler.time
-        self.yield_cpu = yield_cpu
         self._scheduler = scheduler
         self._timeout = timeout
         self._taker = taker

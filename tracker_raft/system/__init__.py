@@ -5,7 +5,6 @@
 * :mod:`streams`: closed standard streams, and file names that are not UTF-8
 * :mod:`descriptors`: the limit of open files, and a spare descriptor
 * :mod:`few_events`: limits the events of one turn of the event loop
-* :mod:`huge_pages`: lets the connections of a killed process close sooner
 * :mod:`user_dirs`: the user's directories; :mod:`own_files`: files that only their owner may write
 * :mod:`this_machine`: its name, and what tells one start of it from the next
 * :mod:`syscalls`: system calls that may be missing, with fallbacks
