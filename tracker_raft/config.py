@@ -295,7 +295,7 @@ def require_loopback(what: str, address: Address, insecure: bool) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One voter: its id and the address of its Raft port (D12)."""
+    """One voter: its id and the address of its Raft port."""
 
     node: str
     raft: Address

@@ -20,7 +20,6 @@ class LibraryEngine(Engine):
     """Does in a tick what the library does in it."""
 
     _SyncObj__applyLogEntries = SyncObj._SyncObj__applyLogEntries
-    _SyncObj__sendAppendEntries = SyncObj._SyncObj__sendAppendEntries
 
 
 class MovesLikeTheLibrary(RuleBasedStateMachine):

@@ -1,4 +1,4 @@
-"""When to campaign, and whom to vote for (D7). Pure: facts in, actions out.
+"""When to campaign, and whom to vote for. Pure: facts in, actions out.
 
 PySyncObj campaigns when its time-out is over, and so deposes whoever leads. Here a node campaigns
 when :class:`Elections` says so, and votes when :class:`Elections` delivers a request. Each fact

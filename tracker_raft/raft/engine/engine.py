@@ -23,7 +23,7 @@ from pysyncobj.transport import Transport
 from tracker_raft.config import RaftTiming
 from tracker_raft.errors import Unsupported
 from tracker_raft.raft.engine import filters
-from tracker_raft.raft.engine.fast_path import LEADS, LogMotion, Sender
+from tracker_raft.raft.engine.fast_path import LEADS, LogMotion
 from tracker_raft.raft.engine.library import syncobj
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership import configuration
@@ -83,6 +83,13 @@ class _NoSnapshots:
 
     def cancelTransmisstion(self, node: EngineNode) -> None:
         return None
+
+
+class Sender(Protocol):
+    """Where the engine's messages go."""
+
+    def send(self, node: str, message: Message) -> bool:
+        """Queue a message; False when there is no link."""
 
 
 class EngineHost(Protocol):
@@ -220,7 +227,6 @@ class Engine(LogMotion):
         self.members.update((node, self.nodes[node]) for node in sorted({*voters, *learners}))
         self._SyncObj__otherNodes = set(self.voters.values())
         self._SyncObj__readonlyNodes = {self.nodes[node] for node in learners}
-        self._followers = [*(self._SyncObj__otherNodes | self._SyncObj__readonlyNodes)]
         for node in self.members.keys() - before.keys():
             member = self.members[node]
             self._SyncObj__raftNextIndex[member] = self._log.last_index + 1

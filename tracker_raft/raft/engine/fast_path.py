@@ -13,13 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
 from pysyncobj import FAIL_REASON
 
-from tracker_raft.raft.engine.library import SyncObj, syncobj
+from tracker_raft.raft.engine.library import SyncObj
 from tracker_raft.raft.log.journal import SegmentJournal
-from tracker_raft.wire import Message
 
 APPLY_BYTES_MAX: Final = 64 * 1024
 """Commands applied in one step: about 10 ms of work for the state machine."""
@@ -32,21 +31,11 @@ LEADS: Final = 2
 """The state of a leader, in the library's words."""
 
 
-class Sender(Protocol):
-    """Where the engine's messages go."""
-
-    def send(self, node: str, message: Message) -> bool:
-        """Queue a message; False when there is no link."""
-
-
 class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
     """The part of the engine that moves its log."""
 
     _log: SegmentJournal
-    _outgoing: Sender
     _last_index_seen: int
-    _followers: list[Any]
-    """The library's objects for all other nodes, learners included."""
 
     if TYPE_CHECKING:
         raftCommitIndex: int
@@ -176,30 +165,3 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
             size += len(log.entries[end][0]) + ENTRY_BYTES_LEAST
             end += 1
         return log.entries[start:end]
-
-    def _SyncObj__sendAppendEntries(self) -> None:
-        """Send each follower what it lacks: nearly always nothing or the newest entry. The library
-        handles every other case."""
-        log, connected = self._log, self._SyncObj__connectedNodes
-        following = self._SyncObj__raftNextIndex
-        nodes = [node for node in self._followers if node in connected]
-        newest, last, _ = log.entries[-1]
-        small = len(newest) < self._SyncObj__conf.appendEntriesBatchSizeBytes
-        lacking = [last + 1 - following[node] for node in nodes]
-        if last == log.first_index or not small or not {0, 1}.issuperset(lacking):
-            super()._SyncObj__sendAppendEntries()
-            return
-        period_s = self._SyncObj__conf.appendEntriesPeriod
-        self._SyncObj__newAppendEntriesTime = syncobj.monotonicTime() + period_s
-        send = self._outgoing.send  # the engine stamps no appends
-        for node, lacks in zip(nodes, lacking, strict=True):
-            following[node] = last + 1
-            message = {
-                "type": "append_entries",
-                "term": self._SyncObj__raftCurrentTerm,
-                "commit_index": self._SyncObj__raftCommitIndex,
-                "entries": log.entries[-1:] if lacks else [],
-                "prevLogIdx": last - lacks,
-                "prevLogTerm": log.entries[-1 - lacks][2],
-            }
-            send(node.id, message)

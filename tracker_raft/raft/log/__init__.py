@@ -2,5 +2,5 @@
 
 * :mod:`journal`: the log as the engine sees it; read it first
 * :mod:`segments`: its files; :mod:`head`: which of them is the newest; :mod:`records`: their bytes
-* :mod:`inline_sync`: may the loop itself wait for the disk? :mod:`backoff`: when to try again
+* :mod:`inline_sync`: may the loop itself wait for the disk?
 """

@@ -11,8 +11,7 @@ So the loop syncs by itself as long as syncs are short, wherever they are done:
   whose processors are busy, where a sync seems longer as well. During a longer sync the loop has
   better things to do.
 * A *stall*, one sync of :data:`STALL_S`, ends it for a second, and for twice as long as the last
-  time when stalls repeat (:mod:`tracker_raft.raft.log.backoff`). A stall during the pause starts it
-  again.
+  time when stalls repeat. A stall during the pause starts it again.
 * A run of slow syncs ends it as well, but for at most :data:`AWAY_SLOW_MAX_S`. Otherwise, after a
   burst of load, single-client writes would stay on the slower path for minutes.
 
@@ -24,7 +23,7 @@ minutes or more, hardly any of them meets the loop.
 
 from __future__ import annotations
 
-from tracker_raft.raft.log.backoff import Backoff
+from tracker_raft.backoff import backoff_s
 
 BYTES_MAX = 128 * 1024
 """A larger batch is always written by the thread, and says nothing about the next small one."""
@@ -37,8 +36,34 @@ STALL_S = 0.02
 """Less than half a heartbeat period. On a busy machine a process sometimes waits half as long for a
 processor, whatever its disk."""
 RUN_MIN = 32
+AWAY_MIN_S = 1.0
+AWAY_MAX_S = 300.0
 AWAY_SLOW_MAX_S = 8.0
 """Slow syncs are usually caused by a busy machine, and end with it."""
+OFTEN = 64
+"""A failure within so many times the last pause counts as a repeat."""
+
+
+class _Pause:
+    """The time after a failure in which the thread does all syncs."""
+
+    def __init__(self, max_s: float) -> None:
+        self._max_s = max_s
+        self._repeats = 0
+        self.seconds = 0.0
+        """Length of the current pause, or of the last one."""
+        self.until_s = 0.0
+
+    def begin(self, now_s: float) -> None:
+        """Something failed. During a pause that pause starts again, with the same length."""
+        if now_s >= self.until_s:
+            often = now_s < self.until_s + OFTEN * self.seconds
+            self._repeats = self._repeats + 1 if often else 0
+            self.seconds = backoff_s(self._repeats, AWAY_MIN_S, self._max_s)
+        self.until_s = now_s + self.seconds
+
+    def __repr__(self) -> str:
+        return f"<Pause {self.seconds:g}s until {self.until_s:.3f}>"
 
 
 class DiskTrust:
@@ -49,8 +74,8 @@ class DiskTrust:
         """The share of slow ones among the recent syncs."""
         self._run = 0
         """Syncs since the last stall."""
-        self._stalled = Backoff()
-        self._was_slow = Backoff(AWAY_SLOW_MAX_S)
+        self._stalled = _Pause(AWAY_MAX_S)
+        self._was_slow = _Pause(AWAY_SLOW_MAX_S)
 
     def allows(self, size: int, now_s: float) -> bool:
         """Whether the loop may wait for a sync of ``size`` bytes now."""

@@ -111,6 +111,6 @@ class AdmissionControl:
 
     def __repr__(self) -> str:
         return (
-            f"<Pace under_way={self.under_way} limit={self.limit} rate={self.rate_per_s:.0f}/s "
-            f"refused={self._refused_per_s:.0f}/s>"
+            f"<AdmissionControl under_way={self.under_way} limit={self.limit} "
+            f"rate={self.rate_per_s:.0f}/s refused={self._refused_per_s:.0f}/s>"
         )

@@ -1,4 +1,4 @@
-"""Logical time, as the leader stamps it (D2). Pure: monotonic readings are handed in.
+"""Logical time, as the leader stamps it. Pure: monotonic readings are handed in.
 
 It is the state machine's time when the leader's no-op was applied, plus the leader's own monotonic
 clock since then, at most one second for each reading. So no wall clock matters. A clock that jumps,

@@ -1,4 +1,4 @@
-"""The leader packs operations into entries and stamps them with the time (D2)."""
+"""The leader packs operations into entries and stamps them with the time."""
 
 from __future__ import annotations
 

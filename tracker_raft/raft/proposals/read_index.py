@@ -1,4 +1,4 @@
-"""Linearizable reads: at which log index may a read be answered (D6)?
+"""Linearizable reads: at which log index may a read be answered?
 
 Bookkeeping only: no socket, no clock of its own, no PySyncObj.
 

@@ -354,4 +354,4 @@ class TrackerLink(asyncio.BufferedProtocol):
             self.done.set_result(None)
 
     def __repr__(self) -> str:
-        return f"<Link {self.hello.node if self.hello else '?'} backlog={self.backlog}>"
+        return f"<TrackerLink {self.hello.node if self.hello else '?'} backlog={self.backlog}>"

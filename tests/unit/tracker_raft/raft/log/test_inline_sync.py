@@ -5,13 +5,13 @@ from __future__ import annotations
 
 import pytest
 
-from tracker_raft.raft.log.backoff import MAX_S as AWAY_MAX_S
-from tracker_raft.raft.log.backoff import MIN_S as AWAY_MIN_S
-from tracker_raft.raft.log.backoff import OFTEN
 from tracker_raft.raft.log.inline_sync import (
+    AWAY_MAX_S,
+    AWAY_MIN_S,
     AWAY_SLOW_MAX_S,
     BYTES_MAX,
     FAST_S,
+    OFTEN,
     RECENT,
     RUN_MIN,
     STALL_S,
@@ -91,7 +91,7 @@ def test_a_stall_that_the_thread_met_counts_as_well() -> None:
     run(trust, RUN_MIN + RECENT, AWAY_MIN_S / 2)
     assert not trust.allows(100, AWAY_MIN_S)
     assert trust.allows(100, AWAY_MIN_S / 2 + AWAY_MIN_S)
-    assert "Away 1s" in repr(trust), "it is the same bad moment"
+    assert "Pause 1s" in repr(trust), "it is the same bad moment"
 
 
 @pytest.mark.parametrize("seconds", [FAST_S * 1.5, STALL_S * 0.9])
@@ -130,5 +130,5 @@ def test_a_few_slow_ones_among_many_do_not_matter() -> None:
 
 def test_it_says_what_it_has_seen() -> None:
     """Broken: who debugs a slow disk sees nothing of it."""
-    away = "<Away 0s until 0.000>"
+    away = "<Pause 0s until 0.000>"
     assert repr(DiskTrust()) == f"<DiskTrust slow=0% run=0 stalled={away} was_slow={away}>"
