@@ -1,9 +1,8 @@
 """How a log moves: entries in, sent, committed, applied. Every write passes here on each tracker.
 
-The library does this in its tick, among much else; a tick is due when time asks for one. A write
-asks for the log alone, several times on each tracker, and with one client all of it is paid with
-cold caches: so what a write needs of a tick stands here by itself, in as few steps as it takes. It
-comes to the same as a tick (``tests/property/test_log_motion.py``).
+The library does this in its tick, among much else. A write needs only the log to move, several
+times on each tracker. So this module appends, commits and applies without a tick, and calls the
+library to send. The result is that of a tick (``tests/property/test_log_motion.py``).
 
 Knows the library's private names, as :mod:`tracker_raft.raft.engine.engine` does, whose class is
 made on this one.
