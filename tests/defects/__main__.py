@@ -11,7 +11,7 @@ from tests.defects.record import DEFECTS, RECORD, tables
 @click.command()
 @click.argument("names", nargs=-1, metavar="[NAME]...")
 @click.option("--all", "everything", is_flag=True, help="Reproduce all of them.")
-@click.option("--markdown", is_flag=True, help="Print the tables of docs/track-record.md.")
+@click.option("--markdown", is_flag=True, help="Print the tables of tests/defects/README.md.")
 def main(names: tuple[str, ...], everything: bool, markdown: bool) -> None:
     """Reproduce defects that were corrected, on the code without their correction.
 

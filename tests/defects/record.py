@@ -1022,7 +1022,7 @@ DEFECTS = {name: defect for defects in RECORD.values() for name, defect in defec
 
 
 def tables() -> str:
-    """The tables of ``docs/track-record.md``."""
+    """The tables of ``tests/defects/README.md``."""
     return "\n".join(f"{_table(promise, defects)}\n" for promise, defects in RECORD.items())
 
 

@@ -17,7 +17,7 @@ from tests.defects.defect import BySimulation, ByTest, NotReproduced  # noqa: E4
 from tests.defects.record import DEFECTS, RECORD, tables  # noqa: E402
 from tests.sim.mutants import MUTANTS  # noqa: E402
 
-PAGE = ROOT / "docs" / "track-record.md"
+PAGE = Path(__file__).with_name("README.md")
 TESTED = {name: one.shown for name, one in DEFECTS.items() if isinstance(one.shown, ByTest)}
 
 
