@@ -43,6 +43,7 @@ import zlib
 from collections.abc import Collection
 from typing import Any
 
+from tracker_raft.backoff import backoff_s
 from tracker_raft.raft.election.events import (
     Action,
     AdoptTerm,
@@ -370,9 +371,9 @@ class Elections:
         until_s = state.now_s + FAVOUR_STAGGERS * self._stagger_s + state.vote_s
         self._favourite = Favourite(node, state.log, until_s)
 
-    def _doubled(self) -> int:
+    def _doubled(self) -> float:
         """The factor for the pause before the next attempt."""
-        return 1 << min(self._failed_attempts, FAILED_ATTEMPTS_MAX)
+        return backoff_s(self._failed_attempts, 1.0, 2.0**FAILED_ATTEMPTS_MAX)
 
     def _campaign_at(self, due_s: float) -> None:
         """Campaign then at the latest, the place in the order included."""
