@@ -17,8 +17,9 @@ import fcntl
 import hashlib
 import logging
 import os
+import stat
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -39,7 +40,7 @@ from tracker_raft.errors import (
     Unsupported,
 )
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.backup_format import HASH_BYTES, BackupHead
+from tracker_raft.protocol.backup_format import HASH_BYTES, MAGIC, BackupHead
 from tracker_raft.system.durable import sync_directory
 
 log = logging.getLogger(__name__)
@@ -128,25 +129,69 @@ def take_snapshot(
 
 @contextmanager
 def _part_file(path: Path) -> Iterator[tuple[Path, BinaryIO]]:
-    """Create ``FILE.part`` with an exclusive lock; removed at the end unless it was renamed."""
+    """Create ``FILE.part`` with an exclusive lock; removed at the end unless it was renamed.
+
+    It is always a new file, so nothing is written through a link of that name.
+    """
     part = path.with_name(path.name + ".part")
-    try:
-        flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC
-        file = os.fdopen(os.open(part, flags, 0o600), "ab")
-    except OSError as error:
-        raise LocalError(f"{part} cannot be written: {error.strerror or error}") from error
-    with file:
+    with ExitStack() as stack:
         try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise LocalError(
-                f"another backup is being written to {part}; nothing was done"
-            ) from None
+            _remove_leftover(part)
+            file = open(part, "ab", opener=_create)  # noqa: SIM115 closed by the stack
+            stack.callback(_close, file)
+            _lock(part, file.fileno())
+        except FileExistsError:
+            raise _in_use(part) from None
+        except OSError as error:
+            raise LocalError(f"{part} cannot be written: {error.strerror or error}") from error
         try:
             yield part, file
         finally:
-            with suppress(FileNotFoundError):
+            if _is_at(part, file.fileno()):
                 part.unlink()
+
+
+def _create(path: str, flags: int) -> int:
+    return os.open(path, flags | os.O_EXCL, 0o600)
+
+
+def _close(file: BinaryIO) -> None:
+    with suppress(OSError):  # a complete backup is synced, and a failed write was reported
+        file.close()
+
+
+def _remove_leftover(part: Path) -> None:
+    """Remove what a killed backup left. Raises :class:`LocalError` for any other file."""
+    foreign = LocalError(f"{part} is in the way, and is no unfinished backup; nothing was done")
+    with suppress(FileNotFoundError):
+        if not stat.S_ISREG(part.lstat().st_mode):
+            raise foreign
+        with os.fdopen(os.open(part, os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
+            _lock(part, file.fileno())
+            if not MAGIC.startswith(file.read(len(MAGIC))):
+                raise foreign
+            part.unlink()
+
+
+def _lock(part: Path, handle: int) -> None:
+    """Only the holder of this lock may rename or remove ``part``."""
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise _in_use(part) from None
+    if not _is_at(part, handle):
+        raise _in_use(part)
+
+
+def _is_at(path: Path, handle: int) -> bool:
+    try:
+        return os.path.samestat(path.lstat(), os.fstat(handle))
+    except FileNotFoundError:
+        return False
+
+
+def _in_use(part: Path) -> LocalError:
+    return LocalError(f"another backup is being written to {part}; nothing was done")
 
 
 def _fetch(

@@ -370,8 +370,11 @@ def _replaced(directory: Path) -> Path:
 
 
 def staging(directory: Path) -> Path:
-    """Where new credentials are prepared for :func:`install`."""
-    return directory.with_name(f".{directory.name}.new")
+    """Where new credentials are prepared for :func:`install`. Raises :class:`LocalError`."""
+    new = directory.with_name(f".{directory.name}.new")
+    if new.is_symlink():  # `install` would empty its target
+        raise LocalError(f"{new} is a symbolic link; nothing was done: remove it first")
+    return new
 
 
 def install(directory: Path, files: Mapping[str, bytes]) -> None:
