@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from tracker_raft.errors import Damaged, LocalError, Unsupported
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.entries import INDEX_MAX
-from tracker_raft.raft.engine.engine import REGULAR
+from tracker_raft.raft.engine.engine import INERT, REGULAR
 from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.log.segments import Identity
 from tracker_raft.raft.snapshot import file
@@ -98,9 +98,11 @@ def last_state(storage: Storage) -> LastState:
     for command, index, _ in journal[:]:
         if index <= machine.applied:
             continue
-        if command[0] != REGULAR:
+        if command[0] in INERT:
             machine.skip(index)
             continue
+        if command[0] != REGULAR:
+            raise Unsupported(f"entry {index} is of kind {command[0]}: a newer version wrote it")
         applied = machine.apply(index, command[1:])
         if applied.stop is not None:
             raise Unsupported(applied.stop)

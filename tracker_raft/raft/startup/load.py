@@ -49,6 +49,9 @@ def recover(
     # Only a new cluster begins with a snapshot, of term 0. Any other was made from a log.
     logged = found[0].index if found is not None and found[0].term else 0
     journal = SegmentJournal(storage, identity, snapshot=logged, segment_bytes=segment_bytes)
+    for command, index, _ in journal.entries:
+        if not command:  # its checksum may be right: no release writes one
+            raise Damaged(f"entry {index} of the log is empty; {ADVICE}")
     if found is None:
         if journal.first_index > 1:
             raise Damaged(
