@@ -14,6 +14,8 @@ from click.testing import CliRunner
 
 from tracker_raft import Cluster, TrackerClient
 from tracker_raft.cli.verify import verify_command
+from tracker_raft.cluster.state import Layout, NodePlace
+from tracker_raft.config import Address
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.journal import SegmentJournal
@@ -156,6 +158,23 @@ def test_a_removed_node_is_said_so(p2p: Command, node: Path) -> None:
     (node / "removed").write_text("")  # a power loss took the text
     told = p2p("verify", node)
     assert (told.returncode, "was removed from the cluster" in told.stdout) == (1, True)
+
+
+def test_directories_that_a_cluster_does_not_need_do_not_make_it_bad(node: Path) -> None:
+    """Broken: a healthy cluster is BAD after 'remove-node'."""
+    cluster, address = node.parent, Address("127.0.0.1", 1)
+    for name in ("removed-here", "removed-from-elsewhere", "lost+found"):
+        (cluster / name).mkdir()
+        if name.startswith("removed"):
+            (cluster / name / "removed").write_text("removed\n")
+    places = (NodePlace(name, address, address) for name in ("n1", "removed-from-elsewhere"))
+    Layout("c", "", tuple(places)).save(cluster)
+    told = CliRunner().invoke(verify_command, [str(cluster)])
+    assert (told.exit_code, told.stdout.count("unused"), "BAD" in told.stdout) == (0, 3, False)
+    nodes = json.loads(CliRunner().invoke(verify_command, [str(cluster), "--json"]).stdout)["nodes"]
+    assert [name for name, one in nodes.items() if one["member"]] == ["n1"]
+    flip(log(node), place_of(node, 5))
+    assert CliRunner().invoke(verify_command, [str(cluster)]).exit_code == 1
 
 
 def test_one_bad_node_of_a_cluster_does_not_hide_the_good_ones(p2p: Command, node: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -9,11 +10,14 @@ from typing import TYPE_CHECKING
 import click
 
 from tracker_raft.cli.common import emit_json
+from tracker_raft.errors import P2PError
 from tracker_raft.identity.credentials import DIRECTORY
 from tracker_raft.output.printing import echo
 
 if TYPE_CHECKING:
     from tracker_raft.raft.startup.verify import Findings
+
+NO_MEMBER = "unused: not a member of this cluster, or removed from it"
 
 
 @click.command(
@@ -22,8 +26,9 @@ if TYPE_CHECKING:
     help="""\
     Check the data of a node, of all nodes of a cluster, or a backup. It changes nothing.
 
-    Reports the first corrupt record of each node. Exit status 1: a node would not start. Stop the
-    nodes first: the newest record of a running node may look incomplete.
+    Reports the first corrupt record of each node. Exit status 1: a node would not start. In a
+    cluster, directories of removed nodes do not count. Stop the nodes first: the newest record of a
+    running node may look incomplete.
 
     \b
     Examples:
@@ -39,12 +44,14 @@ def verify_command(data_dir: Path, as_json: bool) -> None:
         _check_backup(data_dir, as_json)
         return
     found = {place.name: _findings(place) for place in _node_directories(data_dir)}
+    unused = _no_members(data_dir, found)
     if as_json:
-        emit_json({"nodes": {name: asdict(findings) for name, findings in found.items()}})
+        nodes = {name: {**asdict(one), "member": name not in unused} for name, one in found.items()}
+        emit_json({"nodes": nodes})
     else:
         for name, findings in found.items():
-            echo(f"{name}: {_sentence(findings)}")
-    if any(findings.problem for findings in found.values()):
+            echo(f"{name}: {NO_MEMBER if name in unused else _sentence(findings)}")
+    if any(findings.problem for name, findings in found.items() if name not in unused):
         raise SystemExit(1)
 
 
@@ -71,6 +78,21 @@ def _node_directories(data_dir: Path) -> list[Path]:
     if not places:
         raise click.UsageError(f"no node of the cluster in {data_dir} was ever started")
     return places
+
+
+def _no_members(data_dir: Path, names: Collection[str]) -> set[str]:
+    """Those directories of a cluster that it does not need, such as those of removed nodes."""
+    from tracker_raft.cluster.state import Layout
+    from tracker_raft.node import REMOVED_NAME
+
+    try:
+        layout = Layout.load(data_dir)
+    except (P2PError, OSError):  # damaged, or a copy of another user: every directory counts
+        return set()
+    if layout is None:
+        return set()
+    members = {node for node in layout.ids if not (data_dir / node / REMOVED_NAME).exists()}
+    return set(names) - members if members.intersection(names) else set()
 
 
 def _findings(place: Path) -> Findings:
