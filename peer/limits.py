@@ -6,8 +6,11 @@ refuse what other peers share. :class:`PeerLimits` configures one process.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import Any
 
+from peer.former_limits import Former, with_former_fields
+from tracker_raft import deprecated
 from tracker_raft.config import KIB, MIB
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN
 
@@ -40,6 +43,8 @@ class ManifestLimits:
     demand."""
 
 
+@deprecated.keywords(patience_s="stall_timeout_s")
+@with_former_fields
 @dataclass(frozen=True, slots=True)
 class PeerLimits:
     """How one peer serves and fetches. Times are in seconds."""
@@ -71,3 +76,11 @@ class PeerLimits:
     """An incoming connection without a request for this long is closed."""
     send_timeout_s: float = 30.0
     """An incoming connection whose peer reads nothing for this long is closed."""
+
+    former_fields: tuple[tuple[str, Any], ...] = field(default=(), repr=False, kw_only=True)
+    """Internal: the deprecated fields that were given (:mod:`peer.former_limits`)."""
+    patience_s = deprecated.attribute("patience_s", "stall_timeout_s")
+
+    @property
+    def former(self) -> Former:
+        return dict(self.former_fields)

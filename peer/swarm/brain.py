@@ -52,6 +52,8 @@ from types import MappingProxyType
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
+from peer.former_limits import NONE, Former
+from peer.limits import RUN_PIECES_MAX
 from peer.swarm.availability import Availability
 from peer.swarm.decisions import (
     Decision,
@@ -94,7 +96,10 @@ IDLE_CLOSE_S = 20.0
 class Swarm:
     """The state of one download. All chance comes from ``random_source``."""
 
-    def __init__(self, random_source: random.Random, *, sequential: bool = False) -> None:
+    def __init__(
+        self, random_source: random.Random, *, sequential: bool = False, former: Former = NONE
+    ) -> None:
+        self.former = former
         self._random = random_source
         self._sequential = sequential
         self._pieces: PieceMap | None = None
@@ -317,7 +322,7 @@ class Swarm:
     @property
     def in_crowd(self) -> bool:
         """Whether there are enough peers to request from others what one cannot send now."""
-        return len(self._peers) >= MANY_PEERS
+        return len(self._peers) >= self.former.get("many_peers", MANY_PEERS)
 
     @property
     def done(self) -> bool:
@@ -325,7 +330,9 @@ class Swarm:
 
     def _next_for_manifest(self, peer: str, now_s: float) -> Decision:
         newest_s = max(self._manifest_asked.values(), default=None)
-        waiting = newest_s is not None and now_s - newest_s < MANIFEST_WAIT_S
+        waiting = newest_s is not None and now_s - newest_s < self.former.get(
+            "manifest_wait_s", MANIFEST_WAIT_S
+        )
         has = self._peers[peer].has
         nothing = has is not None and not has  # a peer without a piece has no manifest yet
         if waiting or nothing or peer in self._manifest_asked:
@@ -334,20 +341,25 @@ class Swarm:
         return RequestManifest()
 
     def _has_room(self, state: PeerState, now_s: float, pieces: PieceMap) -> bool:
-        flight_max = REQUESTS_IN_FLIGHT_MAX
+        flight_max = self.former.get("requests_in_flight_max", REQUESTS_IN_FLIGHT_MAX)
         if self.in_crowd:
-            flight_max = min(flight_max, REQUESTS_IN_FLIGHT_CROWD)
+            flight_max = min(
+                flight_max, self.former.get("requests_in_flight_crowd", REQUESTS_IN_FLIGHT_CROWD)
+            )
             if state.outstanding and state.has is None:
                 partial = sum(1 for one in self._peers.values() if one.outstanding and one.has)
-                if partial >= MANY_PEERS - 1:
-                    flight_max = min(flight_max, REQUESTS_IN_FLIGHT_SPARED)
+                if partial >= self.former.get("many_peers", MANY_PEERS) - 1:
+                    flight_max = min(
+                        flight_max,
+                        self.former.get("requests_in_flight_spared", REQUESTS_IN_FLIGHT_SPARED),
+                    )
         if state.takes_turns:  # more than one would choose the next piece too early
             return not state.outstanding and self._may_take_turn(state, now_s)
         if len(state.outstanding) >= flight_max:
             return False
         if len(state.outstanding) < 2 or (rate := state.rate.bytes_s(now_s)) is None:
             return True
-        return state.bytes_ahead(pieces) < rate * AHEAD_S
+        return state.bytes_ahead(pieces) < rate * self.former.get("ahead_s", AHEAD_S)
 
     def _may_take_turn(self, asked: PeerState, now_s: float) -> bool:
         """Whether fewer than :data:`DELIVERING_MAX` other crowded peers deliver now."""
@@ -363,9 +375,9 @@ class Swarm:
         return delivering < DELIVERING_MAX
 
     def _pick(self, state: PeerState, now_s: float, pieces: PieceMap) -> OutstandingRequest | None:
-        asked = PickerPeer(
-            state.has, state.go_on_at, state.start_at, run_bytes(state.rate.bytes_s(now_s))
-        )
+        bytes_max = run_bytes(state.rate.bytes_s(now_s), self.former)
+        pieces_max = self.former.get("run_pieces_max", RUN_PIECES_MAX)
+        asked = PickerPeer(state.has, state.go_on_at, state.start_at, bytes_max, pieces_max)
         preferred = [Ranges((preferred.first, preferred.end)) for preferred in self._preferred]
         priorities = Priorities(preferred, self._started, self._sequential)
         run = pick(self._free, asked, self._availability, pieces, self._random, priorities)
@@ -380,8 +392,8 @@ class Swarm:
         self, peer: str, now_s: float, pieces: PieceMap
     ) -> OutstandingRequest | None:
         """The two exceptions: take over pieces of another peer, or request them twice."""
-        around = StealContext(self._peers, peer, self._verified, pieces, now_s)
-        request = steal(around, run_bytes(self._peers[peer].rate.bytes_s(now_s)))
+        around = StealContext(self._peers, peer, self._verified, pieces, now_s, self.former)
+        request = steal(around, run_bytes(self._peers[peer].rate.bytes_s(now_s), self.former))
         if request is not None:
             self.pieces_stolen += request.run.count
         elif not self._free and (request := duplicate(around)) is not None:
@@ -393,11 +405,12 @@ class Swarm:
             return Wait()
         if state.idle_since_s is None:
             state.idle_since_s = now_s
-        if now_s - state.idle_since_s >= IDLE_CLOSE_S:
+        idle_close_s = self.former.get("idle_close_s", IDLE_CLOSE_S)
+        if now_s - state.idle_since_s >= idle_close_s:
             return Disconnect()
         # Time alone makes a piece available only if another peer has requests.
         others = any(other.outstanding for other in self._peers.values())
-        return Wait() if others else Wait(min(IDLE_CLOSE_S, 1.0))
+        return Wait() if others else Wait(min(idle_close_s, 1.0))
 
     # -- for people and for others ----------------------------------------------------------------
 

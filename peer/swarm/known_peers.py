@@ -25,9 +25,11 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
+from peer.former_limits import NONE, Former
 from peer.swarm import reach
 from peer.swarm.peer_selection import Candidate
 from peer.swarm.reach import FRUITLESS_MAX
+from tracker_raft.backoff import backoff_s
 from tracker_raft.protocol.commands import PeerRecord
 
 __all__ = ("EXCHANGED_PEERS_MAX", "FRUITLESS_MAX", "KNOWN_PEERS_MAX", "KnownPeer", "KnownPeers")
@@ -37,7 +39,7 @@ SILENT_TIMES = 4
 """Back-off of peers that never answered, as a multiple, up to the same maximum."""
 BUSY_REST_S = 1.0
 """A busy peer that made room for another one is tried again after this time or twice as long."""
-INVITE_S, INVITE_DOUBLINGS_MAX = 3.0, 4
+INVITE_S, INVITE_MAX_S = 3.0, 48.0
 EXCHANGED_PEERS_MAX = 256
 """With this many known peers, only trackers can add more."""
 
@@ -81,7 +83,10 @@ class KnownPeer(Generic[Connection]):
 class KnownPeers(Generic[Connection]):
     """All peers of one download, by name."""
 
-    def __init__(self, own_peer: str, zone: str, random_source: random.Random) -> None:
+    def __init__(
+        self, own_peer: str, zone: str, random_source: random.Random, former: Former = NONE
+    ) -> None:
+        self._former = former
         self._own_peer = own_peer
         self._zone = zone
         self._random = random_source
@@ -137,9 +142,11 @@ class KnownPeers(Generic[Connection]):
         known_peer.trouble = trouble
         known_peer.failures += 1
         known_peer.fruitless += fruitless
-        longest_s = reach.back_off_s(known_peer.failures)
+        longest_s = reach.back_off_s(known_peer.failures, self._former)
         if known_peer.silent:
-            longest_s = min(longest_s * SILENT_TIMES, reach.RETRY_MAX_S)
+            longest_s = min(
+                longest_s * SILENT_TIMES, self._former.get("retry_max_s", reach.RETRY_MAX_S)
+            )
         # A disconnected peer already has a later time; the broken connection is no fault of its
         # own.
         retry_at_s = now_s + longest_s * self._random.uniform(0.5, 1.0)
@@ -151,7 +158,8 @@ class KnownPeers(Generic[Connection]):
 
     def rest(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
         """The peer had nothing to give; retry much later."""
-        known_peer.retry_at_s = now_s + reach.RETRY_MAX_S * self._random.uniform(1.0, 2.0)
+        rest_s = self._former.get("retry_max_s", reach.RETRY_MAX_S)
+        known_peer.retry_at_s = now_s + rest_s * self._random.uniform(1.0, 2.0)
 
     def leave_busy(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
         """The peer has others to serve, and makes room for one that was not tried; retry soon."""
@@ -161,7 +169,7 @@ class KnownPeers(Generic[Connection]):
         """Whether to invite the peer now. A True is counted."""
         if now_s < known_peer.invite_at_s:
             return False
-        pause_s = INVITE_S * 2 ** min(known_peer.invitations, INVITE_DOUBLINGS_MAX)
+        pause_s = backoff_s(known_peer.invitations, INVITE_S, INVITE_MAX_S)
         known_peer.invitations += 1
         known_peer.invite_at_s = now_s + pause_s
         return True

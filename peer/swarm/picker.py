@@ -61,6 +61,7 @@ class PickerPeer:
     """Where it proposed to start."""
     bytes_max: int = rates.RUN_BYTES_TARGET
     """What it delivers in the time of one run."""
+    pieces_max: int = RUN_PIECES_MAX
 
 
 def pick(
@@ -82,7 +83,7 @@ def pick(
         return None
     first, end = part
     bytes_max = min(peer.bytes_max, RUN_BYTES_MAX)
-    count = pieces.fitting(first, min(end - first, RUN_PIECES_MAX), bytes_max)
+    count = pieces.fitting(first, min(end - first, peer.pieces_max, RUN_PIECES_MAX), bytes_max)
     over = (first + count) % block
     if over < count < end - first:
         count -= over

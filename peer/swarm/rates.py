@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import math
 
+from peer.former_limits import NONE, Former
+
 RUN_S = 0.15
 """One run should take a peer about this long."""
 RUN_BYTES_FIRST = 512 * 1024
@@ -56,8 +58,10 @@ class Rate:
         return self._bytes / max(self._seconds + self.silent_s(now_s), 1e-6)
 
 
-def run_bytes(rate_bytes_s: float | None) -> int:
+def run_bytes(rate_bytes_s: float | None, former: Former = NONE) -> int:
     """Size of the next run: :data:`RUN_S` seconds of the peer's rate, within the bounds above."""
+    most: int = former.get("run_bytes_target", RUN_BYTES_TARGET)
+    most = min(most, former.get("run_bytes_max", most))
     if rate_bytes_s is None:
-        return min(RUN_BYTES_FIRST, RUN_BYTES_TARGET)
-    return min(int(rate_bytes_s * RUN_S) + 1, RUN_BYTES_TARGET)
+        return min(int(former.get("run_bytes_first", RUN_BYTES_FIRST)), most)
+    return min(int(rate_bytes_s * former.get("run_s", RUN_S)) + 1, most)

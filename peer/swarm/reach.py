@@ -18,6 +18,9 @@ import ipaddress
 from collections import OrderedDict
 from dataclasses import dataclass
 
+from peer.former_limits import NONE, Former
+from tracker_raft.backoff import backoff_s
+
 FRUITLESS_MAX = 5
 """Connections in a row without a piece before an address, or a peer, is given up."""
 ADDRESSES_MAX = 4096
@@ -28,9 +31,10 @@ RETRY_MAX_S = 5.0
 """Exponential back-off before a lost peer is dialled again."""
 
 
-def back_off_s(failures: int) -> float:
+def back_off_s(failures: int, former: Former = NONE) -> float:
     """The longest pause after this many failures in a row; the caller adds jitter."""
-    return min(RETRY_MAX_S, RETRY_MIN_S * 2.0 ** min(failures - 1, 16))
+    min_s, max_s = former.get("retry_min_s", RETRY_MIN_S), former.get("retry_max_s", RETRY_MAX_S)
+    return backoff_s(failures - 1, min_s, max_s)
 
 
 def not_to_be_dialled(host: str, *, named_locally: bool) -> str:
@@ -72,7 +76,8 @@ class _Place:
 class Dials:
     """The addresses that one download has dialled."""
 
-    def __init__(self) -> None:
+    def __init__(self, former: Former = NONE) -> None:
+        self._former = former
         self._places: OrderedDict[str, _Place] = OrderedDict()
         self._left = float(DIALS_BURST)
         self._at_s: float | None = None
@@ -119,7 +124,7 @@ class Dials:
             return
         place.failures += 1
         place.fruitless += fruitless
-        place.retry_at_s = now_s + back_off_s(place.failures) / 2
+        place.retry_at_s = now_s + back_off_s(place.failures, self._former) / 2
 
     def useless(self, address: str) -> str | None:
         """Why the address was given up, or None."""

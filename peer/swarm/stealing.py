@@ -18,6 +18,7 @@ from dataclasses import dataclass
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
+from peer.former_limits import Former
 from peer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
 
 STEAL_FACTOR = 4.0
@@ -37,6 +38,11 @@ class StealContext:
     verified: Ranges
     pieces: PieceMap
     now_s: float
+    former: Former
+
+    @property
+    def after_s(self) -> float:
+        return float(self.former.get("steal_after_s", STEAL_AFTER_S))
 
     @property
     def mine(self) -> PeerState:
@@ -61,10 +67,11 @@ def steal(around: StealContext, run_bytes: int) -> OutstandingRequest | None:
     rate = mine.rate.bytes_s(around.now_s)
     if mine.outstanding or rate is None:
         return None
-    worth_s = max(STEAL_FACTOR * pieces.piece_bytes / rate, STEAL_AFTER_S)
+    factor = around.former.get("steal_factor", STEAL_FACTOR)
+    worth_s = max(factor * pieces.piece_bytes / rate, around.after_s)
     latest: tuple[float, OutstandingRequest, int] | None = None
     for owner in around.others():
-        silent = owner.rate.silent_s(around.now_s) >= STEAL_AFTER_S
+        silent = owner.rate.silent_s(around.now_s) >= around.after_s
         ahead = 0
         for place, request in enumerate(owner.outstanding):
             ahead += (request.run.count - request.got) * pieces.piece_bytes
@@ -97,17 +104,18 @@ def duplicate(around: StealContext) -> OutstandingRequest | None:
         return None
     doubled = Ranges()
     for owner in around.others():
-        if owner.rate.silent_s(around.now_s) >= STEAL_AFTER_S:
+        if owner.rate.silent_s(around.now_s) >= around.after_s:
             continue  # silent as well: it costs no bytes, and the piece may never arrive
         for request in owner.outstanding:
             if request.extra:
                 doubled.add(request.run.first, request.run.end)
-    if doubled.count and (doubled.count + 1) * around.pieces.piece_bytes > ENDGAME_BYTES_MAX:
+    bytes_max = around.former.get("endgame_bytes_max", ENDGAME_BYTES_MAX)
+    if doubled.count and (doubled.count + 1) * around.pieces.piece_bytes > bytes_max:
         return None
     for owner in around.others():
         # A piece that arrives in a moment is not worth its bytes.
         late_s = around.lateness_s(owner, owner.bytes_ahead(around.pieces))
-        if late_s < STEAL_AFTER_S:
+        if late_s < around.after_s:
             continue
         for request in owner.outstanding:
             if not request.extra and (run := _one_of(request, around, doubled)) is not None:

@@ -92,6 +92,7 @@ class UploadConnection:
     ) -> None:
         self._host = host
         self._limits = host.limits
+        self._former = host.limits.former
         self._channel = channel
         self._remote = remote
         self._buffer = memoryview(bytearray(0))
@@ -111,7 +112,7 @@ class UploadConnection:
         self.bytes_sent = 0
         self.may_go = threading.Event()
         """Set when the send queue lets it send."""
-        self._accepted_s = time.monotonic()
+        self._hello_by_s = time.monotonic() + self._former.get("hello_timeout_s", HELLO_TIMEOUT_S)
         self._begun_s: float | None = None  # since when a part of a frame is here
         self._idle_since_s: float | None = None
         self._wait_s, self._asked = -1.0, False
@@ -174,7 +175,7 @@ class UploadConnection:
             self._refuse(Forbidden(CLEAR_REFUSAL))
             return False
         with self._sending:  # nothing may be sent in between
-            wait_s = self._accepted_s + HELLO_TIMEOUT_S - time.monotonic()
+            wait_s = self._hello_by_s - time.monotonic()
             self._channel = tls.open(self._channel, wait_s, accepted=True)
         self._wait_s = -1.0  # the new channel has no time limits yet
         return True
@@ -262,8 +263,9 @@ class UploadConnection:
                 continue
             self._asked = self._asked or not isinstance(operation, Hello)
             self._queue.append((number, operation))
-            if len(self._queue) > REQUESTS_QUEUED_MAX:
-                raise BadRequest(f"over {REQUESTS_QUEUED_MAX} requests sent ahead of the answers")
+            queued_max = self._former.get("requests_queued_max", REQUESTS_QUEUED_MAX)
+            if len(self._queue) > queued_max:
+                raise BadRequest(f"over {queued_max} requests sent ahead of the answers")
         if not self._decoder.begun:
             self._begun_s = None
         elif self._begun_s is None:
@@ -275,7 +277,7 @@ class UploadConnection:
         limits, now_s = self._limits, time.monotonic()
         wait_s = limits.idle_timeout_s
         if not self.peer:
-            wait_s = self._accepted_s + HELLO_TIMEOUT_S - now_s
+            wait_s = self._hello_by_s - now_s
         elif self._begun_s is not None:
             wait_s = self._begun_s + FRAME_TIMEOUT_S - now_s
         if wait_s <= 0:
@@ -295,17 +297,21 @@ class UploadConnection:
         if not self.peer:
             self._host.greeted(self)
         self.peer = hello.peer
-        self._decoder.frame_bytes_max = FRAME_BYTES_MAX
+        self._decoder.frame_bytes_max = self._former.get("frame_bytes_max", FRAME_BYTES_MAX)
 
     def _answer(self, number: int, operation: Operation) -> None:
         """Answer one request. Raises :class:`BadRequest` for a protocol violation."""
+        is_cancelled = number in self._cancelled
+        self._cancelled.discard(number)  # whatever it is, and however it is answered
         try:
             if isinstance(operation, GetPieces | GetManifest | Have):
                 self._require_access(operation.content)
-            if isinstance(operation, GetPieces):
-                self._serve_run(number, operation)
-            else:
+            if not isinstance(operation, GetPieces):
                 self._answer_question(number, operation)
+            elif is_cancelled:
+                self._reply(number, {"bytes": 0})
+            else:
+                self._serve_run(number, operation)
         except BadRequest:
             raise
         except P2PError as error:
@@ -413,15 +419,12 @@ class UploadConnection:
     # -- pieces -----------------------------------------------------------------------------------
 
     def _serve_run(self, number: int, request: GetPieces) -> None:
-        if number in self._cancelled:
-            self._cancelled.discard(number)
-            self._reply(number, {"bytes": 0})
-            return
         content = self._host.announcements.find(request.content)
         spans = self._spans(content, request)
         total = sum(span.length for span in spans)
-        if total > RUN_BYTES_MAX and request.count > 1:
-            raise LimitReached(f"run of {total} bytes, limit {RUN_BYTES_MAX}")
+        bytes_max = self._former.get("run_bytes_max", RUN_BYTES_MAX)
+        if total > bytes_max and request.count > 1:
+            raise LimitReached(f"run of {total} bytes, limit {bytes_max}")
         header = messages.encode_ok(number, {"bytes": total})
         if not self._gathers(content, spans, len(header) + total):
             for file in dict.fromkeys(span.file for span in spans):

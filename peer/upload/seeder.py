@@ -48,11 +48,13 @@ from peer.upload.connection import UploadConnection
 from peer.upload.interfaces import TakeIn
 from peer.upload.send_queue import SendQueue
 from peer.upload.slots import Slots
+from tracker_raft.backoff import backoff_s
 from tracker_raft.config import Address, require_loopback
 from tracker_raft.errors import BadRequest, Busy, Forbidden, LocalError, NotFound
 from tracker_raft.net.acceptor import GONE
 from tracker_raft.net.admission import Admission, AdmissionLimits, Place, is_local, source_of
 from tracker_raft.protocol.commands import token_for
+from tracker_raft.system import descriptors
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
 """Pause after the system refused a connection (no descriptors, no memory), doubled each time."""
@@ -60,6 +62,9 @@ LOG_EVERY_S = 10.0
 PENDING_MAX = 32
 """Connections without a hello, beside ``serve_connections_max``. Beyond it the oldest of the
 address that has most of them is closed."""
+OTHER_DESCRIPTORS = 384
+"""Left for cached files, downloads and the application. A connection needs up to three: its socket,
+a duplicate for TLS, and the file that it sends."""
 UNUSED_CLOSE_S = 1.0
 """A connection without a request since its hello makes room for another one after this time."""
 CONNECT_AGAIN_S = 0.25
@@ -103,18 +108,11 @@ class Seeder:
         self._zone = zone
         self._ended_bytes_sent = {"same": 0, "other": 0}
         self._closing = threading.Event()
-        self._slots = Slots(self.limits.upload_slots_max)
-        self._send_queue: SendQueue[UploadConnection] = SendQueue()
+        self._slots = Slots(self.limits.upload_slots_max, self.limits.former)
+        self._send_queue: SendQueue[UploadConnection] = SendQueue(self.limits.former)
         self._turn_lock = threading.Lock()
         self._bans = Bans()
-        self._admission = Admission(
-            AdmissionLimits(
-                places_max=self.limits.serve_connections_max,
-                pending_max=PENDING_MAX,
-                hello_s=HELLO_TIMEOUT_S,
-                idle_s=UNUSED_CLOSE_S,
-            )
-        )
+        self._admission = Admission(_admission_limits(self.limits, descriptors.limit()))
         self._lock = threading.Lock()
         self._sessions: dict[UploadConnection, threading.Thread] = {}
         self._places: dict[UploadConnection, Place] = {}
@@ -296,11 +294,11 @@ class Seeder:
             thread.join()
 
     def _accept_all(self) -> None:
-        pause_s, log_at_s = ACCEPT_PAUSE_MIN_S, 0.0
+        retries, log_at_s = 0, 0.0
         while not self._closing.is_set():
             try:
                 connection, remote = self._listener.accept()
-                pause_s = ACCEPT_PAUSE_MIN_S
+                retries = 0
                 self._admit(Channel(connection), str(remote[0]))
             except Exception as error:  # noqa: BLE001  # nothing that comes ends the loop
                 if self._closing.is_set():
@@ -312,8 +310,8 @@ class Seeder:
                 elif (now_s := time.monotonic()) >= log_at_s:
                     log_at_s = now_s + LOG_EVERY_S
                     _log.warning("cannot accept a connection: %s", error)
-                self._closing.wait(pause_s)
-                pause_s = min(pause_s * 2, ACCEPT_PAUSE_MAX_S)
+                self._closing.wait(backoff_s(retries, ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S))
+                retries += 1
 
     def _admit(self, channel: Channel, host: str) -> None:
         now_s = time.monotonic()
@@ -354,7 +352,7 @@ class Seeder:
             if not all(sent):
                 self.announcements.changed.set()
             # The first new piece is announced at once, the next ones together.
-            self._closing.wait(ANNOUNCE_INTERVAL_S)
+            self._closing.wait(self.limits.former.get("tell_interval_s", ANNOUNCE_INTERVAL_S))
 
     def _serve(self, session: UploadConnection) -> None:
         try:
@@ -375,6 +373,20 @@ class Seeder:
 
     def __repr__(self) -> str:
         return f"<Seeder {self.peer} at {self.address}, {len(self._sessions)} connections>"
+
+
+def _admission_limits(limits: PeerLimits, descriptors_max: int) -> AdmissionLimits:
+    """Fewer connections where the process may open few files: those that are served must still be
+    able to open what they send."""
+    mine = descriptors_max - min(descriptors_max * 5 // 8, OTHER_DESCRIPTORS)
+    pending = min(PENDING_MAX, max(mine // 8, 2))
+    places = min(limits.serve_connections_max, max((mine - 2 * pending) // 3, 2))
+    if places < limits.serve_connections_max:
+        _log.info("serves %d connections at a time: 'ulimit -n' is %d", places, descriptors_max)
+    hello_s = limits.former.get("hello_timeout_s", HELLO_TIMEOUT_S)
+    return AdmissionLimits(
+        places_max=places, pending_max=pending, hello_s=hello_s, idle_s=UNUSED_CLOSE_S
+    )
 
 
 def _share_of(upload: UploadConnection) -> str:

@@ -18,6 +18,8 @@ from __future__ import annotations
 from collections import Counter
 from typing import Generic, TypeVar
 
+from peer.former_limits import NONE, Former
+
 SENDING_MAX = 4
 """Runs that are started at a time, over all connections."""
 SENDING_S = 0.2
@@ -29,7 +31,9 @@ Holder = TypeVar("Holder")
 class SendQueue(Generic[Holder]):
     """The queue of one seeder."""
 
-    def __init__(self) -> None:
+    def __init__(self, former: Former = NONE) -> None:
+        self._sending_max: int = former.get("turns_max", SENDING_MAX)
+        self._sending_s: float = former.get("turn_s", SENDING_S)
         self._sending: dict[Holder, tuple[float, str]] = {}
         """Since when, and for whom."""
         self.waiting: dict[Holder, str] = {}
@@ -64,19 +68,19 @@ class SendQueue(Generic[Holder]):
 
     def wait_s(self, now_s: float) -> float:
         """Time until a place becomes free without any run ending."""
-        left_s = (since_s + SENDING_S - now_s for since_s, _ in self._sending.values())
+        left_s = (since_s + self._sending_s - now_s for since_s, _ in self._sending.values())
         return min((one for one in left_s if one > 0.0), default=0.0) + 0.001
 
     def _room(self, owner: str, busy: Counter[str]) -> bool:
         """Whether ``owner`` may start a run. ``busy``: the runs of each owner that count."""
-        part = max(SENDING_MAX // len(busy.keys() | {owner}), 1)
+        part = max(self._sending_max // len(busy.keys() | {owner}), 1)
         others = sum(min(count, part) for one, count in busy.items() if one != owner)
-        return busy[owner] + others < SENDING_MAX
+        return busy[owner] + others < self._sending_max
 
     def _fresh(self, now_s: float) -> list[str]:
         """The owners of the runs that count."""
         started = self._sending.values()
-        return [owner for since_s, owner in started if now_s - since_s < SENDING_S]
+        return [owner for since_s, owner in started if now_s - since_s < self._sending_s]
 
     def __repr__(self) -> str:
         return f"<Turns {len(self._sending)} sending, {len(self.waiting)} waiting>"

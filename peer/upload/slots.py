@@ -16,6 +16,8 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import NamedTuple
 
+from peer.former_limits import NONE, Former
+
 SLOT_IDLE_S = 1.0
 """A slot that is not used for this long is free."""
 SLOT_TURN_S = 10.0
@@ -40,7 +42,9 @@ class _Slot:
 class Slots:
     """The slots of one seeder. ``holder``: any hashable."""
 
-    def __init__(self, slots_max: int) -> None:
+    def __init__(self, slots_max: int, former: Former = NONE) -> None:
+        self._idle_s: float = former.get("slot_idle_s", SLOT_IDLE_S)
+        self._turn_s: float = former.get("slot_turn_s", SLOT_TURN_S)
         self._max = slots_max
         self._held: dict[Hashable, _Slot] = {}
         self._refused: dict[Hashable, _Refused] = {}
@@ -52,7 +56,7 @@ class Slots:
         slot = self._held.get(holder)
         full = len(self._held) >= self._max
         if slot is not None:
-            if not (full and self._refused and now_s - slot.since_s >= SLOT_TURN_S):
+            if not (full and self._refused and now_s - slot.since_s >= self._turn_s):
                 slot.used_s = now_s
                 return 0.0
             del self._held[holder]
@@ -98,17 +102,17 @@ class Slots:
         soonest_s = min(
             (
                 min(
-                    slot.used_s + SLOT_IDLE_S,
-                    slot.since_s + SLOT_TURN_S,
+                    slot.used_s + self._idle_s,
+                    slot.since_s + self._turn_s,
                 )
                 for slot in self._held.values()
             ),
             default=now_s,
         )
-        return min(max(soonest_s - now_s, RETRY_S_MIN), SLOT_IDLE_S)
+        return min(max(soonest_s - now_s, RETRY_S_MIN), self._idle_s)
 
     def _sweep(self, now_s: float) -> None:
-        for holder in [h for h, slot in self._held.items() if now_s - slot.used_s > SLOT_IDLE_S]:
+        for holder in [h for h, slot in self._held.items() if now_s - slot.used_s > self._idle_s]:
             del self._held[holder]
         for holder in [h for h, one in self._refused.items() if now_s - one.at_s > WAITING_S]:
             del self._refused[holder]

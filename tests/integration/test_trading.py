@@ -412,6 +412,18 @@ def test_cancelled_requests_are_answered_with_no_bytes(world: World) -> None:
         assert asker.ask(Have(content))["complete"] is True
 
 
+def test_a_cancelled_id_is_forgotten_whatever_it_asked(world: World) -> None:
+    """Broken if a peer fills the memory with ids, by cancelling requests that are not for
+    pieces."""
+    content = world.seed(world.random_file(4))
+    with Asker(world.seeders["seeder"].address) as asker:
+        frames = [messages.encode_request(n, Have(content)) for n in (7, 8)]
+        asker.link.send(b"".join(frames) + messages.encode_request(0, Cancel((7, 8))))
+        assert [asker.reply(n)["complete"] for n in (7, 8)] == [True, True]
+        asker.link.send(messages.encode_request(8, GetPieces(content, 0, 1)))
+        assert asker.reply(8)["bytes"] == PIECE
+
+
 def test_newcomers_are_told_to_start_apart(world: World) -> None:
     """Broken if all newcomers fetch the same pieces first."""
     content = world.seed(world.random_file(100))

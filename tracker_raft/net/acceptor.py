@@ -26,6 +26,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from tracker_raft.backoff import backoff_s
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Forbidden, P2PError
 from tracker_raft.net import sockets
@@ -133,7 +134,7 @@ class Acceptor:
         self._local_users = LocalUsers()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._spare = Spare()
-        self._pause_s = PAUSE_MIN_S
+        self._retries = 0
         self._resume: asyncio.TimerHandle | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._closed = False
@@ -185,7 +186,7 @@ class Acceptor:
                     self._problem(f"cannot accept a connection: {error}")
                     self._rest()
                 return
-            self._pause_s = PAUSE_MIN_S
+            self._retries = 0
             try:
                 self._accepted(connection, str(remote[0]) if remote else UNIX)
             except Exception as error:  # noqa: BLE001 the boundary: affects this connection only
@@ -357,8 +358,9 @@ class Acceptor:
         for listener in self.sockets:
             self._loop.remove_reader(listener)
         if self._resume is None:
-            self._resume = self._loop.call_later(self._pause_s, self._again)
-            self._pause_s = min(self._pause_s * 2, PAUSE_MAX_S)
+            pause_s = backoff_s(self._retries, PAUSE_MIN_S, PAUSE_MAX_S)
+            self._resume = self._loop.call_later(pause_s, self._again)
+            self._retries += 1
 
     def _again(self) -> None:
         self._resume = None
