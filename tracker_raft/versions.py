@@ -5,24 +5,21 @@ Rules
 * The cluster version is a number in the replicated state. Every log begins at 1. It rises by an
   operation in the log, which the leader proposes only while it is linked to every member and the
   software of all members supports the new version.
-* A leader proposes only operations that :data:`SINCE` allows at the current version. So a cluster
-  can be upgraded one tracker at a time. Until the version rises, each tracker can go back to the
-  previous release.
+* A leader proposes only operations that the current version allows. So a cluster can be upgraded
+  one tracker at a time. Until the version rises, each tracker can go back to the previous release.
 * A version above :data:`NEWEST` stops the node, because skipping an entry would make the replicas
   diverge. The header of a snapshot has the version; in the log it is the operation that raised it.
 
-**A new operation, entry or field of the state is gated here**: give it the next number in
-:data:`SINCE`, raise :data:`NEWEST` and :data:`SOFTWARE_SINCE` once per release, and check
-:func:`refusal` before proposing it.
+**A new operation, entry or field of the state needs the next number.** Raise :data:`NEWEST` and
+:data:`SOFTWARE_SINCE` once per release. An operation names it as ``since``, which
+:func:`~tracker_raft.protocol.commands.too_early` enforces; anything else gets a constant here.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from tracker_raft.errors import Unsupported
-
-SOFTWARE: Final = "0.2.0"
+SOFTWARE: Final = "0.3.0"
 """This release."""
 OLDEST: Final = 1
 NEWEST: Final = 3
@@ -47,59 +44,7 @@ SIGNED_SINCE: Final = 3
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""
-
-SINCE: Final[dict[str, int]] = {
-    MEMBERS: 2,
-    "publish_many": 2,
-    "tag": 2,
-    "untag": 2,
-    "set_retention": 2,
-    "add_token": 3,
-    "remove_token": 3,
-    "revoke": 3,
-    "use_token": 3,
-    "renew_key": 3,
-    "note_action": 3,
-    "note_backup": 3,
-    "begin_rollover": 3,
-    "advance_rollover": 3,
-    "set_identity": 3,
-    "create_namespace": 3,
-    "grant": 3,
-    "close_namespace": 3,
-    "dissolve_namespace": 3,
-    "give_namespace": 3,
-    "leave_namespace": 3,
-    "request_role": 3,
-    "answer_request": 3,
-    "set_quota": 3,
-    "bind_origin": 3,
-    "unbind_origin": 3,
-    "claim_part": 3,
-    "describe_origin": 3,
-    "report_part": 3,
-    "release_part": 3,
-    "place": 3,
-    "unplace": 3,
-    "report_agent": 3,
-}
-"""The cluster version that each operation needs; 1 for all others."""
-
-
-def needed(op: str) -> int:
-    """The cluster version that operation ``op`` needs."""
-    return SINCE.get(op, OLDEST)
-
-
-def refusal(op: str, version: int) -> Unsupported | None:
-    """The refusal of ``op`` in a cluster at ``version``; None if it may be proposed."""
-    least = needed(op)
-    if version >= least:
-        return None
-    return Unsupported(
-        f"the cluster is at version {version}, {op!r} needs {least}; it rises when all trackers "
-        f"run release {SOFTWARE_SINCE[least]} or later. Nothing was done"
-    )
+MEMBERS_SINCE: Final = 2
 
 
 def beyond(version: int) -> str:

@@ -3,8 +3,8 @@
 In the order to read it:
 
 * :mod:`tracker_machine`: the rules, apply and query; :mod:`applied`: the result of an entry
-* :mod:`operations`: the operations in the log; :mod:`execute` runs one on the :mod:`tables`;
-  :mod:`queries` reads them
+* :mod:`operations`: the operations in the log; :mod:`handlers` run writes and reads on the
+  :mod:`tables`
 * the tables by subject: :mod:`names`, :mod:`swarm`, :mod:`placement`, :mod:`access`,
   :mod:`sessions` (each write runs once) and :mod:`settings`
 * :mod:`snapshot`: snapshots and the state hash

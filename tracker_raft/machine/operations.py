@@ -6,107 +6,31 @@ diverge.
 
 from __future__ import annotations
 
-from typing import Any, Final, get_args
+from typing import Any, Final
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.audit import NoteAction
 from tracker_raft.protocol.commands import (
+    DECLARED,
     RENEW_MANY,
-    AddPlacement,
-    AddToken,
-    AdvanceRollover,
-    AnswerRequest,
-    BeginRollover,
-    BindOrigin,
-    ClaimPart,
-    CloseNamespace,
-    CloseSession,
-    Complete,
-    CreateNamespace,
-    DescribeOrigin,
-    DissolveNamespace,
-    EndPlacement,
-    GiveNamespace,
-    Grant,
-    Join,
-    Leave,
-    LeaveNamespace,
-    NoteBackup,
+    WRITES,
     OpenSession,
+    Operation,
     Publish,
     PublishMany,
-    ReleasePart,
-    Remove,
-    RemoveToken,
-    RenewKey,
-    ReportAgent,
-    ReportPart,
-    RequestRole,
-    Revoke,
-    SetIdentity,
-    SetQuota,
-    SetRetention,
-    Tag,
-    UnbindOrigin,
-    Untag,
-    UseToken,
+    too_early,
 )
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, Body, Entry, operation_name
-from tracker_raft.versions import NEWEST, RAISE_VERSION, SINCE, beyond, refusal
+from tracker_raft.versions import NEWEST, RAISE_VERSION, beyond
 
-AccessWrite = (
-    AddToken
-    | RemoveToken
-    | Revoke
-    | CreateNamespace
-    | Grant
-    | CloseNamespace
-    | DissolveNamespace
-    | GiveNamespace
-    | LeaveNamespace
-    | RequestRole
-    | AnswerRequest
-    | SetQuota
-)
-"""Operations on who may connect, and who may write and see which names."""
-OriginWrite = BindOrigin | UnbindOrigin | ClaimPart | DescribeOrigin | ReportPart | ReleasePart
-"""Operations on names that are bound to an origin."""
-SessionWrite = (
-    Publish
-    | PublishMany
-    | Remove
-    | Tag
-    | Untag
-    | SetRetention
-    | NoteBackup
-    | Join
-    | Complete
-    | Leave
-    | CloseSession
-    | OriginWrite
-    | AddPlacement
-    | EndPlacement
-    | ReportAgent
-    | AccessWrite
-)
-"""Operations that run in a request session. The log also has ``open_session`` and the internal
-operations of the trackers."""
-
-_SESSION_WRITES: Final[dict[str, type[SessionWrite]]] = {
-    cls.op: cls for cls in get_args(SessionWrite)
-}
+_LOGGED: Final = {op: cls for op, cls in DECLARED.items() if cls.declared.since is not None}
 OUTSIDE_SESSIONS: Final = (
     OpenSession.op,
     RENEW_MANY,
     RAISE_VERSION,
-    UseToken.op,
-    RenewKey.op,
-    NoteAction.op,
-    BeginRollover.op,
-    AdvanceRollover.op,
-    SetIdentity.op,
+    *(op for op, cls in _LOGGED.items() if cls not in WRITES),
 )
-LOG_OPERATIONS: Final = frozenset({*_SESSION_WRITES, *OUTSIDE_SESSIONS})
+"""A tuple, because it is searched for values that may not be hashable."""
+LOG_OPERATIONS: Final = frozenset({*_LOGGED, *OUTSIDE_SESSIONS})
 """Names of all operations in the log. Any other stops the node."""
 ROW_OPERATIONS: Final = frozenset({Publish.op})
 """Names of the operations that may be arrays. Any other array stops the node."""
@@ -143,16 +67,16 @@ def unknown(entry: Entry) -> str | None:
     return None
 
 
-def parse(body: Body, version: int) -> SessionWrite:
-    """Decode an operation of a session, in a cluster at ``version``. Raises :class:`BadRequest`."""
+def parse(body: Body, version: int) -> Operation:
+    """Decode a declared operation, in a cluster at ``version``. Raises :class:`BadRequest`."""
     if isinstance(body, tuple):
         return _from_row(body)
     op = body.get("op")
     if type(op) is not str:
         raise BadRequest(f"op is {type(op).__name__}, expected text")
-    if op in SINCE and (early := refusal(op, version)):
+    if version < NEWEST and (early := too_early(op, version)):
         raise early
-    return _SESSION_WRITES[op].from_wire(body)
+    return _LOGGED[op].from_wire(body)
 
 
 def _from_row(body: tuple[Any, ...]) -> Publish:

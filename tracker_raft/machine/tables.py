@@ -9,6 +9,7 @@ from tracker_raft.machine.access.audit import AuditTrail
 from tracker_raft.machine.access.keys import AccessTable
 from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.access.role_requests import RoleRequestTable
+from tracker_raft.machine.access.rollover import RolloverTable
 from tracker_raft.machine.names.origins import OriginTable
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.placements import PlacementTable
@@ -36,3 +37,4 @@ class Tables:
     placements: PlacementTable
     origins: OriginTable
     audit: AuditTrail
+    rollover: RolloverTable

@@ -29,7 +29,6 @@ from typing import Any, Final
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import (
     BadRequest,
-    Conflict,
     Damaged,
     Forbidden,
     LimitReached,
@@ -43,7 +42,7 @@ from tracker_raft.machine.access.namespaces import NamespaceTable, View
 from tracker_raft.machine.access.role_requests import RoleRequestTable
 from tracker_raft.machine.access.rollover import Rollover, RolloverTable
 from tracker_raft.machine.applied import Applied, Outcome
-from tracker_raft.machine.execute import execute
+from tracker_raft.machine.handlers import HANDLERS, Call
 from tracker_raft.machine.kept_reply import UNREADABLE, mark_of
 from tracker_raft.machine.names.history import RUNS_SINCE, ChangeHistory
 from tracker_raft.machine.names.origins import OriginTable
@@ -51,7 +50,6 @@ from tracker_raft.machine.names.publishing import are_alike, kind_of, run_togeth
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.operations import OUTSIDE_SESSIONS, parse, unknown, width
 from tracker_raft.machine.placement.placements import PlacementTable
-from tracker_raft.machine.queries import query
 from tracker_raft.machine.sessions import SessionTable
 from tracker_raft.machine.settings import ReplicatedSettings
 from tracker_raft.machine.snapshot import row_checks
@@ -66,22 +64,17 @@ from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol.access import AccessRole, Actor
 from tracker_raft.protocol.commands import (
     RENEW_MANY,
-    AdvanceRollover,
-    BeginRollover,
     FileRecord,
     IdentityMode,
     Join,
-    NoteAction,
     OpenSession,
     Operation,
     Publish,
     PublishMany,
-    RenewKey,
-    SetIdentity,
-    UseToken,
     check_int,
 )
 from tracker_raft.protocol.entries import ROWS_SINCE, LoggedOperation, operation_name, unpack_entry
+from tracker_raft.protocol.operation import Kind, names_written
 from tracker_raft.protocol.quotas import UNLIMITED
 from tracker_raft.versions import (
     NEWEST,
@@ -89,10 +82,10 @@ from tracker_raft.versions import (
     RAISE_VERSION,
     SESSIONS_GUARDED,
     SWARMS_BOUNDED,
-    refusal,
 )
 
 _LIMITS: Final = MachineLimits()
+_READ: Final = Kind.READ
 
 
 def _places_of(outcomes: Sequence[Outcome], positions: Sequence[int]) -> dict[int, tuple[int, int]]:
@@ -161,6 +154,7 @@ class TrackerMachine:
             placements=self.placements,
             origins=self._origins,
             audit=self._audit,
+            rollover=self._rollover,
         )
 
     # -- writes -----------------------------------------------------------------------------------
@@ -265,7 +259,10 @@ class TrackerMachine:
         try:
             operation = parse(body, self.version)
             mark = 0 if self.version < SESSIONS_GUARDED else mark_of(operation)
-            ok = execute(operation, self._tables, self.time_ms, actor)
+            self._access.require_valid(actor)
+            self._namespaces.check(actor, names_written(operation))
+            call = Call(actor, self.time_ms, self.time_ms, position)
+            ok = HANDLERS[type(operation)](operation, self._tables, call)
             if actor is not None:
                 self._audit.note_write(position, actor, operation, ok)
             reply = {"ok": ok}
@@ -287,32 +284,9 @@ class TrackerMachine:
             return self._sessions.open(self.time_ms, secret_hash, by, self._admit)
         if op == RAISE_VERSION:
             return self._raise_version(body)
-        if early := refusal(op, self.version):
-            raise early
-        if op == NoteAction.op:
-            self._audit.note_action(position, NoteAction.from_wire(body))
-            return {}
-        if op == UseToken.op:
-            wanted = UseToken.from_wire(body)
-            again = self._access.has_joined(wanted.key, wanted.token)
-            owner = self._access.use_token(wanted, self.time_ms)
-            if not again:
-                actor = Actor(owner["role"], owner["name"], wanted.key, wanted.host)
-                self._audit.note(position, actor, op, "", wanted.token.hex()[:16])
-            return owner
-        if op == BeginRollover.op:
-            return self._rollover.begin(BeginRollover.from_wire(body), self.time_ms)
-        if op == AdvanceRollover.op:
-            return self._rollover.advance(AdvanceRollover.from_wire(body), self.time_ms)
-        if op == SetIdentity.op:
-            return self._set_identity(IdentityMode(SetIdentity.from_wire(body).mode))
-        return self._access.renew_key(RenewKey.from_wire(body), self.time_ms)
-
-    def _set_identity(self, mode: IdentityMode) -> dict[str, Any]:
-        if self.identity_mode is IdentityMode.OFF and self.tracker_keys():
-            raise Conflict("this cluster has had an identity from the start; nothing was done")
-        self._settings.set_identity(mode)
-        return {}
+        operation = parse(body, self.version)
+        call = Call(None, self.time_ms, self.time_ms, position)
+        return HANDLERS[type(operation)](operation, self._tables, call)
 
     def _admit(self, actor: Actor) -> None:
         """Raise a refusal unless ``actor`` may open a session."""
@@ -398,7 +372,10 @@ class TrackerMachine:
 
         Raises :class:`~tracker_raft.errors.NotFound`, and :class:`BadRequest` for other operations.
         """
-        return query(operation, self._tables, self.time_ms, max(now_ms, self.time_ms), actor)
+        if operation.declared.kind is not _READ:
+            raise BadRequest(f"{operation.op!r} is not a read")
+        call = Call(actor, self.time_ms, max(now_ms, self.time_ms))
+        return HANDLERS[type(operation)](operation, self._tables, call)
 
     def sees(self, actor: Actor | None, name: str) -> bool:
         """Whether ``actor`` may know of ``name``."""

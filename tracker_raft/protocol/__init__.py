@@ -2,10 +2,9 @@
 
 In the order to read it:
 
-* :mod:`commands`: all operations by name; decodes a request
-* :mod:`operation`: the base class of operations; :mod:`fields`: checks of single fields
-* :mod:`files`, :mod:`batches`, :mod:`swarm`, :mod:`retention`, :mod:`sessions`, :mod:`access`,
-  :mod:`trackers`: the operations; :mod:`records`: the records in replies
+* :mod:`operation`: how an operation is declared; :mod:`roles`; :mod:`fields`: checks of fields
+* :mod:`commands`: all operations by name, from the modules that it imports; decodes a request
+* :mod:`records`: the records in replies
 * :mod:`envelope`: the fields beside an operation in a client's frame
 * :mod:`entries`: one log entry with many operations; :mod:`changes`: one change, as a watch
   reports it

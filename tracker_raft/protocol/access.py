@@ -7,9 +7,9 @@ public key, in hexadecimal digits.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
-from typing import ClassVar, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from tracker_raft.config import ADDRESS_CHARS_MAX, NODE_ID, MachineLimits
 from tracker_raft.errors import BadRequest
@@ -20,7 +20,20 @@ from tracker_raft.protocol.fields import (
     check_text,
     parse_content_hex,
 )
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    ID_CHARS,
+    AuditRows,
+    Operation,
+    Reply,
+    control,
+    internal,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import CLIENT_DAYS as CLIENT_DAYS
+from tracker_raft.protocol.roles import OPERATOR, READER
+from tracker_raft.protocol.roles import TRACKER_DAYS as TRACKER_DAYS
+from tracker_raft.protocol.roles import AccessRole as AccessRole
 
 TOKEN_TTL_MIN_MS: Final = 1_000
 TOKEN_TTL_MAX_MS: Final = 30 * 86_400_000
@@ -28,30 +41,9 @@ SECRET_BYTES_MAX: Final = 64
 REQUEST_BYTES_MAX: Final = 4096
 LINE_CHARS_MAX: Final = 4096
 """Of a join line."""
-# The roles, their names and days are in replicated tables: a change needs a new cluster version.
-TRACKER_DAYS: Final = 30
-CLIENT_DAYS: Final = 7
 KEY_CHARS_MIN: Final = 8
 """First digits of a key id that select a user."""
 _USES_MAX: Final = MachineLimits().token_uses_max
-
-
-class AccessRole(StrEnum):
-    """What a principal may do (:mod:`tracker_raft.identity.rights`)."""
-
-    READER = "reader"
-    """Fetch files and pass on their pieces."""
-    PUBLISHER = "publisher"
-    """Also publish, tag and remove names."""
-    OPERATOR = "operator"
-    """Also invite, revoke, change members, take backups, read the log."""
-    TRACKER = "tracker"
-    """A member of the cluster. It also links with other trackers."""
-
-    @property
-    def days(self) -> int:
-        """For how long its certificates are valid."""
-        return TRACKER_DAYS if self is AccessRole.TRACKER else CLIENT_DAYS
 
 
 class IdentityMode(StrEnum):
@@ -107,14 +99,13 @@ def check_actor(value: object) -> Actor:
     return Actor(check_role(role), check_principal(name), check_key(key), host)
 
 
-@dataclass(frozen=True, slots=True)
+@write("add_token", since=3, role=OPERATOR, names=None, phrase="made a join line: {detail}")
 class AddToken(Operation):
     """Let up to ``uses`` keys join with ``role``, for ``ttl_ms``. Reply: ``{"ttl_ms": int}``.
 
     Adding the same token again replaces it.
     """
 
-    op: ClassVar[str] = "add_token"
     token: bytes
     """The hash of the secret (:func:`tracker_raft.identity.join_line.token_of`)."""
     role: str
@@ -131,33 +122,41 @@ class AddToken(Operation):
         check_int("uses", self.uses, 1, _USES_MAX)
         check_int("ttl_ms", self.ttl_ms, TOKEN_TTL_MIN_MS, TOKEN_TTL_MAX_MS)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        token = self.token.hex()[:ID_CHARS]
+        yield 0, "", f"{token} for {self.uses} x {self.role} {self.name}".rstrip()
 
-@dataclass(frozen=True, slots=True)
+
+@write("remove_token", since=3, role=OPERATOR, names=None, phrase="withdrew the join line {detail}")
 class RemoveToken(Operation):
     """End a join token early. Reply: ``{}``; ``not_found`` when there is none."""
 
-    op: ClassVar[str] = "remove_token"
     token: bytes
 
     def __post_init__(self) -> None:
         check_content("token", self.token)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, "", self.token.hex()[:ID_CHARS]
 
-@dataclass(frozen=True, slots=True)
+
+@write("revoke", since=3, role=OPERATOR, names=None, phrase="revoked {detail}")
 class Revoke(Operation):
     """Refuse ``key`` from now on, and end the join tokens that it used or made.
 
     Reply: ``{"role": str, "name": str}``, both empty for a key that the cluster does not know.
     """
 
-    op: ClassVar[str] = "revoke"
     key: str
 
     def __post_init__(self) -> None:
         check_key(self.key)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, "", f"{self.key[:ID_CHARS]} {ok['role']} {ok['name']}".rstrip()
 
-@dataclass(frozen=True, slots=True)
+
+@read("tokens", role=OPERATOR)
 class Tokens(Operation):
     """The join tokens that can still be used.
 
@@ -165,10 +164,8 @@ class Tokens(Operation):
     and the time that are left, and the key that made it. The secrets are not known to the cluster.
     """
 
-    op: ClassVar[str] = "tokens"
 
-
-@dataclass(frozen=True, slots=True)
+@read("keys", role=OPERATOR)
 class Keys(Operation):
     """The keys with a certificate, and the revoked ones, in the order of their ids.
 
@@ -179,7 +176,6 @@ class Keys(Operation):
     are what the key has published (:mod:`tracker_raft.protocol.quotas`).
     """
 
-    op: ClassVar[str] = "keys"
     after: str = ""
     limit: int = 100
 
@@ -189,7 +185,7 @@ class Keys(Operation):
         check_int("limit", self.limit, 1, 1_000)
 
 
-@dataclass(frozen=True, slots=True)
+@control("authority", role=READER, phrase=None, anonymous=True)
 class ReadAuthority(Operation):
     """The certificates of both authorities, for anybody.
 
@@ -197,10 +193,8 @@ class ReadAuthority(Operation):
     that in the join line before you believe it.
     """
 
-    op: ClassVar[str] = "authority"
 
-
-@dataclass(frozen=True, slots=True)
+@control("enroll", role=READER, phrase=None, anonymous=True)
 class Enroll(Operation):
     """Join with the ``secret`` of a join line. A repeated request of the same key uses the token
     once.
@@ -210,7 +204,6 @@ class Enroll(Operation):
     or is for the other kind; then the token is not used.
     """
 
-    op: ClassVar[str] = "enroll"
     secret: bytes = field(repr=False)
     request: bytes
     """A certificate request for the key: PKCS #10 as PEM."""
@@ -226,7 +219,7 @@ class Enroll(Operation):
             raise BadRequest(f"tracker is {brief(self.tracker)}, expected true or false")
 
 
-@dataclass(frozen=True, slots=True)
+@control("renew_certificate", role=READER, phrase=None, anonymous=True)
 class RenewCertificate(Operation):
     """A new certificate for the key of this connection, with the same role and name.
 
@@ -234,7 +227,6 @@ class RenewCertificate(Operation):
     when the key is revoked.
     """
 
-    op: ClassVar[str] = "renew_certificate"
     request: bytes
 
     def __post_init__(self) -> None:
@@ -247,7 +239,12 @@ def _check_bytes(what: str, value: object, most: int) -> None:
         raise BadRequest(f"{what} is {found}, expected 1 to {most} bytes")
 
 
-@dataclass(frozen=True, slots=True)
+@control(
+    "set_identity",
+    role=OPERATOR,
+    phrase="changed whether a certificate is needed: {detail}",
+    logged_since=3,
+)
 class SetIdentity(Operation):
     """Give a running cluster an identity: ``offered`` first, then ``required``. Reply: ``{}``.
 
@@ -255,7 +252,6 @@ class SetIdentity(Operation):
     tracker has no certificate or no TLS link with this one.
     """
 
-    op: ClassVar[str] = "set_identity"
     mode: str
 
     def __post_init__(self) -> None:
@@ -265,7 +261,7 @@ class SetIdentity(Operation):
             )
 
 
-@dataclass(frozen=True, slots=True)
+@control("obtain_identity", role=OPERATOR, phrase=None)
 class ObtainIdentity(Operation):
     """Let this tracker get its certificate while it runs, after ``set_identity``.
 
@@ -273,7 +269,6 @@ class ObtainIdentity(Operation):
     authorities of the cluster. The first tracker does that, the others join.
     """
 
-    op: ClassVar[str] = "obtain_identity"
     line: str = field(default="", repr=False)
 
     def __post_init__(self) -> None:
@@ -283,12 +278,11 @@ class ObtainIdentity(Operation):
 # -- logged by trackers only ----------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
+@internal("use_token", since=3, phrase="joined with the line {detail}")
 class UseToken(Operation):
     """``key`` joins with ``token`` and asks for ``name``. Outside of sessions: the key makes it
     idempotent. Reply: ``{"role": str, "name": str}``, for the certificate."""
 
-    op: ClassVar[str] = "use_token"
     token: bytes
     key: str
     name: str
@@ -302,12 +296,11 @@ class UseToken(Operation):
         check_text("host", self.host, ADDRESS_CHARS_MAX)
 
 
-@dataclass(frozen=True, slots=True)
+@internal("renew_key", since=3, phrase=None)
 class RenewKey(Operation):
     """``key``, whose certificate has ``role`` and ``name``, gets another certificate. Reply: that
     of :class:`UseToken`."""
 
-    op: ClassVar[str] = "renew_key"
     key: str
     role: str
     name: str

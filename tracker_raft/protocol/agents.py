@@ -9,9 +9,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
-from typing import ClassVar, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest
@@ -24,7 +23,12 @@ from tracker_raft.protocol.fields import (
     check_peer,
     check_text,
 )
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    Operation,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import READER
 
 HOST_LABEL: Final = "host"
 """The label that every agent has: the name of its host."""
@@ -119,7 +123,7 @@ def check_report(value: object) -> AgentReport:
     return report
 
 
-@dataclass(frozen=True, slots=True)
+@write("report_agent", since=3, role=READER, names=None, phrase=None)
 class ReportAgent(Operation):
     """An agent says that it is there, and how far it is. Opens or renews its lease.
 
@@ -127,7 +131,6 @@ class ReportAgent(Operation):
     that says nothing new is not logged by itself, but as the renewal of a lease.
     """
 
-    op: ClassVar[str] = "report_agent"
     peer: str
     host: str
     labels: str = ""
@@ -153,7 +156,7 @@ class ReportAgent(Operation):
             check_report(report)
 
 
-@dataclass(frozen=True, slots=True)
+@read("agents", role=READER)
 class ReadAgents(Operation):
     """The agents in the order of their peer ids, also those that went within the last hour.
 
@@ -161,7 +164,6 @@ class ReadAgents(Operation):
     "seen_ms"}...], "more": bool}``. ``state`` is ``live`` or ``gone``.
     """
 
-    op: ClassVar[str] = "agents"
     after: str = ""
     """Only agents after this peer id."""
     limit: int = 100

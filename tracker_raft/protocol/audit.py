@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import ClassVar, Final
+from typing import Final
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.access import Actor, check_actor
@@ -15,7 +14,12 @@ from tracker_raft.protocol.fields import (
     check_int,
     check_text,
 )
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    Operation,
+    internal,
+    read,
+)
+from tracker_raft.protocol.roles import OPERATOR
 
 NOTE_ID_BYTES: Final = 16
 
@@ -25,7 +29,7 @@ def check_note_id(value: object) -> None:
         raise BadRequest(f"id is {brief(value)}, expected {NOTE_ID_BYTES} bytes")
 
 
-@dataclass(frozen=True, slots=True)
+@read("audit", role=OPERATOR)
 class Audit(Operation):
     """Who changed what, in the order of the log.
 
@@ -34,7 +38,6 @@ class Audit(Operation):
     have no changes, if few match.
     """
 
-    op: ClassVar[str] = "audit"
     index: int = 0
     position: int = 0
     """The log position to read from."""
@@ -53,12 +56,11 @@ class Audit(Operation):
         check_int("within_ms", self.within_ms, 0, INTEGER_MAX)
 
 
-@dataclass(frozen=True, slots=True)
+@internal("note_action", since=3, phrase=None)
 class NoteAction(Operation):
     """Logged by trackers only, for changes that are not operations of a request session: ``by`` did
     ``action``. Reply: ``{}``. A repeat with the same ``id`` has no effect."""
 
-    op: ClassVar[str] = "note_action"
     by: Actor
     action: str
     detail: str

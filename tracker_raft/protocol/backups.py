@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import ClassVar
-
 from tracker_raft.protocol.fields import INTEGER_MAX, check_int
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    AuditRows,
+    Operation,
+    Reply,
+    write,
+)
+from tracker_raft.protocol.roles import OPERATOR
 
 
-@dataclass(frozen=True, slots=True)
+@write("note_backup", since=3, role=OPERATOR, names=None, phrase="made a backup")
 class NoteBackup(Operation):
     """Record that a client has a complete backup of this cluster, verified and on its disk.
 
     ``status`` then reports when the last one was made. Reply: ``{}``.
     """
 
-    op: ClassVar[str] = "note_backup"
     made_s: int
     """Unix time by the clock of the machine that made it. Not logical time, which stands still in a
     cluster without writes."""
 
     def __post_init__(self) -> None:
         check_int("made_s", self.made_s, 1, INTEGER_MAX)
+
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, "", f"made_s = {self.made_s}"

@@ -8,9 +8,8 @@ as a :class:`Publish`, which names the error.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from itertools import repeat
-from typing import Any, ClassVar, Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple, Self
 
 from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.protocol.fields import (
@@ -19,10 +18,18 @@ from tracker_raft.protocol.fields import (
     brief,
     check_int,
     check_name,
+    check_new_name,
     content_bytes,
 )
 from tracker_raft.protocol.files import Publish, plain_names, plain_numbers
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    AuditRows,
+    Operation,
+    Reply,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import PUBLISHER
 from tracker_raft.protocol.signatures import (
     HASH_BYTES,
     SIGNER_BYTES,
@@ -53,7 +60,7 @@ class NewFile(NamedTuple):
     replace: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@write("publish_many", since=2, role=PUBLISHER, names="names", phrase="published {name} {detail}")
 class PublishMany(Operation):
     """Publish up to 1,000 files with different names, all or none. Made by :meth:`of`.
 
@@ -62,7 +69,6 @@ class PublishMany(Operation):
     cannot be published, and its position.
     """
 
-    op: ClassVar[str] = "publish_many"
     names: tuple[str, ...]
     contents: bytes
     """The content ids, concatenated."""
@@ -166,8 +172,19 @@ class PublishMany(Operation):
         columns = self.names, self.content_ids, *numbers, *more
         return [NewFile(*row) for row in zip(*columns, strict=True)]
 
+    def check_request(self) -> None:
+        if not "".join(self.names).isascii():
+            for name in self.names:
+                check_new_name(name)
 
-@dataclass(frozen=True, slots=True)
+    def audit(self, ok: Reply) -> AuditRows:
+        unchanged = dict.fromkeys(ok["unchanged"])
+        for at, (name, version) in enumerate(zip(self.names, ok["versions"], strict=True)):
+            if at not in unchanged:
+                yield at, name, f"v{version}"
+
+
+@read("next_versions", role=PUBLISHER)
 class NextVersions(Operation):
     """What a publisher must know to sign the next versions of up to 1,000 names.
 
@@ -175,7 +192,6 @@ class NextVersions(Operation):
     the time of its newest signature, which the next one must exceed; 0 for none.
     """
 
-    op: ClassVar[str] = "next_versions"
     names: tuple[str, ...]
 
     def __post_init__(self) -> None:

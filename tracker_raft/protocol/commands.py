@@ -9,384 +9,76 @@ Every operation is one request map and one reply map (``docs/protocol.md`` lists
 hold the fields of the operation only. The other keys of a request (``id``, ``session``,
 ``deadline_ms``...) are in :mod:`tracker_raft.protocol.envelope`.
 
-Writes go through the log and need a request session (D3), except ``open_session`` itself. Reads
-name a consistency level (D6). ``renew`` is neither: trackers collect renewals and log them
-together, as the internal operation ``renew``.
+Writes go through the log and need a request session, except ``open_session`` itself. Reads name a
+consistency level. The tables here are derived from the declarations
+(:mod:`~tracker_raft.protocol.operation`) in the modules imported below.
 
 An operation checks its fields when it is made, so every instance is valid. Unknown keys are
 ignored; unknown operations are refused.
 """
 
+# ruff: noqa: F403
+
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
 
-from tracker_raft.errors import UnknownOperation
-from tracker_raft.protocol.access import (
-    AccessRole,
-    AddToken,
-    Enroll,
-    IdentityMode,
-    Keys,
-    ObtainIdentity,
-    ReadAuthority,
-    RemoveToken,
-    RenewCertificate,
-    RenewKey,
-    Revoke,
-    SetIdentity,
-    Tokens,
-    UseToken,
-    check_key,
-)
-from tracker_raft.protocol.agents import (
-    AgentReport,
-    AgentState,
-    FetchState,
-    ReadAgents,
-    ReportAgent,
-)
-from tracker_raft.protocol.audit import Audit, NoteAction
-from tracker_raft.protocol.backups import NoteBackup
-from tracker_raft.protocol.batches import BATCH_FILES_MAX, NewFile, NextVersions, PublishMany
-from tracker_raft.protocol.fields import (
-    CONTENT_ID_BYTES,
-    INTEGER_MAX,
-    LABEL_BYTES_MAX,
-    NAME_BYTES_MAX,
-    PIECE_BYTES_MAX,
-    PIECE_BYTES_MIN,
-    VERSION_MAX,
-    ContentId,
-    brief,
-    check_bool,
-    check_content,
-    check_int,
-    check_name,
-    check_new_name,
-    check_peer,
-    check_tag,
-    check_text,
-    content_bytes,
-    parse_content_hex,
-    split_reference,
-    split_version,
-)
-from tracker_raft.protocol.files import (
-    List,
-    Lookup,
-    Publish,
-    PublishRow,
-    Remove,
-    Versions,
-    WatchChanges,
-    is_plain,
-    plain_columns,
-    publish_row,
-)
-from tracker_raft.protocol.namespaces import (
-    CloseNamespace,
-    CreateNamespace,
-    DissolveNamespace,
-    GiveNamespace,
-    Grant,
-    LeaveNamespace,
-    NamespaceMembers,
-    NamespaceRole,
-    Namespaces,
-    namespace_of,
-)
-from tracker_raft.protocol.operation import Level, Operation
-from tracker_raft.protocol.origins import (
-    BindOrigin,
-    ClaimPart,
-    DescribeOrigin,
-    Origins,
-    ReadOrigin,
-    ReleasePart,
-    ReportPart,
-    UnbindOrigin,
-    check_new_url,
-    check_url,
-)
-from tracker_raft.protocol.placements import (
-    AddPlacement,
-    AwaitAssignments,
-    EndPlacement,
-    ReadPlacements,
-    ReadRollout,
-    RolloutState,
-)
-from tracker_raft.protocol.quotas import ReadQuota, SetQuota
-from tracker_raft.protocol.records import FileRecord, PeerRecord
-from tracker_raft.protocol.retention import (
-    UNSEEDED_MAX_MS,
-    VERSIONS_KEPT_MAX,
-    Retention,
-    SetRetention,
-    Tag,
-    Untag,
-)
-from tracker_raft.protocol.role_requests import (
-    AnswerRequest,
-    RequestRole,
-    RequestState,
-    RoleRequests,
-)
-from tracker_raft.protocol.rollover import (
-    AdvanceRollover,
-    BeginRollover,
-    RotateAuthorities,
-    RotateMode,
-)
-from tracker_raft.protocol.sessions import CloseSession, OpenSession
-from tracker_raft.protocol.swarm import (
-    INVITED_MAX,
-    TOKEN_BYTES,
-    Complete,
-    Invitations,
-    Invite,
-    Join,
-    Leave,
-    Peers,
-    Renew,
-    check_token,
-    token_for,
-)
-from tracker_raft.protocol.trackers import (
-    AddNode,
-    Ping,
-    ReadLog,
-    ReadStats,
-    RemoveNode,
-    SnapshotPart,
-    Status,
-    TakeSnapshot,
-    TransferLeadership,
-)
+from tracker_raft import versions
+from tracker_raft.errors import UnknownOperation, Unsupported
+from tracker_raft.protocol.access import *
+from tracker_raft.protocol.agents import *
+from tracker_raft.protocol.audit import *
+from tracker_raft.protocol.backups import *
+from tracker_raft.protocol.batches import *
+from tracker_raft.protocol.fields import *
+from tracker_raft.protocol.fields import brief as brief
+from tracker_raft.protocol.files import *
+from tracker_raft.protocol.namespaces import *
+from tracker_raft.protocol.operation import Kind
+from tracker_raft.protocol.operation import Level as Level
+from tracker_raft.protocol.operation import Operation as Operation
+from tracker_raft.protocol.operation import names_written as names_written
+from tracker_raft.protocol.origins import *
+from tracker_raft.protocol.placements import *
+from tracker_raft.protocol.quotas import *
+from tracker_raft.protocol.records import *
+from tracker_raft.protocol.retention import *
+from tracker_raft.protocol.role_requests import *
+from tracker_raft.protocol.rollover import *
+from tracker_raft.protocol.sessions import *
+from tracker_raft.protocol.swarm import *
+from tracker_raft.protocol.trackers import *
 
-__all__ = [
-    "BATCH_FILES_MAX",
-    "BY_NAME",
-    "CONTENT_ID_BYTES",
-    "INTEGER_MAX",
-    "INVITED_MAX",
-    "LABEL_BYTES_MAX",
-    "NAME_BYTES_MAX",
-    "PIECE_BYTES_MAX",
-    "PIECE_BYTES_MIN",
-    "READS",
-    "RENEW_MANY",
-    "TOKEN_BYTES",
-    "UNSEEDED_MAX_MS",
-    "VERSIONS_KEPT_MAX",
-    "VERSION_MAX",
-    "WRITES",
-    "AccessRole",
-    "AddNode",
-    "AddPlacement",
-    "AddToken",
-    "AdvanceRollover",
-    "AgentReport",
-    "AgentState",
-    "AnswerRequest",
-    "Audit",
-    "AwaitAssignments",
-    "BeginRollover",
-    "BindOrigin",
-    "ClaimPart",
-    "CloseNamespace",
-    "CloseSession",
-    "Complete",
-    "ContentId",
-    "CreateNamespace",
-    "DescribeOrigin",
-    "DissolveNamespace",
-    "EndPlacement",
-    "Enroll",
-    "FetchState",
-    "FileRecord",
-    "GiveNamespace",
-    "Grant",
-    "IdentityMode",
-    "Invitations",
-    "Invite",
-    "Join",
-    "Keys",
-    "Leave",
-    "LeaveNamespace",
-    "Level",
-    "List",
-    "Lookup",
-    "NamespaceMembers",
-    "NamespaceRole",
-    "Namespaces",
-    "NewFile",
-    "NextVersions",
-    "NoteAction",
-    "NoteBackup",
-    "ObtainIdentity",
-    "OpenSession",
-    "Operation",
-    "Origins",
-    "PeerRecord",
-    "Peers",
-    "Ping",
-    "Publish",
-    "PublishMany",
-    "PublishRow",
-    "ReadAgents",
-    "ReadAuthority",
-    "ReadLog",
-    "ReadOrigin",
-    "ReadPlacements",
-    "ReadQuota",
-    "ReadRollout",
-    "ReadStats",
-    "ReleasePart",
-    "Remove",
-    "RemoveNode",
-    "RemoveToken",
-    "Renew",
-    "RenewCertificate",
-    "RenewKey",
-    "ReportAgent",
-    "ReportPart",
-    "RequestRole",
-    "RequestState",
-    "Retention",
-    "Revoke",
-    "RoleRequests",
-    "RolloutState",
-    "RotateAuthorities",
-    "RotateMode",
-    "SetIdentity",
-    "SetQuota",
-    "SetRetention",
-    "SnapshotPart",
-    "Status",
-    "Tag",
-    "TakeSnapshot",
-    "Tokens",
-    "TransferLeadership",
-    "UnbindOrigin",
-    "Untag",
-    "UseToken",
-    "Versions",
-    "WatchChanges",
-    "brief",
-    "check_bool",
-    "check_content",
-    "check_int",
-    "check_key",
-    "check_name",
-    "check_new_name",
-    "check_new_url",
-    "check_peer",
-    "check_tag",
-    "check_text",
-    "check_token",
-    "check_url",
-    "content_bytes",
-    "is_plain",
-    "names_written",
-    "namespace_of",
-    "parse",
-    "parse_content_hex",
-    "plain_columns",
-    "publish_row",
-    "split_reference",
-    "split_version",
-    "token_for",
-    "unknown",
-]
 
-WRITES: tuple[type[Operation], ...] = (
-    OpenSession,
-    CloseSession,
-    Publish,
-    PublishMany,
-    Remove,
-    Tag,
-    Untag,
-    SetRetention,
-    NoteBackup,
-    Join,
-    Complete,
-    Leave,
-    AddToken,
-    RemoveToken,
-    Revoke,
-    CreateNamespace,
-    Grant,
-    CloseNamespace,
-    DissolveNamespace,
-    GiveNamespace,
-    LeaveNamespace,
-    RequestRole,
-    AnswerRequest,
-    SetQuota,
-    BindOrigin,
-    UnbindOrigin,
-    ClaimPart,
-    DescribeOrigin,
-    ReportPart,
-    ReleasePart,
-    AddPlacement,
-    EndPlacement,
-    ReportAgent,
-)
-"""Operations that go through the log."""
-READS: tuple[type[Operation], ...] = (
-    Lookup,
-    List,
-    Versions,
-    NextVersions,
-    Peers,
-    Retention,
-    Tokens,
-    Keys,
-    Audit,
-    Namespaces,
-    NamespaceMembers,
-    RoleRequests,
-    ReadQuota,
-    ReadOrigin,
-    Origins,
-    ReadAgents,
-    ReadPlacements,
-    ReadRollout,
-)
-"""Operations answered from the state machine, at a :class:`Level`."""
-_ALL: tuple[type[Operation], ...] = (
-    *WRITES,
-    *READS,
-    WatchChanges,
-    AwaitAssignments,
-    Renew,
-    Invite,
-    Invitations,
-    Status,
-    ReadStats,
-    Ping,
-    TransferLeadership,
-    AddNode,
-    RemoveNode,
-    TakeSnapshot,
-    SnapshotPart,
-    ReadLog,
-    ReadAuthority,
-    Enroll,
-    RenewCertificate,
-    RotateAuthorities,
-    SetIdentity,
-    ObtainIdentity,
-)
-BY_NAME: dict[str, type[Operation]] = {cls.op: cls for cls in _ALL}
+def by_name(things: Iterable[object]) -> dict[str, type[Operation]]:
+    """The operation classes among ``things``. Raises ``TypeError`` for one without a declaration,
+    or with the name of another."""
+    found: dict[str, type[Operation]] = {}
+    for cls in things:
+        if isinstance(cls, type) and issubclass(cls, Operation) and cls is not Operation:
+            if "declared" not in vars(cls):
+                raise TypeError(f"{cls.__name__} lacks @write, @read, @control or @internal")
+            if found.setdefault(cls.op, cls) is not cls:
+                raise TypeError(f"two operations are named {cls.op!r}")
+    return found
 
-RENEW_MANY = "renew"
-"""Internal log operation ``{"op": "renew", "peers": [peer...]}``, logged at most once a second."""
+
+DECLARED: Final = by_name([*globals().values()])
+"""All operations, including those that only trackers log."""
+BY_NAME: Final = {op: cls for op, cls in DECLARED.items() if cls.declared.role is not None}
+"""Operations that clients may send."""
+WRITES: Final = tuple(cls for cls in BY_NAME.values() if cls.declared.kind is Kind.WRITE)
+READS: Final = tuple(cls for cls in BY_NAME.values() if cls.declared.kind is Kind.READ)
+SINCE: Final = {
+    versions.MEMBERS: versions.MEMBERS_SINCE,
+    **{op: cls.declared.since for op, cls in DECLARED.items() if cls.declared.since is not None},
+}
+"""The cluster version from which an operation may be logged."""
+
+RENEW_MANY: Final = "renew"
+"""Internal log operation ``{"op": "renew", "peers": [peer...]}``: the requests ``renew`` of one
+second together."""
 
 
 def parse(message: Mapping[str, Any]) -> Operation:
@@ -399,14 +91,7 @@ def parse(message: Mapping[str, Any]) -> Operation:
     if cls is None:
         raise unknown(op)
     operation = cls.from_wire(message)
-    if isinstance(operation, Publish):
-        check_new_name(operation.name)
-    elif isinstance(operation, PublishMany) and not "".join(operation.names).isascii():
-        for name in operation.names:
-            check_new_name(name)
-    elif isinstance(operation, BindOrigin):
-        check_new_name(operation.name)
-        check_new_url(operation.url)
+    operation.check_request()
     return operation
 
 
@@ -415,15 +100,12 @@ def unknown(op: object) -> UnknownOperation:
     return UnknownOperation(f"operation {brief(op)} is not known here")
 
 
-def names_written(operation: Operation) -> Sequence[str]:
-    """The names that an operation changes."""
-    match operation:
-        case PublishMany(names):
-            return names
-        case AddPlacement(name) | EndPlacement(name):
-            return (name,)
-        case Publish(name) | Remove(name) | Tag(name) | Untag(name):
-            return (name,)
-        case BindOrigin(name) | UnbindOrigin(name):
-            return (name,)
-    return ()
+def too_early(op: str, version: int) -> Unsupported | None:
+    """The refusal of ``op`` in a cluster at ``version``; None if it may be logged."""
+    least = SINCE.get(op, versions.OLDEST)
+    if version >= least:
+        return None
+    return Unsupported(
+        f"the cluster is at version {version}, {op!r} needs {least}; it rises when all trackers "
+        f"run release {versions.SOFTWARE_SINCE[least]} or later. Nothing was done"
+    )

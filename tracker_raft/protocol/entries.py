@@ -1,4 +1,4 @@
-"""One Raft entry: many operations, one stamp of logical time (D2). Pure.
+"""One Raft entry: many operations, one stamp of logical time. Pure.
 
 ::
 
@@ -25,7 +25,7 @@ import msgpack
 
 from tracker_raft import wire
 from tracker_raft.errors import BadRequest, Unsupported
-from tracker_raft.protocol.commands import Publish, PublishRow
+from tracker_raft.protocol.files import Publish, PublishRow
 
 ENTRY_VERSION = 1
 ROWS_SINCE: Final = 2

@@ -154,7 +154,7 @@ def check_name(value: object) -> str:
     name = check_text("name", value, NAME_BYTES_MAX, empty=False)
     if "@" in name:
         raise BadRequest(f"name {name!r} has an '@', which separates a name from its version")
-    if any(segment in ("", ".", "..") for segment in name.split("/")):
+    if not {"", ".", ".."}.isdisjoint(name.split("/")):
         raise BadRequest(f"name {name!r} has an empty, '.' or '..' segment")
     if _CONTENT_HEX.fullmatch(name):
         raise BadRequest(f"name {name!r} looks like a content id")

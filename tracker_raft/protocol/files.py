@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
@@ -27,11 +26,19 @@ from tracker_raft.protocol.fields import (
     split_reference,
     split_version,
 )
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    AuditRows,
+    Operation,
+    Reply,
+    control,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import PUBLISHER, READER
 from tracker_raft.protocol.signatures import check_signature
 
 
-@dataclass(frozen=True, slots=True)
+@write("publish", since=1, role=PUBLISHER, names="name", phrase="published {name} {detail}")
 class Publish(Operation):
     """Bind ``name`` to ``content``. Reply: ``{"file": FileRecord, "created": bool}``.
 
@@ -40,7 +47,6 @@ class Publish(Operation):
     when ``replace`` is set.
     """
 
-    op: ClassVar[str] = "publish"
     name: str
     content: bytes
     size: int
@@ -69,6 +75,13 @@ class Publish(Operation):
         check_bool("replace", self.replace)
         if self.signature != b"":
             check_signature("signature", self.signature)
+
+    def check_request(self) -> None:
+        check_new_name(self.name)
+
+    def audit(self, ok: Reply) -> AuditRows:
+        if ok["created"]:
+            yield 0, self.name, f"v{ok['file']['version']}"
 
 
 PublishRow = tuple[str, bytes, int, int, int, str, str, bool]
@@ -162,14 +175,13 @@ def plain_numbers(sizes: Sequence[Any], manifests: Sequence[Any], pieces: Sequen
     )
 
 
-@dataclass(frozen=True, slots=True)
+@write("remove", since=1, role=PUBLISHER, names="name", phrase="removed {name}")
 class Remove(Operation):
     """Remove a name with all its versions, or one version of it (``a@v3``).
 
     Reply: ``{"removed": [FileRecord...]}``, oldest first. ``not_found`` when there is none.
     """
 
-    op: ClassVar[str] = "remove"
     name: str
     pointer: bytes = b""
     """When the newest of several versions is removed: the signed statement which one is the newest
@@ -180,8 +192,11 @@ class Remove(Operation):
         if self.pointer != b"":
             check_signature("pointer", self.pointer)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.name, ""
 
-@dataclass(frozen=True, slots=True)
+
+@read("lookup", role=READER)
 class Lookup(Operation):
     """Find files by name (``a``, ``a@v3``, ``a@stable``) or by content id; exactly one is given.
 
@@ -190,7 +205,6 @@ class Lookup(Operation):
     there is none.
     """
 
-    op: ClassVar[str] = "lookup"
     name: str = ""
     content: bytes = b""
 
@@ -204,21 +218,20 @@ class Lookup(Operation):
             raise BadRequest("lookup takes either a name or a content id")
 
 
-@dataclass(frozen=True, slots=True)
+@read("versions", role=READER)
 class Versions(Operation):
     """All versions kept of a name.
 
     Reply: ``{"files": [FileRecord...]}``, oldest first. ``not_found`` when there is no such name.
     """
 
-    op: ClassVar[str] = "versions"
     name: str
 
     def __post_init__(self) -> None:
         check_name(self.name)
 
 
-@dataclass(frozen=True, slots=True)
+@read("list", role=READER)
 class List(Operation):
     """The newest version of each name that starts with ``prefix``, in byte order.
 
@@ -227,7 +240,6 @@ class List(Operation):
     or if the tracker is busy.
     """
 
-    op: ClassVar[str] = "list"
     prefix: str = ""
     after: str = ""
     limit: int = 100
@@ -238,7 +250,7 @@ class List(Operation):
         check_int("limit", self.limit, 1, 1_000)
 
 
-@dataclass(frozen=True, slots=True)
+@control("watch", role=READER, phrase=None)
 class WatchChanges(Operation):
     """Changes of names that start with ``prefix``, from a log position on, which is included.
 
@@ -247,7 +259,6 @@ class WatchChanges(Operation):
     when changes from the requested position on are no longer kept.
     """
 
-    op: ClassVar[str] = "watch"
     index: int
     position: int = 0
     prefix: str = ""

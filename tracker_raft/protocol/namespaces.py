@@ -6,9 +6,7 @@ is open to all.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
-from typing import ClassVar
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
@@ -19,7 +17,15 @@ from tracker_raft.protocol.fields import (
     check_name,
     check_text,
 )
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    ID_CHARS,
+    AuditRows,
+    Operation,
+    Reply,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import PUBLISHER, READER
 
 
 class NamespaceRole(StrEnum):
@@ -51,7 +57,18 @@ def check_user(value: object) -> str:
     return check_text("user", value, LABEL_BYTES_MAX, empty=False)
 
 
-@dataclass(frozen=True, slots=True)
+def role_given(role: str, ok: Reply) -> str:
+    """The detail of an audit row: ``role`` and the user that the reply names."""
+    return f"{role} {ok['key'][:ID_CHARS]} {ok['name']}".rstrip()
+
+
+@write(
+    "create_namespace",
+    since=3,
+    role=PUBLISHER,
+    names=None,
+    phrase="created the namespace {name}: {detail}",
+)
 class CreateNamespace(Operation):
     """Make ``owner`` the owner of a namespace; empty: the caller.
 
@@ -59,7 +76,6 @@ class CreateNamespace(Operation):
     already or ``owner`` is somebody else, unless an operator asks.
     """
 
-    op: ClassVar[str] = "create_namespace"
     namespace: str
     owner: str = ""
 
@@ -68,8 +84,11 @@ class CreateNamespace(Operation):
         if self.owner != "":
             check_user(self.owner)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.namespace, role_given("owner", ok)
 
-@dataclass(frozen=True, slots=True)
+
+@write("grant", since=3, role=PUBLISHER, names=None, phrase="changed a role in {name}: {detail}")
 class Grant(Operation):
     """Give ``user`` a role in a namespace, in place of the one it had; empty: no role.
 
@@ -77,7 +96,6 @@ class Grant(Operation):
     name, or when the namespace would have no owner.
     """
 
-    op: ClassVar[str] = "grant"
     namespace: str
     user: str
     role: str
@@ -89,8 +107,11 @@ class Grant(Operation):
             expected = ", ".join(NamespaceRole)
             raise BadRequest(f"role is {brief(self.role)}, expected {expected} or empty text")
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.namespace, role_given(self.role or "no role", ok)
 
-@dataclass(frozen=True, slots=True)
+
+@write("give_namespace", since=3, role=PUBLISHER, names=None, phrase="gave {name} away: {detail}")
 class GiveNamespace(Operation):
     """Make ``user`` an owner in place of the caller, who becomes a publisher. An operator without a
     role there only adds the owner.
@@ -98,7 +119,6 @@ class GiveNamespace(Operation):
     Reply: that of :class:`Grant`.
     """
 
-    op: ClassVar[str] = "give_namespace"
     namespace: str
     user: str
 
@@ -106,8 +126,11 @@ class GiveNamespace(Operation):
         check_namespace(self.namespace)
         check_user(self.user)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.namespace, role_given("owner", ok)
 
-@dataclass(frozen=True, slots=True)
+
+@write("leave_namespace", since=3, role=READER, names=None, phrase="left the namespace {name}")
 class LeaveNamespace(Operation):
     """End the role of the caller in a namespace.
 
@@ -115,19 +138,20 @@ class LeaveNamespace(Operation):
     ``conflict`` for the last owner.
     """
 
-    op: ClassVar[str] = "leave_namespace"
     namespace: str
 
     def __post_init__(self) -> None:
         check_namespace(self.namespace)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.namespace, ""
 
-@dataclass(frozen=True, slots=True)
+
+@write("close_namespace", since=3, role=PUBLISHER, names=None, phrase="made {name} {detail}")
 class CloseNamespace(Operation):
     """Show the names of a namespace only to those with a role there; or, with ``closed`` false, to
     all again. Reply: ``{}``."""
 
-    op: ClassVar[str] = "close_namespace"
     namespace: str
     closed: bool = True
 
@@ -135,19 +159,30 @@ class CloseNamespace(Operation):
         check_namespace(self.namespace)
         check_bool("closed", self.closed)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.namespace, "closed" if self.closed else "open"
 
-@dataclass(frozen=True, slots=True)
+
+@write(
+    "dissolve_namespace",
+    since=3,
+    role=PUBLISHER,
+    names=None,
+    phrase="dissolved the namespace {name}",
+)
 class DissolveNamespace(Operation):
     """End a namespace: all may see its names again, and publishers write them. Reply: ``{}``."""
 
-    op: ClassVar[str] = "dissolve_namespace"
     namespace: str
 
     def __post_init__(self) -> None:
         check_namespace(self.namespace)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.namespace, ""
 
-@dataclass(frozen=True, slots=True)
+
+@read("namespaces", role=READER)
 class Namespaces(Operation):
     """The namespaces that somebody created, in order, with the role of the caller. Closed ones are
     shown to those with a role there.
@@ -155,7 +190,6 @@ class Namespaces(Operation):
     Reply: ``{"namespaces": [{"namespace", "role", "closed"}...], "more": bool}``.
     """
 
-    op: ClassVar[str] = "namespaces"
     after: str = ""
     limit: int = 100
 
@@ -164,7 +198,7 @@ class Namespaces(Operation):
         check_int("limit", self.limit, 1, 1_000)
 
 
-@dataclass(frozen=True, slots=True)
+@read("namespace", role=READER)
 class NamespaceMembers(Operation):
     """Who has a role in a namespace.
 
@@ -172,7 +206,6 @@ class NamespaceMembers(Operation):
     empty for a key that the cluster forgot.
     """
 
-    op: ClassVar[str] = "namespace"
     namespace: str
 
     def __post_init__(self) -> None:

@@ -1,18 +1,32 @@
-"""The base class of operations, and their consistency levels. Pure."""
+"""The base class of operations, and the decorators that declare one. Pure.
+
+An operation is a frozen dataclass under :func:`write`, :func:`read`, :func:`control` or
+:func:`internal`. Rights, the version gate, namespace checks, the audit trail and dispatch all come
+from that declaration. What grants something has no default, so an omission fails at import.
+"""
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from enum import StrEnum
-from typing import Any, ClassVar, Self
+from enum import Enum, StrEnum, auto
+from typing import Any, ClassVar, Final, NamedTuple, Self, TypeVar, dataclass_transform
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.roles import AccessRole
+from tracker_raft.versions import NEWEST, OLDEST
+
+Reply = dict[str, Any]
+"""The ``ok`` map of a reply."""
+AuditRows = Iterator[tuple[int, str, str]]
+"""For each change: the offset of its log position, the file name or namespace, and a detail."""
+ID_CHARS: Final = 16
+"""Digits of a key id or token in an audit row."""
 
 
 class Level(StrEnum):
-    """How fresh a read is (D6)."""
+    """How fresh a read is."""
 
     LINEARIZABLE = "linearizable"
     """Reflects every operation acknowledged before the read was sent; probes a majority."""
@@ -22,14 +36,48 @@ class Level(StrEnum):
     """The state that this tracker has applied, without waiting."""
 
 
+class Kind(Enum):
+    WRITE = auto()
+    READ = auto()
+    CONTROL = auto()
+    INTERNAL = auto()
+
+
+class Declaration(NamedTuple):
+    """What the decorator of an operation says."""
+
+    kind: Kind
+    since: int | None
+    """The cluster version from which it may be logged; None: it never is."""
+    role: AccessRole | None
+    """The least role that may send it; None: no client may."""
+    phrase: str | None
+    """Its audit rows as words, with ``{name}`` and ``{detail}``; None: it leaves no row."""
+    names: str | None = None
+    """The field with the name or names that it changes, whose namespace must allow that."""
+    anonymous: bool = False
+    """Whether a connection without a certificate may send it."""
+
+
 @dataclass(frozen=True, slots=True)
 class Operation:
     """Base of all requests: a frozen dataclass that checks its fields when it is made.
 
-    ``op`` is its name on the wire.
+    ``op`` is its name on the wire. A field ``peer`` makes it act for that peer, which must be one
+    of the sender's.
     """
 
     op: ClassVar[str] = ""
+    declared: ClassVar[Declaration]
+
+    def check_request(self) -> None:
+        """Checks for new requests only. Those of ``__post_init__`` also run on the log, so they can
+        never become stricter. Raises :class:`BadRequest`."""
+
+    def audit(self, ok: Reply) -> AuditRows:
+        """What a write with this reply changed. The rows are replicated state: other words for them
+        need a new cluster version."""
+        return iter(())
 
     def to_wire(self) -> dict[str, Any]:
         """``{"op": name, field: value...}``; fields at their default are omitted."""
@@ -50,6 +98,70 @@ class Operation:
                 raise BadRequest(f"{cls.op} lacks {name!r}")
             values.append(value)
         return cls(*values)
+
+
+Op = TypeVar("Op", bound=Operation)
+Decorator = Callable[[type[Op]], type[Op]]
+
+
+@dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
+def write(
+    op: str, *, since: int, role: AccessRole, names: str | None, phrase: str | None
+) -> Decorator[Op]:
+    """Declare an operation that a client sends through the log. With a ``phrase`` it must have
+    :meth:`Operation.audit`."""
+    return _declare(op, Declaration(Kind.WRITE, since, role, phrase, names))
+
+
+@dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
+def read(op: str, *, role: AccessRole) -> Decorator[Op]:
+    """Declare an operation that the state machine answers, at a :class:`Level`."""
+    return _declare(op, Declaration(Kind.READ, None, role, None))
+
+
+@dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
+def control(
+    op: str,
+    *,
+    role: AccessRole,
+    phrase: str | None,
+    anonymous: bool = False,
+    logged_since: int | None = None,
+) -> Decorator[Op]:
+    """Declare an operation that the server answers, without session or level. ``logged_since``: the
+    server logs it as it is."""
+    return _declare(op, Declaration(Kind.CONTROL, logged_since, role, phrase, None, anonymous))
+
+
+@dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
+def internal(op: str, *, since: int, phrase: str | None) -> Decorator[Op]:
+    """Declare an operation that only trackers log, outside of request sessions."""
+    return _declare(op, Declaration(Kind.INTERNAL, since, None, phrase))
+
+
+def _declare(op: str, declared: Declaration) -> Decorator[Op]:
+    def decorate(plain: type[Op]) -> type[Op]:
+        plain.op, plain.declared = op, declared
+        cls = dataclass(frozen=True, slots=True)(plain)
+        if declared.since is not None and not OLDEST <= declared.since <= NEWEST:
+            raise TypeError(f"{op}: since is {declared.since}, expected {OLDEST} to {NEWEST}")
+        if declared.names is not None and declared.names not in dict(_fields(cls)):
+            raise TypeError(f"{op}: names is {declared.names!r}, expected one of its fields")
+        has_rows = declared.kind is Kind.WRITE and declared.phrase is not None
+        if has_rows == (cls.audit is Operation.audit):
+            raise TypeError(f"{op}: a write has both a phrase and audit(), or neither")
+        return cls
+
+    return decorate
+
+
+def names_written(operation: Operation) -> Sequence[str]:
+    """The names that an operation changes."""
+    field = operation.declared.names
+    if field is None:
+        return ()
+    names = getattr(operation, field)
+    return (names,) if isinstance(names, str) else names
 
 
 _FIELDS: dict[type[Any], tuple[tuple[str, Any], ...]] = {}

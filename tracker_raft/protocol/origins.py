@@ -14,8 +14,7 @@ and distribute the hashes of the pieces that were read (``docs/origins.md``).
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
-from typing import ClassVar, Final
+from typing import Final
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
@@ -26,10 +25,18 @@ from tracker_raft.protocol.fields import (
     check_content,
     check_int,
     check_name,
+    check_new_name,
     check_peer,
     check_text,
 )
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    AuditRows,
+    Operation,
+    Reply,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import PUBLISHER, READER
 
 URL_BYTES_MAX: Final = NAME_BYTES_MAX
 READERS: Final = 8
@@ -70,7 +77,7 @@ def check_new_url(value: object) -> str:
     return url
 
 
-@dataclass(frozen=True, slots=True)
+@write("bind_origin", since=3, role=PUBLISHER, names="name", phrase="bound {name} to {detail}")
 class BindOrigin(Operation):
     """Bind ``name`` to an origin. Nobody reads it before somebody fetches the name.
 
@@ -78,7 +85,6 @@ class BindOrigin(Operation):
     published, or bound to another origin.
     """
 
-    op: ClassVar[str] = "bind_origin"
     name: str
     url: str
     sha256: bytes = b""
@@ -96,19 +102,31 @@ class BindOrigin(Operation):
         check_int("readers", self.readers, 1, READERS_MAX)
         check_int("bytes_s", self.bytes_s, 0, INTEGER_MAX)
 
+    def check_request(self) -> None:
+        check_new_name(self.name)
+        check_new_url(self.url)
 
-@dataclass(frozen=True, slots=True)
+    def audit(self, ok: Reply) -> AuditRows:
+        if ok["created"]:
+            yield 0, self.name, self.url
+
+
+@write(
+    "unbind_origin", since=3, role=PUBLISHER, names="name", phrase="removed the origin of {name}"
+)
 class UnbindOrigin(Operation):
     """Forget the origin of a name. Reply: ``{}``; ``not_found`` when it has none."""
 
-    op: ClassVar[str] = "unbind_origin"
     name: str
 
     def __post_init__(self) -> None:
         check_name(self.name)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.name, ""
 
-@dataclass(frozen=True, slots=True)
+
+@write("claim_part", since=3, role=READER, names=None, phrase=None)
 class ClaimPart(Operation):
     """Ask for a part to read.
 
@@ -117,7 +135,6 @@ class ClaimPart(Operation):
     without a limit. ``{"fence": 0}``: there is none now.
     """
 
-    op: ClassVar[str] = "claim_part"
     name: str
     peer: str
     draft: bytes = b""
@@ -134,11 +151,10 @@ class ClaimPart(Operation):
         check_int("lost", self.lost, 0, PARTS_MAX)
 
 
-@dataclass(frozen=True, slots=True)
+@write("describe_origin", since=3, role=READER, names=None, phrase=None)
 class DescribeOrigin(Operation):
     """What the claimant of part 0 found at the origin. Reply: ``{}``."""
 
-    op: ClassVar[str] = "describe_origin"
     name: str
     peer: str
     fence: int
@@ -169,14 +185,13 @@ class DescribeOrigin(Operation):
             )
 
 
-@dataclass(frozen=True, slots=True)
+@write("report_part", since=3, role=READER, names=None, phrase=None)
 class ReportPart(Operation):
     """Report pieces that were read, and renew the claim. The last piece of a part ends it.
 
     Reply: ``{"lease_ms": int, "bytes_s": int}``, as for ``claim_part``.
     """
 
-    op: ClassVar[str] = "report_part"
     name: str
     peer: str
     part: int
@@ -197,11 +212,10 @@ class ReportPart(Operation):
         check_int("hashes", len(self.hashes) // CONTENT_ID_BYTES, 0, PART_PIECES_MAX)
 
 
-@dataclass(frozen=True, slots=True)
+@write("release_part", since=3, role=READER, names=None, phrase=None)
 class ReleasePart(Operation):
     """Give a part back before its lease ends. Reply: ``{}``."""
 
-    op: ClassVar[str] = "release_part"
     name: str
     peer: str
     part: int
@@ -220,7 +234,7 @@ class ReleasePart(Operation):
         check_bool("changed", self.changed)
 
 
-@dataclass(frozen=True, slots=True)
+@read("origin", role=READER)
 class ReadOrigin(Operation):
     """The origin of a name, and the pieces that were read.
 
@@ -231,7 +245,6 @@ class ReadOrigin(Operation):
     ``not_found`` when the name has no origin, or is published.
     """
 
-    op: ClassVar[str] = "origin"
     name: str
     after: int = 0
 
@@ -240,7 +253,7 @@ class ReadOrigin(Operation):
         check_int("after", self.after, 0, INTEGER_MAX)
 
 
-@dataclass(frozen=True, slots=True)
+@read("origins", role=READER)
 class Origins(Operation):
     """The names that are bound and not published, in byte order.
 
@@ -248,7 +261,6 @@ class Origins(Operation):
     name of this one.
     """
 
-    op: ClassVar[str] = "origins"
     prefix: str = ""
     after: str = ""
     limit: int = 100

@@ -6,9 +6,8 @@ its selector (:mod:`tracker_raft.protocol.agents`). An empty selector matches al
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
-from typing import ClassVar, Final
+from typing import Final
 
 from tracker_raft.protocol.agents import check_labels
 from tracker_raft.protocol.fields import (
@@ -20,7 +19,15 @@ from tracker_raft.protocol.fields import (
     check_text,
     split_reference,
 )
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    AuditRows,
+    Operation,
+    Reply,
+    control,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import PUBLISHER, READER
 
 COPIES_MAX: Final = 10_000
 TTL_MIN_MS: Final = 1_000
@@ -42,7 +49,7 @@ class RolloutState(StrEnum):
     """Its lease has ended."""
 
 
-@dataclass(frozen=True, slots=True)
+@write("place", since=3, role=PUBLISHER, names="name", phrase="placed {name}: {detail}")
 class AddPlacement(Operation):
     """Make the matching agents have ``name``, now and after each new version.
 
@@ -51,7 +58,6 @@ class AddPlacement(Operation):
     same name with the same selector; ``conflict`` if only the new one would have an end.
     """
 
-    op: ClassVar[str] = "place"
     name: str
     on: str = ""
     copies: int = 0
@@ -66,8 +72,17 @@ class AddPlacement(Operation):
         if check_int("ttl_ms", self.ttl_ms, 0, TTL_MAX_MS):
             check_int("ttl_ms", self.ttl_ms, TTL_MIN_MS, TTL_MAX_MS)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.name, f"{self.copies or 'all'} copies on {self.on or 'all hosts'}"
 
-@dataclass(frozen=True, slots=True)
+
+@write(
+    "unplace",
+    since=3,
+    role=PUBLISHER,
+    names="name",
+    phrase="ended the placement of {name} {detail}",
+)
 class EndPlacement(Operation):
     """End the placements of ``name``; with ``on`` only the one with this selector.
 
@@ -75,7 +90,6 @@ class EndPlacement(Operation):
     when there is none. Agents may then remove the content when they need room.
     """
 
-    op: ClassVar[str] = "unplace"
     name: str
     on: str = ""
 
@@ -83,8 +97,11 @@ class EndPlacement(Operation):
         split_reference(self.name)
         check_labels("on", self.on)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.name, self.on
 
-@dataclass(frozen=True, slots=True)
+
+@read("placements", role=READER)
 class ReadPlacements(Operation):
     """The placements by name, then by selector.
 
@@ -92,7 +109,6 @@ class ReadPlacements(Operation):
     ``hosts``.
     """
 
-    op: ClassVar[str] = "placements"
     prefix: str = ""
     after: str = ""
     after_on: str = ""
@@ -106,7 +122,7 @@ class ReadPlacements(Operation):
         check_int("limit", self.limit, 1, 1_000)
 
 
-@dataclass(frozen=True, slots=True)
+@read("rollout", role=READER)
 class ReadRollout(Operation):
     """How far the agents are that should have ``name``, in the order of their peer ids.
 
@@ -117,7 +133,6 @@ class ReadRollout(Operation):
     placement.
     """
 
-    op: ClassVar[str] = "rollout"
     name: str
     after: str = ""
     """Only agents after this peer id."""
@@ -129,7 +144,7 @@ class ReadRollout(Operation):
         check_int("limit", self.limit, 1, 1_000)
 
 
-@dataclass(frozen=True, slots=True)
+@control("assignments", role=READER, phrase=None)
 class AwaitAssignments(Operation):
     """Wait up to ``wait_ms`` until what agent ``peer`` should have is not ``revision`` any more.
 
@@ -137,7 +152,6 @@ class AwaitAssignments(Operation):
     if nothing changed. ``not_found`` when the agent has no lease: it must report first.
     """
 
-    op: ClassVar[str] = "assignments"
     peer: str
     revision: str = ""
     """Of the last reply; empty: reply at once."""

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import ClassVar, Final
+from typing import Final
 
 from tracker_raft.protocol.access import check_key
 from tracker_raft.protocol.fields import INTEGER_MAX, check_int
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    ID_CHARS,
+    AuditRows,
+    Operation,
+    Reply,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import OPERATOR, READER
 
 KINDS: Final = ("names", "size", "sessions", "requests_s")
 """What has a quota: published names, the bytes of their versions together, open request sessions,
@@ -17,11 +24,10 @@ AS_ALL: Final = -1
 """In :class:`SetQuota`: no own quota, so the common one holds."""
 
 
-@dataclass(frozen=True, slots=True)
+@write("set_quota", since=3, role=OPERATOR, names=None, phrase="changed a quota: {detail}")
 class SetQuota(Operation):
     """Set the quota of a key. Reply: that of :class:`ReadQuota`."""
 
-    op: ClassVar[str] = "set_quota"
     key: str = ""
     """Empty: the common quota, of all keys that have none of their own."""
     names: int | None = None
@@ -37,8 +43,13 @@ class SetQuota(Operation):
             if getattr(self, kind) is not None:
                 check_int(kind, getattr(self, kind), AS_ALL, INTEGER_MAX)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        changed = {kind: getattr(self, kind) for kind in KINDS}
+        texts = (f"{kind} = {value}" for kind, value in changed.items() if value is not None)
+        yield 0, "", f"{self.key[:ID_CHARS] or 'all'}: {', '.join(texts)}"
 
-@dataclass(frozen=True, slots=True)
+
+@read("quota", role=READER)
 class ReadQuota(Operation):
     """What a key uses, and what it may use.
 
@@ -46,7 +57,6 @@ class ReadQuota(Operation):
     "requests_s"}, "common": {...}}``. ``common`` has the same fields as ``quota``. 0: no limit.
     """
 
-    op: ClassVar[str] = "quota"
     key: str = ""
     """Empty: that of the caller. Only operators may ask for others."""
 

@@ -5,13 +5,24 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import ClassVar, Final
+from typing import Final
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.fields import VERSION_MAX, check_int, check_name, check_tag
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.fields import (
+    VERSION_MAX,
+    check_int,
+    check_name,
+    check_tag,
+)
+from tracker_raft.protocol.operation import (
+    AuditRows,
+    Operation,
+    Reply,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import OPERATOR, PUBLISHER
 from tracker_raft.protocol.signatures import check_signature, version_of
 
 VERSIONS_KEPT_MAX: Final = MachineLimits().versions_per_name_max
@@ -19,7 +30,7 @@ UNSEEDED_MIN_MS: Final = 1_000
 UNSEEDED_MAX_MS: Final = 10 * 366 * 86_400_000
 
 
-@dataclass(frozen=True, slots=True)
+@write("tag", since=2, role=PUBLISHER, names="name", phrase="tagged {name}: {detail}")
 class Tag(Operation):
     """Make ``name@tag`` refer to ``version`` of ``name``.
 
@@ -28,7 +39,6 @@ class Tag(Operation):
     when the tag is not at ``expected``.
     """
 
-    op: ClassVar[str] = "tag"
     name: str
     tag: str
     version: int
@@ -49,8 +59,12 @@ class Tag(Operation):
             if signed != self.version:
                 raise BadRequest(f"version is {self.version}, but the pointer is for {signed}")
 
+    def audit(self, ok: Reply) -> AuditRows:
+        if ok["changed"]:
+            yield 0, self.name, f"{self.tag} = v{self.version}"
 
-@dataclass(frozen=True, slots=True)
+
+@write("untag", since=2, role=PUBLISHER, names="name", phrase="removed the tag {detail} of {name}")
 class Untag(Operation):
     """Remove a tag. The version that it referred to stays.
 
@@ -58,7 +72,6 @@ class Untag(Operation):
     ``conflict`` when it is not at ``expected``.
     """
 
-    op: ClassVar[str] = "untag"
     name: str
     tag: str
     expected: int | None = None
@@ -70,15 +83,23 @@ class Untag(Operation):
         if self.expected is not None:
             check_int("expected", self.expected, 1, VERSION_MAX)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.name, self.tag
 
-@dataclass(frozen=True, slots=True)
+
+@write(
+    "set_retention",
+    since=2,
+    role=OPERATOR,
+    names=None,
+    phrase="changed which versions are kept: {detail}",
+)
 class SetRetention(Operation):
     """Set the retention policy of the cluster. Reply: that of :class:`Retention`.
 
     None leaves a field unchanged.
     """
 
-    op: ClassVar[str] = "set_retention"
     versions_kept: int | None = None
     """Versions kept of each name besides tagged ones; 0: the maximum. Applied when the next version
     is published."""
@@ -95,9 +116,11 @@ class SetRetention(Operation):
             if value is not None and check_int(what, value, 0, UNSEEDED_MAX_MS):
                 check_int(what, value, UNSEEDED_MIN_MS, UNSEEDED_MAX_MS)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        changed = (f"{key} = {value}" for key, value in self.to_wire().items() if key != "op")
+        yield 0, "", ", ".join(changed)
 
-@dataclass(frozen=True, slots=True)
+
+@read("retention", role=OPERATOR)
 class Retention(Operation):
     """The retention policy. Reply: all fields of :class:`SetRetention`, 0 for not set."""
-
-    op: ClassVar[str] = "retention"

@@ -6,9 +6,8 @@ exists.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
-from typing import ClassVar, Final
+from typing import Final
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
@@ -18,10 +17,17 @@ from tracker_raft.protocol.fields import (
     check_int,
     check_text,
 )
-from tracker_raft.protocol.namespaces import NamespaceRole, check_namespace, check_user
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.namespaces import NamespaceRole, check_namespace, check_user, role_given
+from tracker_raft.protocol.operation import (
+    AuditRows,
+    Operation,
+    Reply,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import PUBLISHER, READER
 
-MESSAGE_BYTES_MAX: Final = 256
+REQUEST_MESSAGE_BYTES_MAX: Final = 256
 
 
 class RequestState(StrEnum):
@@ -38,7 +44,7 @@ def check_namespace_role(value: object) -> str:
     return value
 
 
-@dataclass(frozen=True, slots=True)
+@write("request_role", since=3, role=READER, names=None, phrase=None)
 class RequestRole(Operation):
     """Ask the owners of a namespace for a role. Asking again changes the role and the text, not the
     end.
@@ -48,7 +54,6 @@ class RequestRole(Operation):
     to the caller.
     """
 
-    op: ClassVar[str] = "request_role"
     namespace: str
     role: str = NamespaceRole.PUBLISHER.value
     message: str = ""
@@ -57,10 +62,16 @@ class RequestRole(Operation):
     def __post_init__(self) -> None:
         check_namespace(self.namespace)
         check_namespace_role(self.role)
-        check_text("message", self.message, MESSAGE_BYTES_MAX)
+        check_text("message", self.message, REQUEST_MESSAGE_BYTES_MAX)
 
 
-@dataclass(frozen=True, slots=True)
+@write(
+    "answer_request",
+    since=3,
+    role=PUBLISHER,
+    names=None,
+    phrase="answered a request for {name}: {detail}",
+)
 class AnswerRequest(Operation):
     """Accept or refuse the open request of ``user``.
 
@@ -68,7 +79,6 @@ class AnswerRequest(Operation):
     ``conflict`` when that is more than ``role``.
     """
 
-    op: ClassVar[str] = "answer_request"
     namespace: str
     user: str
     role: str = ""
@@ -80,8 +90,11 @@ class AnswerRequest(Operation):
         if self.role != "":
             check_namespace_role(self.role)
 
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.namespace, role_given(ok["role"] if self.role else "refused", ok)
 
-@dataclass(frozen=True, slots=True)
+
+@read("role_requests", role=READER)
 class RoleRequests(Operation):
     """The requests of the caller, and the open ones that it may answer, in order.
 
@@ -89,7 +102,6 @@ class RoleRequests(Operation):
     "more": bool}``.
     """
 
-    op: ClassVar[str] = "role_requests"
     namespace: str = ""
     """Only requests to this one; empty: all."""
     after: str = ""

@@ -6,14 +6,17 @@ the steps.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
-from typing import ClassVar
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.access import check_key, check_principal
 from tracker_raft.protocol.fields import brief, check_bool, check_content
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    Operation,
+    control,
+    internal,
+)
+from tracker_raft.protocol.roles import OPERATOR
 
 
 class RotateMode(StrEnum):
@@ -28,7 +31,7 @@ class RotateMode(StrEnum):
     """Accept no others from now on."""
 
 
-@dataclass(frozen=True, slots=True)
+@control("rotate_authorities", role=OPERATOR, phrase="replaces the authorities: {detail}")
 class RotateAuthorities(Operation):
     """Replace both authorities. Reply: ``{}`` once that is logged; ``status`` shows how it goes on.
 
@@ -37,7 +40,6 @@ class RotateAuthorities(Operation):
     new ones.
     """
 
-    op: ClassVar[str] = "rotate_authorities"
     mode: str = RotateMode.BEGIN.value
 
     def __post_init__(self) -> None:
@@ -48,12 +50,11 @@ class RotateAuthorities(Operation):
 # -- logged by trackers only ----------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
+@internal("begin_rollover", since=3, phrase=None)
 class BeginRollover(Operation):
     """One tracker has made new authorities for ``nodes``, the members of the cluster. Reply:
     ``{}``."""
 
-    op: ClassVar[str] = "begin_rollover"
     trackers: bytes
     clients: bytes
     nodes: tuple[str, ...]
@@ -79,11 +80,10 @@ class RolloverStep(StrEnum):
     """Accept no others from now on."""
 
 
-@dataclass(frozen=True, slots=True)
+@internal("advance_rollover", since=3, phrase=None)
 class AdvanceRollover(Operation):
     """The next step towards the authority ``trackers``; it may be repeated. Reply: ``{}``."""
 
-    op: ClassVar[str] = "advance_rollover"
     trackers: bytes
     step: str
     key: str = ""

@@ -1,15 +1,16 @@
-"""Operations that open and close request sessions (D3). Pure."""
+"""Operations that open and close request sessions. Pure."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import ClassVar
-
 from tracker_raft.protocol.fields import INTEGER_MAX, check_content, check_int
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    Operation,
+    write,
+)
+from tracker_raft.protocol.roles import READER
 
 
-@dataclass(frozen=True, slots=True)
+@write("open_session", since=1, role=READER, names=None, phrase=None)
 class OpenSession(Operation):
     """Open a request session. Reply: ``{"session": int, "ttl_ms": int}``.
 
@@ -17,7 +18,6 @@ class OpenSession(Operation):
     repeated request opens a second session; the unused one expires.
     """
 
-    op: ClassVar[str] = "open_session"
     secret_hash: bytes = b""
     """SHA-256 of a secret that the client chose; empty: the session needs no secret."""
 
@@ -26,11 +26,10 @@ class OpenSession(Operation):
             check_content("secret_hash", self.secret_hash)
 
 
-@dataclass(frozen=True, slots=True)
+@write("close_session", since=1, role=READER, names=None, phrase=None)
 class CloseSession(Operation):
     """Close the request session in which this is sent, and drop its replies. Reply: ``{}``."""
 
-    op: ClassVar[str] = "close_session"
     target: int
 
     def __post_init__(self) -> None:

@@ -1,10 +1,8 @@
-"""Operations on swarms: which peer serves which content (D4). Pure."""
+"""Operations on swarms: which peer serves which content. Pure."""
 
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass
-from typing import ClassVar
 
 from tracker_raft.config import Address, MachineLimits
 from tracker_raft.errors import BadRequest
@@ -17,7 +15,13 @@ from tracker_raft.protocol.fields import (
     check_peer,
     check_text,
 )
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    Operation,
+    control,
+    read,
+    write,
+)
+from tracker_raft.protocol.roles import READER
 
 _LIMITS = MachineLimits()
 ADDRESS_BYTES_MAX = 262
@@ -27,7 +31,7 @@ TOKEN_BYTES = 16
 """Length of an invitation's token."""
 
 
-@dataclass(frozen=True, slots=True)
+@write("join", since=1, role=READER, names=None, phrase=None)
 class Join(Operation):
     """Announce that ``peer`` serves ``content`` at ``address``; opens or renews the peer's lease.
 
@@ -35,7 +39,6 @@ class Join(Operation):
     it is published. Joining again updates address, zone and ``complete`` (never back to false).
     """
 
-    op: ClassVar[str] = "join"
     peer: str
     address: str
     content: bytes
@@ -53,11 +56,10 @@ class Join(Operation):
         check_int("lease_ms", self.lease_ms, _LIMITS.lease_ttl_min_ms, _LIMITS.lease_ttl_max_ms)
 
 
-@dataclass(frozen=True, slots=True)
+@write("complete", since=1, role=READER, names=None, phrase=None)
 class Complete(Operation):
     """Announce that ``peer`` has all of ``content``. Reply: ``{}``; ``not_found``: join first."""
 
-    op: ClassVar[str] = "complete"
     peer: str
     content: bytes
 
@@ -66,7 +68,7 @@ class Complete(Operation):
         check_content("content", self.content)
 
 
-@dataclass(frozen=True, slots=True)
+@write("leave", since=1, role=READER, names=None, phrase=None)
 class Leave(Operation):
     """Remove ``peer`` from the swarm of ``content``, or from all its swarms when that is empty.
 
@@ -74,7 +76,6 @@ class Leave(Operation):
     with the last content.
     """
 
-    op: ClassVar[str] = "leave"
     peer: str
     content: bytes = b""
 
@@ -84,21 +85,20 @@ class Leave(Operation):
             check_content("content", self.content)
 
 
-@dataclass(frozen=True, slots=True)
+@control("renew", role=READER, phrase=None)
 class Renew(Operation):
     """Renew the lease of ``peer``. Reply: ``{"lease_ms": int}``; ``not_found``: join again.
 
     Trackers log renewals together: :data:`~tracker_raft.protocol.commands.RENEW_MANY`.
     """
 
-    op: ClassVar[str] = "renew"
     peer: str
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
 
 
-@dataclass(frozen=True, slots=True)
+@read("peers", role=READER)
 class Peers(Operation):
     """The peers that serve ``content``: complete ones first, then partial ones, each by name.
 
@@ -108,7 +108,6 @@ class Peers(Operation):
     (:mod:`tracker_raft.identity.tickets`).
     """
 
-    op: ClassVar[str] = "peers"
     content: bytes
     limit: int = 50
     skip: int = 0
@@ -121,7 +120,7 @@ class Peers(Operation):
         check_bool("ticket", self.ticket)
 
 
-@dataclass(frozen=True, slots=True)
+@control("invite", role=READER, phrase=None)
 class Invite(Operation):
     """Ask ``peers``, which the caller cannot connect to, to connect to the caller at ``address``.
 
@@ -130,7 +129,6 @@ class Invite(Operation):
     invited peer presents :func:`token_for` of it.
     """
 
-    op: ClassVar[str] = "invite"
     peers: tuple[str, ...]
     address: str
     token: bytes
@@ -147,14 +145,13 @@ class Invite(Operation):
         check_token(self.token)
 
 
-@dataclass(frozen=True, slots=True)
+@control("invitations", role=READER, phrase=None)
 class Invitations(Operation):
     """Wait up to ``wait_ms`` for invitations of ``peer``.
 
     Reply: ``{"invitations": [[address, token]...]}``, each sent once; empty after ``wait_ms``.
     """
 
-    op: ClassVar[str] = "invitations"
     peer: str
     wait_ms: int = 5_000
 

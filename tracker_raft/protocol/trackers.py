@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import ClassVar
-
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
@@ -14,32 +11,30 @@ from tracker_raft.protocol.fields import (
     check_int,
     check_text,
 )
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import (
+    Operation,
+    control,
+)
+from tracker_raft.protocol.roles import OPERATOR, READER
 
 
-@dataclass(frozen=True, slots=True)
+@control("status", role=OPERATOR, phrase=None)
 class Status(Operation):
     """The status of this tracker. Reply: see ``docs/protocol.md``."""
 
-    op: ClassVar[str] = "status"
 
-
-@dataclass(frozen=True, slots=True)
+@control("stats", role=OPERATOR, phrase=None)
 class ReadStats(Operation):
     """The cluster as this tracker sees it. Reply: ``{"json": text}`` with the document that
     ``docs/metrics.md`` describes."""
 
-    op: ClassVar[str] = "stats"
 
-
-@dataclass(frozen=True, slots=True)
+@control("ping", role=READER, phrase=None, anonymous=True)
 class Ping(Operation):
     """Check that the tracker responds. Reply: ``{}``, at once, even under load."""
 
-    op: ClassVar[str] = "ping"
 
-
-@dataclass(frozen=True, slots=True)
+@control("transfer_leadership", role=OPERATOR, phrase=None)
 class TransferLeadership(Operation):
     """To the leader: transfer leadership to ``to`` (None: the most up-to-date follower).
 
@@ -47,7 +42,6 @@ class TransferLeadership(Operation):
     ``unavailable`` when the transfer failed.
     """
 
-    op: ClassVar[str] = "transfer_leadership"
     to: str | None = None
 
     def __post_init__(self) -> None:
@@ -55,7 +49,7 @@ class TransferLeadership(Operation):
             raise BadRequest(f"to is {self.to!r}, expected a node id")
 
 
-@dataclass(frozen=True, slots=True)
+@control("add_node", role=OPERATOR, phrase="added the tracker {detail}")
 class AddNode(Operation):
     """To the leader: add a node that waits to join (``node --join``). It is a learner until it has
     caught up, then a voter.
@@ -64,7 +58,6 @@ class AddNode(Operation):
     same. ``birth``, ``raft`` and ``endpoint`` are those in the node's ``status``.
     """
 
-    op: ClassVar[str] = "add_node"
     node: str
     birth: str
     raft: str
@@ -77,7 +70,7 @@ class AddNode(Operation):
             Address.parse(text)
 
 
-@dataclass(frozen=True, slots=True)
+@control("remove_node", role=OPERATOR, phrase="removed the tracker {detail}")
 class RemoveNode(Operation):
     """To the leader: remove ``node`` from the cluster.
 
@@ -86,7 +79,6 @@ class RemoveNode(Operation):
     new leader.
     """
 
-    op: ClassVar[str] = "remove_node"
     node: str
 
     def __post_init__(self) -> None:
@@ -98,7 +90,7 @@ def _check_node(node: str) -> None:
         raise BadRequest(f"node is {node!r}, expected a node id")
 
 
-@dataclass(frozen=True, slots=True)
+@control("snapshot", role=OPERATOR, phrase=None)
 class TakeSnapshot(Operation):
     """Take a durable snapshot that includes entry ``index``; 0: all entries applied so far.
 
@@ -106,7 +98,6 @@ class TakeSnapshot(Operation):
     :class:`SnapshotPart` for a while, even when a newer snapshot replaces it.
     """
 
-    op: ClassVar[str] = "snapshot"
     index: int = 0
     hold: bool = False
 
@@ -115,14 +106,13 @@ class TakeSnapshot(Operation):
         check_bool("hold", self.hold)
 
 
-@dataclass(frozen=True, slots=True)
+@control("snapshot_part", role=OPERATOR, phrase=None)
 class SnapshotPart(Operation):
     """Read a snapshot that this tracker holds. Reply: ``{"data": bytes}``, from ``offset`` on.
 
     ``not_found`` when it no longer holds the snapshot: take another one.
     """
 
-    op: ClassVar[str] = "snapshot_part"
     sha256: bytes
     offset: int
 
@@ -131,11 +121,10 @@ class SnapshotPart(Operation):
         check_int("offset", self.offset, 0, INTEGER_MAX)
 
 
-@dataclass(frozen=True, slots=True)
+@control("log", role=OPERATOR, phrase=None)
 class ReadLog(Operation):
     """The last ``limit`` entries of this tracker's log. Reply: see ``docs/protocol.md``."""
 
-    op: ClassVar[str] = "log"
     limit: int = 100
 
     def __post_init__(self) -> None:

@@ -12,10 +12,10 @@ from tracker_raft.errors import P2PError
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.renewal import renew_own, renewal_due
 from tracker_raft.protocol.access import TRACKER_DAYS, RenewKey
+from tracker_raft.protocol.commands import SINCE
 from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.raft.proposals.pending import Position, Reply
 from tracker_raft.raft.replica import Replica
-from tracker_raft.versions import needed
 
 log = logging.getLogger(__name__)
 
@@ -106,7 +106,7 @@ class OwnKey:
         if (
             not self._in_flight
             and self._replica.leader is not None
-            and machine.version >= needed(RenewKey.op)
+            and machine.version >= SINCE[RenewKey.op]
             and not machine.is_revoked(owner.key)
             and known_s + RECORD_S < self._credentials.left_s()
         ):

@@ -12,6 +12,7 @@ from tracker_raft import versions
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol import commands
 from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.raft.membership.identity import NodeHello
 from tracker_raft.raft.proposals.pending import Position, Reply
@@ -97,7 +98,7 @@ def test_what_the_version_does_not_allow_is_refused_when_it_would_be_handed_on(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Broken: a tracker of the release before is given an operation that stops it."""
-    monkeypatch.setitem(versions.SINCE, "fly", 2)
+    monkeypatch.setitem(commands.SINCE, "fly", 2)
     intake = ProposalQueue(pending_max=10, operation_bytes_max=1000)
     answers: dict[str, tuple[Reply, Position]] = {}
     for word in ("publish", "fly"):

@@ -23,37 +23,17 @@ import msgpack
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine.snapshot.cursor import Row, Table
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.protocol.access import KEY_CHARS_MIN, Actor, AddToken, RemoveToken, Revoke
+from tracker_raft.protocol.access import KEY_CHARS_MIN, Actor
 from tracker_raft.protocol.audit import Audit, NoteAction
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import (
-    AddPlacement,
-    AnswerRequest,
-    BindOrigin,
-    CloseNamespace,
-    CreateNamespace,
-    DissolveNamespace,
-    EndPlacement,
-    GiveNamespace,
-    Grant,
-    LeaveNamespace,
-    NoteBackup,
     Operation,
     Publish,
-    PublishMany,
-    Remove,
-    SetQuota,
-    SetRetention,
-    Tag,
-    UnbindOrigin,
-    Untag,
 )
-from tracker_raft.protocol.quotas import KINDS
 
 RUN_MAX: Final = 128
 PAGE_ROWS: Final = 512
 """Rows that one request examines, and the rest of the last run."""
-_ID_CHARS: Final = 16
 
 
 class Deed(NamedTuple):
@@ -119,7 +99,7 @@ class AuditTrail:
         self, position: int, actor: Actor, operation: Operation, ok: dict[str, Any]
     ) -> None:
         """Note an operation that succeeded with this reply."""
-        for offset, name, detail in _changes(operation, ok):
+        for offset, name, detail in operation.audit(ok):
             self.note(position + offset, actor, operation.op, name, detail)
 
     def end_entry(self, index: int, time_ms: int) -> None:
@@ -194,61 +174,6 @@ class AuditTrail:
     def load(self, rows: Iterable[Sequence[Any]]) -> None:
         for index, position, *run in rows:
             self._put((index, position), AuditRun(*run))
-
-
-def _changes(operation: Operation, ok: dict[str, Any]) -> Iterator[tuple[int, str, str]]:
-    """What an operation changed: the offset of its position, the file name, and more. Nothing for
-    operations of peers and sessions."""
-    match operation:
-        case Publish() if ok["created"]:
-            yield 0, operation.name, f"v{ok['file']['version']}"
-        case PublishMany():
-            unchanged = dict.fromkeys(ok["unchanged"])
-            for at, (name, version) in enumerate(zip(operation.names, ok["versions"], strict=True)):
-                if at not in unchanged:
-                    yield at, name, f"v{version}"
-        case Remove():
-            yield 0, operation.name, ""
-        case Tag() if ok["changed"]:
-            yield 0, operation.name, f"{operation.tag} = v{operation.version}"
-        case Untag():
-            yield 0, operation.name, operation.tag
-        case BindOrigin(name, url) if ok["created"]:
-            yield 0, name, url
-        case UnbindOrigin(name):
-            yield 0, name, ""
-        case AddPlacement(name, on, copies):
-            yield 0, name, f"{copies or 'all'} copies on {on or 'all hosts'}"
-        case EndPlacement(name, on):
-            yield 0, name, on
-        case SetRetention():
-            changed = {key: value for key, value in operation.to_wire().items() if key != "op"}
-            yield 0, "", ", ".join(f"{key} = {value}" for key, value in changed.items())
-        case NoteBackup(made_s):
-            yield 0, "", f"made_s = {made_s}"
-        case SetQuota(key):
-            changed = {kind: getattr(operation, kind) for kind in KINDS}
-            texts = (f"{kind} = {value}" for kind, value in changed.items() if value is not None)
-            yield 0, "", f"{key[:_ID_CHARS] or 'all'}: {', '.join(texts)}"
-        case AddToken(token, role, name, uses):
-            yield 0, "", f"{token.hex()[:_ID_CHARS]} for {uses} x {role} {name}".rstrip()
-        case CreateNamespace(namespace):
-            yield 0, namespace, f"owner {ok['key'][:_ID_CHARS]} {ok['name']}".rstrip()
-        case Grant(namespace, _, role):
-            yield 0, namespace, f"{role or 'no role'} {ok['key'][:_ID_CHARS]} {ok['name']}".rstrip()
-        case GiveNamespace(namespace):
-            yield 0, namespace, f"owner {ok['key'][:_ID_CHARS]} {ok['name']}".rstrip()
-        case AnswerRequest(namespace, _, role):
-            given = ok["role"] if role else "refused"
-            yield 0, namespace, f"{given} {ok['key'][:_ID_CHARS]} {ok['name']}".rstrip()
-        case CloseNamespace(namespace, closed):
-            yield 0, namespace, "closed" if closed else "open"
-        case DissolveNamespace(namespace) | LeaveNamespace(namespace):
-            yield 0, namespace, ""
-        case RemoveToken(token):
-            yield 0, "", token.hex()[:_ID_CHARS]
-        case Revoke(key):
-            yield 0, "", f"{key[:_ID_CHARS]} {ok['role']} {ok['name']}".rstrip()
 
 
 def _is_by(user: str, actor: Actor) -> bool:

@@ -41,7 +41,7 @@ from tracker_raft.protocol.entries import INDEX_MAX
 from tracker_raft.protocol.files import plain_names
 from tracker_raft.protocol.namespaces import NamespaceRole, check_namespace
 from tracker_raft.protocol.quotas import KINDS
-from tracker_raft.protocol.role_requests import MESSAGE_BYTES_MAX, RequestState
+from tracker_raft.protocol.role_requests import REQUEST_MESSAGE_BYTES_MAX, RequestState
 from tracker_raft.protocol.signatures import check_signature, version_of
 
 NUMBER_MAX: Final = 2**64 - 1
@@ -276,7 +276,7 @@ def _role_request(
 ) -> None:
     check_namespace(namespace)
     check_key(key)
-    check_text("message", message, MESSAGE_BYTES_MAX)
+    check_text("message", message, REQUEST_MESSAGE_BYTES_MAX)
     _numbers(ends_ms)
     NamespaceRole(role), RequestState(state)
 

@@ -138,7 +138,7 @@ class ProposalQueue:
         size, waiting = 0, self.waiting
         while waiting:
             pending = waiting[0]
-            if version < versions.NEWEST and (early := versions.refusal(pending.op, version)):
+            if version < versions.NEWEST and (early := too_early(pending.op, version)):
                 pending.refuse(early)
             if not pending.answered:
                 size += len(pending.packed)

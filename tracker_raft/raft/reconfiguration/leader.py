@@ -35,6 +35,7 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
+from tracker_raft.protocol.commands import too_early
 from tracker_raft.raft.election.timeout import ElectionTimeout
 from tracker_raft.raft.election.transfer import LeadershipTransfer
 from tracker_raft.raft.engine.engine import FAIL_REASON, Engine, Role
@@ -46,7 +47,7 @@ from tracker_raft.raft.membership.configuration import (
     is_majority,
 )
 from tracker_raft.raft.membership.members import Membership
-from tracker_raft.versions import MEMBERS, refusal
+from tracker_raft.versions import MEMBERS
 
 log = logging.getLogger(__name__)
 
@@ -230,7 +231,7 @@ class Reconfiguration:
         incarnation: int,
         done: Done,
     ) -> None:
-        if problem := refusal(MEMBERS, self._host.machine.version):
+        if problem := too_early(MEMBERS, self._host.machine.version):
             raise problem
         waiting = _Waiting(deadline_s, {}, done)
 
@@ -270,7 +271,7 @@ class Reconfiguration:
         if moved != before:
             self._moved = moved, now_s
         elif moved and now_s - since_s >= MOVED_S and self._not_now() is None:
-            allowed = refusal(MEMBERS, self._host.machine.version) is None
+            allowed = too_early(MEMBERS, self._host.machine.version) is None
             if allowed and is_majority(self._live(), new.voters):
                 where = ", ".join(f"{node} is at {raft}" for node, (raft, _) in moved.items())
                 self._append_configuration(

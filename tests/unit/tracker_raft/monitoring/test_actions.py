@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 
 from tracker_raft.monitoring.actions import PHRASES, sentence
-from tracker_raft.protocol.access import UseToken
-from tracker_raft.protocol.commands import BY_NAME
 
 
 @pytest.mark.parametrize(
@@ -16,6 +14,8 @@ from tracker_raft.protocol.commands import BY_NAME
         ("tag", "models/a", "stable = v3", "ann tagged models/a: stable = v3"),
         ("remove", "models/a", "", "ann removed models/a"),
         ("note_backup", "", "made_s = 1798058257", "ann made a backup"),
+        ("bind_origin", "a", "https://h/a", "ann bound a to https://h/a"),
+        ("unbind_origin", "a", "", "ann removed the origin of a"),
         ("something_new", "x", "y", "ann something_new x y"),
     ],
 )
@@ -30,6 +30,9 @@ def test_a_name_is_no_format() -> None:
     assert sentence(row) == "ann published {detail}{0} v1"
 
 
-def test_every_phrase_is_for_an_operation() -> None:
-    """Broken: an operation was renamed, and its sentence is not used any more."""
-    assert set(PHRASES) - set(BY_NAME) == {UseToken.op}
+@pytest.mark.parametrize("action", PHRASES)
+def test_every_phrase_can_be_filled_in(action: str) -> None:
+    """Broken: a mistyped field in a declaration fails the whole page."""
+    said = sentence({"user": "ann", "action": action, "name": "a", "detail": "b"})
+    assert said.startswith("ann ")
+    assert "{" not in said

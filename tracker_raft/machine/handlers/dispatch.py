@@ -1,0 +1,60 @@
+"""The table from an operation's class to its handler. Pure.
+
+A handler returns the ``ok`` map of the reply. It raises a refusal, and then has changed nothing.
+Before a write's handler runs, the machine has checked the cluster version, the sender's key, and
+the namespaces of the declared names. A read's handler hides the names of closed namespaces itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any, Final, TypeVar, get_type_hints
+
+from tracker_raft.machine.tables import Tables
+from tracker_raft.protocol.commands import DECLARED, Actor
+from tracker_raft.protocol.operation import Kind, Operation, Reply
+
+
+@dataclass(slots=True)
+class Call:
+    """Who runs an operation, and when."""
+
+    actor: Actor | None
+    """None: the cluster has no identity, or a tracker logged it."""
+    time_ms: int
+    """The logical time of the newest entry."""
+    now_ms: int
+    """The present logical time; later than ``time_ms`` only for reads."""
+    position: int = 0
+    """Of a logged operation in its entry."""
+
+    @property
+    def key(self) -> str:
+        """The actor's key; empty: there is none."""
+        return "" if self.actor is None else self.actor.key
+
+
+Handler = Callable[[Any, Tables, Call], Reply]
+H = TypeVar("H", bound=Handler)
+HANDLERS: Final[dict[type[Operation], Handler]] = {}
+
+
+def handler(function: H) -> H:
+    """Register ``function`` for the operation that its parameter ``op`` is annotated with."""
+    cls = get_type_hints(function)["op"]
+    if DECLARED.get(cls.op) is not cls or not _needs_handler(cls):
+        raise TypeError(f"{cls.__name__} is not a logged operation or read of protocol/commands.py")
+    if HANDLERS.setdefault(cls, function) is not function:
+        raise TypeError(f"{cls.op} has two handlers")
+    return function
+
+
+def require_handlers(operations: Iterable[type[Operation]]) -> None:
+    """Raises ``TypeError`` if one of them needs a handler and has none."""
+    if lacking := [cls.op for cls in operations if _needs_handler(cls) and cls not in HANDLERS]:
+        raise TypeError(f"no @handler in machine/handlers/ for {', '.join(lacking)}")
+
+
+def _needs_handler(cls: type[Operation]) -> bool:
+    return cls.declared.kind is Kind.READ or cls.declared.since is not None

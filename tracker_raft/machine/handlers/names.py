@@ -1,0 +1,103 @@
+"""Names, their versions and tags, and the retention policy. Pure."""
+
+from tracker_raft.errors import NotFound
+from tracker_raft.machine.handlers.dispatch import Call, handler
+from tracker_raft.machine.names.record import VersionHistory
+from tracker_raft.machine.tables import Tables
+from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.operation import Reply
+
+
+@handler
+def publish(op: ops.Publish, tables: Tables, call: Call) -> Reply:
+    published = tables.registry.publish(op, op.signature, call.key)
+    tables.origins.forget(op.name)
+    return published
+
+
+@handler
+def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
+    published = tables.registry.publish_many(op, call.key)
+    if tables.origins:
+        for name in op.names:
+            tables.origins.forget(name)
+    return published
+
+
+@handler
+def remove(op: ops.Remove, tables: Tables, call: Call) -> Reply:
+    return tables.registry.remove(op)
+
+
+@handler
+def tag(op: ops.Tag, tables: Tables, call: Call) -> Reply:
+    return tables.registry.tag(op)
+
+
+@handler
+def untag(op: ops.Untag, tables: Tables, call: Call) -> Reply:
+    return tables.registry.untag(op)
+
+
+@handler
+def set_retention(op: ops.SetRetention, tables: Tables, call: Call) -> Reply:
+    shown = tables.settings.change(op)
+    tables.sweep.begin(call.time_ms)
+    return shown
+
+
+@handler
+def retention(op: ops.Retention, tables: Tables, call: Call) -> Reply:
+    return tables.settings.shown()
+
+
+@handler
+def lookup(op: ops.Lookup, tables: Tables, call: Call) -> Reply:
+    if op.content:
+        found = tables.registry.by_content(op.content, tables.namespaces.view(call.actor))
+    else:
+        found = {"files": [tables.access.shown(_record(op.name, tables, call))]}
+    return tables.sweep.show(found, call.time_ms)
+
+
+@handler
+def versions(op: ops.Versions, tables: Tables, call: Call) -> Reply:
+    _record(op.name, tables, call)  # raises if there is none
+    kept = [record.to_wire() for record in tables.registry.records_of(op.name)]
+    return tables.sweep.show({"files": kept}, call.time_ms)
+
+
+@handler
+def next_versions(op: ops.NextVersions, tables: Tables, call: Call) -> Reply:
+    sees = tables.namespaces.view(call.actor)
+    shown = [name if sees is None or sees(name) else "" for name in op.names]
+    return {"next": [tables.registry.next_version(name) for name in shown]}
+
+
+@handler
+def list_names(op: ops.List, tables: Tables, call: Call) -> Reply:
+    found = tables.registry.page(op, tables.namespaces.view(call.actor))
+    return tables.sweep.show(found, call.time_ms)
+
+
+def require_seen(reference: str, tables: Tables, call: Call) -> None:
+    """Raise for a hidden name what a free one gets."""
+    sees = tables.namespaces.view(call.actor)
+    if sees is not None:
+        name, wanted = ops.split_reference(reference)
+        if not sees(name):
+            VersionHistory().record(name, wanted)
+
+
+def _record(reference: str, tables: Tables, call: Call) -> ops.FileRecord:
+    """Raises :class:`NotFound`, with a hint if the name is bound to an origin."""
+    require_seen(reference, tables, call)
+    try:
+        return tables.registry.by_name(reference)
+    except NotFound:
+        if reference in tables.origins:
+            raise NotFound(
+                f"{reference!r} is bound to an origin and not published yet; 'p2p-cluster get' "
+                f"reads it there"
+            ) from None
+        raise

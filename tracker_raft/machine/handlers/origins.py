@@ -1,0 +1,63 @@
+"""Names bound to an origin. Whoever sees a name may read its origin for the others. Pure."""
+
+from tracker_raft.machine.handlers.dispatch import Call, handler
+from tracker_raft.machine.names.origins import OriginTable, not_bound
+from tracker_raft.machine.tables import Tables
+from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.operation import Reply
+
+
+@handler
+def bind_origin(op: ops.BindOrigin, tables: Tables, call: Call) -> Reply:
+    is_published = not tables.registry.is_new(op.name)
+    bound = _seen(op.name, tables, call).bind(op, call.time_ms, published=is_published)
+    tables.placements.names_changed((op.name,))
+    return bound
+
+
+@handler
+def unbind_origin(op: ops.UnbindOrigin, tables: Tables, call: Call) -> Reply:
+    _seen(op.name, tables, call).unbind(op.name)
+    tables.placements.names_changed((op.name,))
+    return {}
+
+
+@handler
+def claim_part(op: ops.ClaimPart, tables: Tables, call: Call) -> Reply:
+    return _seen(op.name, tables, call).claim(op, call.time_ms, tables.swarm.has)
+
+
+@handler
+def describe_origin(op: ops.DescribeOrigin, tables: Tables, call: Call) -> Reply:
+    _seen(op.name, tables, call).describe(op, call.time_ms)
+    return {}
+
+
+@handler
+def report_part(op: ops.ReportPart, tables: Tables, call: Call) -> Reply:
+    return _seen(op.name, tables, call).report(op, call.time_ms)
+
+
+@handler
+def release_part(op: ops.ReleasePart, tables: Tables, call: Call) -> Reply:
+    _seen(op.name, tables, call).release(op, call.time_ms)
+    return {}
+
+
+@handler
+def origin(op: ops.ReadOrigin, tables: Tables, call: Call) -> Reply:
+    update = _seen(op.name, tables, call).read(op, call.now_ms)
+    _, *peers = tables.swarm.size_of(update["origin"]["draft"])
+    return {**update, "peers": sum(peers)}
+
+
+@handler
+def origins(op: ops.Origins, tables: Tables, call: Call) -> Reply:
+    return tables.origins.page(op, tables.namespaces.view(call.actor))
+
+
+def _seen(name: str, tables: Tables, call: Call) -> OriginTable:
+    """The table of origins. Raises for a hidden name what one without an origin gets."""
+    if not tables.namespaces.sees(call.actor, name):
+        raise not_bound(name)
+    return tables.origins
