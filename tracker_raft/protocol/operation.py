@@ -101,20 +101,19 @@ class Operation:
 
 
 Op = TypeVar("Op", bound=Operation)
-Decorator = Callable[[type[Op]], type[Op]]
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
 def write(
     op: str, *, since: int, role: AccessRole, names: str | None, phrase: str | None
-) -> Decorator[Op]:
+) -> Callable[[type[Op]], type[Op]]:
     """Declare an operation that a client sends through the log. With a ``phrase`` it must have
     :meth:`Operation.audit`."""
     return _declare(op, Declaration(Kind.WRITE, since, role, phrase, names))
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
-def read(op: str, *, role: AccessRole) -> Decorator[Op]:
+def read(op: str, *, role: AccessRole) -> Callable[[type[Op]], type[Op]]:
     """Declare an operation that the state machine answers, at a :class:`Level`."""
     return _declare(op, Declaration(Kind.READ, None, role, None))
 
@@ -127,19 +126,19 @@ def control(
     phrase: str | None,
     anonymous: bool = False,
     logged_since: int | None = None,
-) -> Decorator[Op]:
+) -> Callable[[type[Op]], type[Op]]:
     """Declare an operation that the server answers, without session or level. ``logged_since``: the
     server logs it as it is."""
     return _declare(op, Declaration(Kind.CONTROL, logged_since, role, phrase, None, anonymous))
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
-def internal(op: str, *, since: int, phrase: str | None) -> Decorator[Op]:
+def internal(op: str, *, since: int, phrase: str | None) -> Callable[[type[Op]], type[Op]]:
     """Declare an operation that only trackers log, outside of request sessions."""
     return _declare(op, Declaration(Kind.INTERNAL, since, None, phrase))
 
 
-def _declare(op: str, declared: Declaration) -> Decorator[Op]:
+def _declare(op: str, declared: Declaration) -> Callable[[type[Op]], type[Op]]:
     def decorate(plain: type[Op]) -> type[Op]:
         plain.op, plain.declared = op, declared
         cls = dataclass(frozen=True, slots=True)(plain)

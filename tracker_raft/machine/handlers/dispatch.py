@@ -42,7 +42,7 @@ HANDLERS: Final[dict[type[Operation], Handler]] = {}
 
 def handler(function: H) -> H:
     """Register ``function`` for the operation that its parameter ``op`` is annotated with."""
-    cls = get_type_hints(function)["op"]
+    cls: type[Operation] = get_type_hints(function)["op"]
     if DECLARED.get(cls.op) is not cls or not _needs_handler(cls):
         raise TypeError(f"{cls.__name__} is not a logged operation or read of protocol/commands.py")
     if HANDLERS.setdefault(cls, function) is not function:

@@ -28,6 +28,7 @@ from collections.abc import Iterator, Sequence
 from tracker_raft import versions
 from tracker_raft.boundary import Boundary
 from tracker_raft.errors import Busy, NoLeader, OutcomeUnknown, P2PError, TooLarge
+from tracker_raft.protocol.commands import too_early
 from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.raft.proposals.pending import (
     At,
