@@ -159,7 +159,7 @@ async def our_publishes(
 ) -> list[tuple[Place, Callable[[], Client]]]:
     """Clients that publish, each in a session, spread over the trackers at ``places``."""
     host, port = places[0]
-    numbers = await sessions(f"{host}:{port}", count, None if tls is None else tls(False))
+    numbers = await sessions(f"{host}:{port}", count, tls)
 
     def make(session: int) -> Callable[[], Client]:
         return lambda: kind(tally, operations, session)

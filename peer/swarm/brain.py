@@ -322,7 +322,7 @@ class Swarm:
     @property
     def in_crowd(self) -> bool:
         """Whether there are enough peers to request from others what one cannot send now."""
-        return len(self._peers) >= self.former.get("many_peers", MANY_PEERS)
+        return len(self._peers) >= int(self.former.get("many_peers", MANY_PEERS))
 
     @property
     def done(self) -> bool:
@@ -359,7 +359,7 @@ class Swarm:
             return False
         if len(state.outstanding) < 2 or (rate := state.rate.bytes_s(now_s)) is None:
             return True
-        return state.bytes_ahead(pieces) < rate * self.former.get("ahead_s", AHEAD_S)
+        return state.bytes_ahead(pieces) < rate * float(self.former.get("ahead_s", AHEAD_S))
 
     def _may_take_turn(self, asked: PeerState, now_s: float) -> bool:
         """Whether fewer than :data:`DELIVERING_MAX` other crowded peers deliver now."""

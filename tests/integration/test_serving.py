@@ -485,3 +485,16 @@ def test_a_read_beside_a_flood_waits_for_few_of_its_requests(
         assert len(served) < 5_000, "the flood is not over"
 
     told(story, tmp_path)
+
+
+def test_a_frame_of_a_million_values_is_refused(tmp_path: Path) -> None:
+    """Broken: one client's frames hold the loop for longer than the election timeout."""
+
+    async def story(tracker: Serving) -> None:
+        client, other = await tracker.client(), await tracker.client()
+        reply = await client.ask(op="ping", unknown=[{}] * 1_000_000)
+        assert (reply["id"], reply["error"]) == (0, "too_large")
+        assert await client.hung_up()
+        assert "ok" in await other.ask(op="ping", unknown=[{}] * 10_000)
+
+    told(story, tmp_path)
