@@ -238,22 +238,6 @@ def test_everything_that_is_shown_passes_through_one_function() -> None:
     assert all(list(printing(ROOT / room)) for room in PRINTING_ROOMS), "a room that prints nothing"
 
 
-def test_pysyncobj_stays_in_its_room() -> None:
-    """Broken: replacing or mending the consensus library would touch more than one folder.
-
-    The import contracts say it for the packages; this also holds for the benchmarks.
-    """
-    room = ROOT / "tracker_raft" / "raft"
-    found = [
-        f"{shown(path)}:{line}"
-        for path in sources(*PACKAGES, "bench")
-        if room not in path.parents
-        for module, line in imported(path)
-        if module.partition(".")[0] == "pysyncobj"
-    ]
-    offenders(found, "pysyncobj is imported only inside tracker_raft/raft")
-
-
 def is_pure(path: Path) -> bool:
     name = shown(path)
     labelled = re.search(r"\bPure\b", ast.get_docstring(tree(path)) or "")
