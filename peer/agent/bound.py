@@ -18,6 +18,7 @@ from peer.content_store import ContentStore
 from peer.download.downloader import Cancelled
 from peer.node import Peer
 from peer.origin.fetching import Read
+from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import P2PError
 from tracker_raft.output.units import size
 
@@ -73,7 +74,7 @@ class BoundNames:
             thread.join()
 
     def _run(self, name: str, cancel: threading.Event) -> None:
-        pause_s = RETRY_S
+        retries = 0
         while not cancel.is_set():
             if not self._places.acquire(timeout=LOOK_S):
                 continue
@@ -87,8 +88,8 @@ class BoundNames:
                 BOUNDARY.met("reading an origin into the store", error)
             finally:
                 self._places.release()
-            cancel.wait(pause_s)
-            pause_s = min(2 * pause_s, RETRY_MAX_S)
+            cancel.wait(backoff_s(retries, RETRY_S, RETRY_MAX_S))
+            retries += 1
 
     def _read(self, name: str, cancel: threading.Event) -> None:
         store, drafts = self._store, list[bytes]()

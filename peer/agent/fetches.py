@@ -42,12 +42,17 @@ class ContentFetch:
         self.moment = Progress(0, 0, 0, 0.0)
         self.done: Future[Fetched] = Future()
         """Once the content is in the store."""
+        self.hashing: Progress | None = None
+        """While the files that the store has of it already are hashed."""
         self.cancel = threading.Event()
         self.callers = 0
         """Who waits for it. It is cancelled when nobody does."""
         self._download: Download | None = None
         self._changed = threading.Condition()
         self.done.add_done_callback(lambda _: self._notify())
+
+    def report(self, moment: Progress) -> None:
+        self.moment = self.hashing or moment
 
     def began(self, download: Download) -> None:
         self._download = download
@@ -187,7 +192,7 @@ class Fetches:
                 fetch.content.hex(),
                 self._store.incoming(fetch.content),
                 seed=True,
-                progress=partial(setattr, fetch, "moment"),
+                progress=fetch.report,
                 cancel=fetch.cancel,
                 on_start=fetch.began,
                 on_manifest=partial(self._make_room, fetch),
@@ -206,7 +211,20 @@ class Fetches:
                 raise NotFound("no name that the agent may read has this content") from None
 
     def _make_room(self, fetch: ContentFetch, manifest: Manifest) -> None:
-        if not self._store.room_for(fetch.content, manifest):
+        done = 0
+
+        def hashed(count: int) -> None:
+            nonlocal done
+            if fetch.cancel.is_set():
+                raise Cancelled("cancelled before anything was fetched")
+            done += count
+            fetch.moment = fetch.hashing = Progress(done, manifest.size, 0, 0.0, "hashing")
+
+        try:
+            missing = self._store.room_for(fetch.content, manifest, progress=hashed)
+        finally:
+            fetch.hashing = None
+        if not missing:
             raise AllHere("all of its files are here")
         self._on_event(f"{_title(fetch)}: fetching {size(manifest.size)}")
 

@@ -1,13 +1,15 @@
-"""Reads a file of a content that is in the store, or on its way there."""
+"""Reads a file of a content that is in the store, or on its way there, and hashes what it reads."""
 
 from __future__ import annotations
 
+import logging
 import os
 import threading
 from typing import Final, NamedTuple
 
 from peer.agent.fetches import ContentFetch, Fetches
 from peer.content_store import ContentStore
+from peer.content_store.checked_file import HEALS_MAX, DamagedFile, LastPiece, PublishedFile
 from peer.download.arriving import ArrivingFile, file_number
 from peer.download.downloader import Download
 from peer.node import Peer
@@ -16,6 +18,8 @@ from tracker_raft.errors import LocalError, NotFound, P2PError
 
 OPENED_MAX: Final = 8
 """Contents whose files are remembered."""
+
+_log = logging.getLogger(__name__)
 
 
 class _Opened(NamedTuple):
@@ -36,7 +40,7 @@ class StoredFiles:
         self._lock = threading.Lock()
         self._opened: dict[bytes, _Opened] = {}
 
-    def open(self, content: bytes, path: str) -> tuple[int, SourceFile] | None:
+    def open(self, content: bytes, path: str) -> tuple[int, SourceFile, PublishedFile] | None:
         """An open descriptor of a file, which stays readable if the file is removed. None: the
         content is not in the store. Raises :class:`~tracker_raft.errors.NotFound` if the content
         has no such file."""
@@ -48,15 +52,25 @@ class StoredFiles:
             if number is None:
                 number = file_number(opened.scanned.manifest, path)
             if (fd := _open(source := opened.scanned.sources[number])) is not None:
-                return fd, source
+                manifest = opened.scanned.manifest
+                return fd, source, PublishedFile(manifest.files[number], manifest.piece_bytes)
             self.forget(content)
         return None
 
     def has(self, content: bytes) -> bool:
         return content in self._opened or self._read(content) is not None
 
+    def has_file(self, content: bytes, path: str) -> bool:
+        opened = self._opened.get(content) or self._read(content)
+        return opened is not None and path in opened.numbers
+
     def find_file(self, arriving: ArrivingFile) -> SourceFile | None:
         return self._store.pieces.find_file(arriving.entry, arriving.piece_bytes)
+
+    def reject(self, content: bytes, file: PublishedFile) -> None:
+        """A read had wrong bytes. The file leaves the store if a second look confirms that."""
+        self._store.check([file])
+        self.forget(content)
 
     def _read(self, content: bytes) -> _Opened | None:
         scanned = self._store.find(content)
@@ -112,7 +126,8 @@ class SingleFile:
 class ContentFile:
     """One file, until :meth:`close`. Any thread.
 
-    What is not in the store is fetched, and reads wait for their pieces, which come first.
+    What is not in the store is fetched, and reads wait for their pieces, which come first. The
+    same goes for a file that turns out to be damaged.
     """
 
     def __init__(self, stored: StoredFiles, fetches: Fetches, content: bytes, path: str) -> None:
@@ -127,17 +142,32 @@ class ContentFile:
         """Held while the file is read or closed."""
         self._fetch: ContentFetch | None = None
         self._arriving: ArrivingFile | None = None
+        self._left = False
+        self._joining = threading.Lock()
+        """Guards ``_fetch`` and ``_left``."""
         try:
-            if not self._open():
-                self._fetch = fetches.join(content)
-                download = self._fetch.download()
-                if download is None:
-                    self._wait_for_store()
-                else:
-                    self._begin(download)
+            self._find()
         except BaseException:
             self.close()
             raise
+        self.size = self._file.entry.size
+        self._pieces = LastPiece(self._file, self._read_piece)
+
+    def _find(self) -> None:
+        """Open the file in the store, or have it fetched."""
+        if self._open():
+            return
+        with self._joining:
+            if self._left:
+                raise LocalError("the file is closed")
+            before, self._fetch = self._fetch, (fetch := self._fetches.join(self._content))
+        if before is not None:
+            self._fetches.leave(before)
+        download = fetch.download()
+        if download is None:
+            self._wait_for_store()
+        else:
+            self._begin(download)
 
     def _begin(self, download: Download) -> None:
         """Other contents of the store may have the same file, which is then not fetched."""
@@ -148,7 +178,7 @@ class ContentFile:
         except P2PError:
             self._wait_for_store()  # raises the reason, unless nothing was missing
             return
-        self.size = arriving.size
+        self._file = PublishedFile(arriving.entry, arriving.piece_bytes)
         source = self._stored.find_file(arriving)
         if source is None:
             self._arriving = arriving
@@ -160,33 +190,54 @@ class ContentFile:
         found = self._stored.open(self._content, self._path)
         if found is None:
             return False
-        self._fd, source = found
-        self.size = source.size
+        self._fd, _, self._file = found
         return True
 
     def _wait_for_store(self) -> None:
-        if self._fetch is None:
+        if (fetch := self._fetch) is None:
             raise LocalError("the file is closed")
-        self._fetch.done.result()
+        fetch.done.result()
         self._arriving = None
         if not self._open():
             raise LocalError("the content was removed as soon as it was here")
 
     def read(self, position: int, count: int) -> bytes:
-        """Up to ``count`` bytes; none at the end. Raises what a fetch raises."""
+        """Up to ``count`` bytes; none at the end. Raises what a fetch raises, and
+        :class:`DamagedFile`."""
         with self._lock:
-            if self._arriving is not None:
-                data = bytearray(count)
-                try:
-                    return bytes(data[: self._arriving.read_into(memoryview(data), position)])
-                except P2PError:
-                    self._wait_for_store()  # raises the reason, unless the file is there by now
-            return os.pread(self._fd, count, position)
+            return bytes(self._pieces.read(position, count))
+
+    def _read_piece(self, offset: int) -> memoryview:
+        for _ in range(HEALS_MAX):
+            try:
+                return self._read_once(offset)
+            except DamagedFile as damage:
+                _log.warning("content %s: %s; fetching it again", self._content.hex()[:16], damage)
+                self._close_file()
+                if (fetch := self._fetch) is not None:
+                    fetch.done.result()  # it counts on that file, so another one must follow
+                self._stored.reject(self._content, self._file)
+                self._find()
+        return self._read_once(offset)
+
+    def _read_once(self, offset: int) -> memoryview:
+        if self._arriving is not None:
+            piece, filled = memoryview(bytearray(self._file.length(offset))), 0
+            try:
+                while filled < len(piece):
+                    filled += self._arriving.read_into(piece[filled:], offset + filled)
+                self._file.check(offset, piece)
+            except P2PError:
+                self._wait_for_store()  # raises the reason, unless the file is there by now
+            else:
+                return piece
+        return self._file.read(self._fd, offset)
 
     def leave(self) -> None:
         """Want the content no more. Unless others do, a read that waits ends soon. Idempotent, and
         waits for nothing."""
-        fetch, self._fetch = self._fetch, None
+        with self._joining:
+            fetch, self._fetch, self._left = self._fetch, None, True
         if fetch is not None:
             self._fetches.leave(fetch)
 
@@ -194,9 +245,12 @@ class ContentFile:
         """Idempotent. Waits for a read."""
         self.leave()
         with self._lock:
-            if self._fd >= 0:
-                os.close(self._fd)
-                self._fd = -1
+            self._close_file()
+
+    def _close_file(self) -> None:
+        if self._fd >= 0:
+            os.close(self._fd)
+            self._fd = -1
 
     def __repr__(self) -> str:
         return f"<ContentFile {self._path!r} of {self._content.hex()[:8]}>"

@@ -6,7 +6,8 @@ path                             answers with
 ``/agent``                       the release, peer id, process and store of this agent
 ``/contents``                    what is in the store, and what is being fetched
 ``/fetch/REFERENCE``             server-sent events until the content is in the store
-``/stored/REFERENCE[/PATH]``     where a file of the store is, for programs that can read it there
+``/stored/REFERENCE[/PATH]``     where a file of the store is and the hashes of its pieces, for
+                                 programs that can read it there
 ``/content/REFERENCE[/PATH]``    the bytes of a file, also while they arrive; the files of a
                                  directory
 ===============================  =================================================================
@@ -24,6 +25,7 @@ import os
 from collections.abc import AsyncGenerator, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -34,8 +36,10 @@ from peer.agent_client import events
 from peer.announce.trackers import FileRegistry
 from peer.content.manifest import Manifest
 from peer.content_store import ContentStore
+from peer.download.arriving import file_number
 from peer.node import Peer
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError, Refused
+from tracker_raft.http.conditions import Outcome, evaluate
 from tracker_raft.http.connection import HttpConnection
 from tracker_raft.http.messages import (
     EVENTS,
@@ -137,6 +141,7 @@ class Interface:
                 "state": "stored",
                 "placed": one.placed,
                 "pinned": one.pinned,
+                "verified_s": one.verified_s,
             }
             for one in self._store.contents()
         ]
@@ -206,25 +211,39 @@ class Interface:
         content, path = self._find(reference)
         if (found := self._stored.open(content, path)) is None:
             raise NotFound("it is not in the store")
-        fd, source = found
+        fd, source, file = found
         os.close(fd)
-        return {"file": source.path, "size": source.size}
+        return {
+            "file": source.path,
+            "size": source.size,
+            "executable": file.entry.executable,
+            "piece_bytes": file.piece_bytes,
+            "hashes": file.entry.hashes.hex(),
+        }
 
     def _content(self, reference: str, request: Request) -> Response:
         content, path = self._find(reference)
+        tag = f'"{content.hex()}"'
+        outcome = evaluate(request.conditions, tag)
+        if outcome in (Outcome.FAILED, Outcome.NOT_MODIFIED):
+            if path and not self._stored.has_file(content, path):
+                file_number(self._list_files(content), path)  # 404 comes first
+            if outcome is Outcome.FAILED:
+                return said(412, "it has another ETag than If-Match names", ETag=tag)
+            return Response(304, headers=(("ETag", tag),))
         try:
             file = self._open(content, path, only_here="here" in request.query)
         except NotFound:
             if path:
                 raise
-            return _json(_listed(self._list_files(content)))
+            return replace(_json(_listed(self._list_files(content))), headers=(("ETag", tag),))
         try:
-            part = part_of(request.range, file.size)
+            part = part_of(request.range, file.size) if outcome is Outcome.PROCEED else None
         except BadRequest as error:
             file.close()
             return said(416, error.message, Content_Range=f"bytes */{file.size}")
         start, end = part or (0, file.size)
-        headers = [("Accept-Ranges", "bytes"), ("ETag", f'"{content.hex()}"')]
+        headers = [("Accept-Ranges", "bytes"), ("ETag", tag)]
         if part is not None:
             headers.append(("Content-Range", f"bytes {start}-{end - 1}/{file.size}"))
         return Response(

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from peer.progress import Progress
+from tracker_raft.backoff import backoff_s
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, REPORTS_MAX, AgentReport, FetchState
 
 RETRY_MIN_S: Final = 5.0
@@ -52,7 +53,7 @@ def to_keep(assigned: Mapping[str, bytes], stored: Iterable[StoredName]) -> set[
 @dataclass(slots=True)
 class _Failure:
     message: str
-    pause_s: float
+    retries: int
     retry_at_s: float
 
 
@@ -65,8 +66,9 @@ class Attempts:
     def failed(self, content: bytes, message: str, now_s: float) -> float:
         """Returns the pause until the next attempt."""
         before = self._failed.get(content)
-        pause_s = RETRY_MIN_S if before is None else min(before.pause_s * 2, RETRY_MAX_S)
-        self._failed[content] = _Failure(message, pause_s, now_s + pause_s)
+        retries = 0 if before is None else before.retries + 1
+        pause_s = backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S)
+        self._failed[content] = _Failure(message, retries, now_s + pause_s)
         return pause_s
 
     def forget(self, keep: Collection[bytes]) -> None:

@@ -56,7 +56,8 @@ class StoreServing:
     def _withdrawn(self, content: bytes, reason: str) -> None:
         """A peer got wrong bytes, or a file was written to. The store hashes it again, and what it
         lacks then is fetched."""
-        _log.warning("content %s is verified again: %s", content.hex()[:16], reason)
+        cause = reason.partition("; ")[0]  # the rest is advice for those who share
+        _log.warning("content %s is verified again: %s", content.hex()[:16], cause)
         with self._changed:
             self._stale[content] = True
             self._changed.notify_all()
@@ -102,4 +103,6 @@ class StoreServing:
 
     def _withdraw(self, content: bytes) -> None:
         self._peer.withdraw(content)
+        if self._store.find(content) is not None:  # fetched again and served a moment ago
+            self.look([content])
         self.on_gone()

@@ -11,6 +11,7 @@ In the order to read it:
 * :mod:`connection`: asks it, over its Unix socket
 * :mod:`fetching`: a fetch through the agent: waits until its store has the content, then copies it
 * :mod:`reading`: a file of a content as a file object, which may still be arriving
+* :mod:`stored_file`: the same for a file that is in the store
 
 The other side is :mod:`peer.agent`. Nothing here imports it.
 """

@@ -11,6 +11,8 @@ from urllib.parse import quote, urlencode
 
 from peer.agent_client import events
 from peer.agent_client.location import connect
+from peer.content.manifest import FileEntry
+from peer.content_store.checked_file import PublishedFile
 from tracker_raft.config import Address
 from tracker_raft.errors import from_wire
 
@@ -29,6 +31,10 @@ class AgentFailed(Exception):
         self.quiet = quiet
 
 
+class NoHashes(AgentFailed):
+    """The agent has a file, but nothing that is read from it could be verified."""
+
+
 class LocalAgent:
     """An agent. Its methods raise :class:`AgentFailed`. Any thread.
 
@@ -43,12 +49,21 @@ class LocalAgent:
         """Its release, peer id, process and store."""
         return self._json("/agent")
 
-    def stored_file(self, content: bytes, path: str) -> Path:
-        """Where its store has a file. It may be removed at any time; an open one stays readable."""
-        place = self._json(f"/stored/{content.hex()}/{quote(path)}").get("file")
-        if not isinstance(place, str):
-            raise AgentFailed("it did not say where the file is")
-        return Path(place)
+    def stored_file(self, content: bytes, path: str) -> tuple[Path, PublishedFile]:
+        """Where its store has a file, and what that must contain. It may be removed at any time; an
+        open one stays readable."""
+        match self._json(f"/stored/{content.hex()}/{quote(path)}"):
+            case {
+                "file": str(place),
+                "size": int(size),
+                "executable": bool(executable),
+                "piece_bytes": int(piece_bytes),
+                "hashes": str(hashes),
+            } if piece_bytes > 0:
+                with explained():
+                    entry = FileEntry(path, size, executable, bytes.fromhex(hashes))
+                return Path(place), PublishedFile(entry, piece_bytes)
+        raise NoHashes("it is of a release that does not hash what is read")
 
     @contextmanager
     def fetch(self, content: bytes, name: str = "") -> Iterator[Iterator[dict[str, Any]]]:

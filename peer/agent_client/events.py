@@ -29,6 +29,8 @@ def of_fetched(fetched: Fetched) -> dict[str, Any]:
     value.update(seconds=round(fetched.seconds, 3))
     if not fetched.bytes_read:  # as for nearly all
         del value["bytes_read"]
+    if fetched.verified_s is None:  # as for all but links
+        del value["verified_s"]
     return {"event": DONE, **value}
 
 

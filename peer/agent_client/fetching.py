@@ -6,19 +6,21 @@ import logging
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from peer.agent_client import events
 from peer.agent_client.connection import AgentFailed, LocalAgent
 from peer.content_store import ContentStore
+from peer.content_store.checked_file import HEALS_MAX, DamagedFile
 from peer.content_store.copying import copy_out
 from peer.download.downloader import Cancelled, Download
-from peer.download.fetch import Wanted
+from peer.download.request import ResolvedRequest
 from peer.progress import Fetched, Progress
 from peer.storage.destination import check_destination
-from peer.storage.scan import Scanned
-from tracker_raft.errors import BadRequest, LocalError, NotFound, Unavailable
+from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, Unavailable
 from tracker_raft.protocol.commands import ContentId
 
 SILENT_S: Final = 10.0
@@ -36,11 +38,14 @@ class AgentFetch:
     store = None
     """Nothing is served from the destination: the agent serves its store."""
 
-    def __init__(self, agent: LocalAgent, wanted: Wanted, direct: Callable[[], Download]) -> None:
+    def __init__(
+        self, agent: LocalAgent, wanted: ResolvedRequest, direct: Callable[[], Download]
+    ) -> None:
         self._agent = agent
         self._wanted = wanted
         self._direct = direct
         self._bytes_done = 0
+        self._reported_at_s = 0.0
 
     def run(self) -> Fetched:
         """Raises what :meth:`Download.run` raises."""
@@ -59,12 +64,20 @@ class AgentFetch:
         wanted = self._wanted
         if wanted.link:
             self._check_link()
-        with self._agent.fetch(wanted.content, wanted.name) as told:
-            done = self._wait(told)
-        with _stored(done, wanted.content) as stored:
-            self._copy(stored)
-            size = stored.manifest.size
-        return _fetched(done, wanted, size, time.monotonic() - started_s)
+        for _ in range(1 + HEALS_MAX):
+            with self._agent.fetch(wanted.content, wanted.name) as told:
+                done = self._wait(told)
+            store = _store_of(done)
+            try:
+                size, verified_s = self._deliver(store)
+            except Damaged as damage:
+                _log.warning("%s; the agent fetches it again", damage)
+            except NotFound:
+                continue  # it was evicted, or another program has found it damaged
+            else:
+                fetched = _fetched(done, wanted, size, time.monotonic() - started_s)
+                return replace(fetched, verified_s=verified_s)
+        raise AgentFailed(f"its store has lost or damaged the content {1 + HEALS_MAX} times")
 
     def _check_link(self) -> None:
         """Raises :class:`BadRequest` before the content is fetched, not after it."""
@@ -101,25 +114,51 @@ class AgentFetch:
             self._report(moment)
         raise AgentFailed("it has ended")
 
-    def _copy(self, stored: Scanned) -> None:
-        """Make the destination from the store of the agent."""
-        wanted, reported_at_s = self._wanted, time.monotonic()
+    def _deliver(self, store: ContentStore) -> tuple[int, float | None]:
+        """Make the destination from the store. Returns its size and :attr:`Fetched.verified_s`.
+        Raises :class:`Damaged` after the damaged files have left the store."""
+        wanted, self._reported_at_s = self._wanted, time.monotonic()
+        with ExitStack() as held:
+            with _blaming_the_agent():
+                stored = held.enter_context(store.hold(wanted.content))
+                size = stored.manifest.size
+                verified_s = store.verified_s(wanted.content) if wanted.link else None
+            if wanted.link and wanted.verify:
+                self._verify(store, size)
+                verified_s = None
+            try:
+                copy_out(
+                    stored,
+                    wanted.destination,
+                    update=wanted.options.update,
+                    durable=wanted.options.durable,
+                    link=wanted.link,
+                    progress=partial(self._step, "copying"),
+                )
+            except DamagedFile as damage:
+                with _blaming_the_agent():
+                    store.check([damage.file])
+                raise
+        return size, verified_s
 
-        def report(done: int, total: int) -> None:
-            nonlocal reported_at_s
-            self._check_stop()
-            if (now_s := time.monotonic()) - reported_at_s >= REPORT_S:
-                reported_at_s = now_s
-                self._report(Progress(done, total, 0, 0.0, "copying"))
+    def _verify(self, store: ContentStore, size: int) -> None:
+        done = 0
 
-        copy_out(
-            stored,
-            wanted.destination,
-            update=wanted.options.update,
-            durable=wanted.options.durable,
-            link=wanted.link,
-            progress=report,
-        )
+        def hashed(count: int) -> None:
+            nonlocal done
+            done += count
+            self._step("hashing", done, size)
+
+        with _blaming_the_agent():
+            damaged = store.verify(self._wanted.content, progress=hashed)
+        if damaged:
+            raise Damaged(f"{damaged[0] or 'the file'} is damaged in the store")
+
+    def _step(self, phase: str, done: int, total: int) -> None:
+        self._check_stop()
+        if (now_s := time.monotonic()) - self._reported_at_s >= REPORT_S:
+            self._reported_at_s = now_s
+            self._report(Progress(done, total, 0, 0.0, phase))
 
     def _report(self, moment: Progress) -> None:
         if self._wanted.progress is not None:
@@ -135,20 +174,26 @@ class AgentFetch:
 
 
 @contextmanager
-def _stored(done: Mapping[str, Any], content: bytes) -> Iterator[Scanned]:
-    """The files of a content in the store that the agent named. They stay while the block runs."""
+def _blaming_the_agent() -> Iterator[None]:
+    """A store that cannot be used is a reason to fetch without it."""
+    try:
+        yield
+    except LocalError as error:
+        raise AgentFailed(error) from error
+
+
+def _store_of(done: Mapping[str, Any]) -> ContentStore:
+    """The store that the agent named in its last event."""
     directory = Path(str(done.get("store")))
     if not directory.is_dir():  # the agent is outside of this container
         raise AgentFailed(f"its store, {directory}, is not to be seen here")
-    with ExitStack() as held:
-        try:
-            stored = held.enter_context(ContentStore(directory).hold(content))
-        except (NotFound, LocalError) as error:
-            raise AgentFailed(error) from error
-        yield stored
+    with _blaming_the_agent():
+        return ContentStore(directory)
 
 
-def _fetched(done: Mapping[str, Any], wanted: Wanted, size: int, seconds: float) -> Fetched:
+def _fetched(
+    done: Mapping[str, Any], wanted: ResolvedRequest, size: int, seconds: float
+) -> Fetched:
     """``done``: the last event of the agent. What is missing there is left out."""
     taken, kept, holes = done.get("taken"), done.get("kept"), done.get("holes")
     pairs = taken.items() if isinstance(taken, dict) else ()

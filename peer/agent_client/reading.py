@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import io
 import logging
-import os
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, BinaryIO, Final
 from urllib.parse import quote
 
-from peer.agent_client.connection import AgentFailed, LocalAgent, explained
+from peer.agent_client.connection import AgentFailed, LocalAgent, NoHashes, explained
+from peer.agent_client.stored_file import StoredFileReader
 from peer.download.reader import SeekableFile, buffered
 
 if TYPE_CHECKING:
@@ -30,17 +31,20 @@ def open_through(
 ) -> BinaryIO:
     """The file ``path`` of a content. ``direct`` opens it without the agent.
 
-    If the store of the agent has it, this is the file itself: it can be mapped, and stays readable
-    whatever happens to the store.
+    If the store of the agent has it, it is read there: it can be mapped, and stays readable when
+    the store removes it.
     """
     try:
-        fd = os.open(agent.stored_file(content, path), os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+        stored = StoredFileReader(agent, content, path)
+    except NoHashes as error:
+        _log.warning("reading without the agent: %s", error)
+        return buffered(direct(), on_close)
     except (AgentFailed, OSError):
         pass  # not yet
     else:
         if on_close is not None:
             on_close()  # the file needs nothing more
-        return open(fd, "rb")
+        return io.BufferedReader(stored)
     try:
         return buffered(AgentFile(agent, content, path, direct), on_close)
     except AgentFailed as error:

@@ -17,6 +17,7 @@ from peer.cli.checks import byte_limit
 from peer.cli.display import progress
 from peer.cli.options import default_store, store_option
 from peer.content_store import ContentStore, StoredContent
+from peer.content_store.layout import StoreLayout
 from tracker_raft.cli.common import emit_json, json_option, settings_given
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.output.printing import echo, print_table
@@ -27,6 +28,8 @@ from tracker_raft.system.streams import as_text
 ID_CHARS = 16
 """Shown of a content id. The start of one is enough to name a content."""
 ID_CHARS_MIN = 8
+BARE_BYTES_MIN = 1_000_000
+"""A smaller limit without a unit was not meant in bytes."""
 
 _Choice = Callable[[str, Sequence[StoredContent]], Sequence[StoredContent]]
 
@@ -122,12 +125,24 @@ def rm(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
     _each(contents, store, as_json, ContentStore.remove, "removed", _only)
 
 
+def _gc_limit(context: click.Context, option: click.Parameter, value: str | None) -> int | None:
+    """A plain 1, the smallest limit, is how scripts empty a store."""
+    limit, text = byte_limit(context, option, value), (value or "").strip()
+    if limit is not None and limit < BARE_BYTES_MIN and text[-1].isdigit() and text != "1":
+        raise click.BadParameter(
+            f"{text} has no unit, and {size(limit)} would empty the store; nothing was removed. "
+            f"Write {text}G, or {text}B if you mean bytes"
+        )
+    return limit
+
+
 @store.command(short_help="Free space.")
 @click.option(
     "--limit",
-    callback=byte_limit,
+    callback=_gc_limit,
     metavar="SIZE",
-    help="Also remove what was used longest ago, until the rest has at most SIZE: 100G.",
+    help="Also remove what was used longest ago, until the rest has at most SIZE: 100G. "
+    "A number below a million needs its unit; 1 or 1B removes all that may go.",
 )
 @store_of_host_option
 @json_option
@@ -184,7 +199,7 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
 def _open(store: Path | None) -> ContentStore:
     """Raises :class:`LocalError` if there is none: a mistyped directory is not created."""
     directory = store or _of_the_agent() or default_store()
-    if not directory.is_dir():
+    if not StoreLayout(directory).exists():
         raise LocalError(f"there is no store in {directory}; 'p2p-cluster agent' creates one")
     return ContentStore(directory)
 

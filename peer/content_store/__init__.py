@@ -14,6 +14,7 @@ The modules, in the order to read them:
 * :mod:`files`: which files are equal. :mod:`eviction`: which contents go. Both are pure.
 * :mod:`layout`: what is on disk, and the locks. :mod:`inventory` reads it, :mod:`room` removes.
 * :mod:`store` has :class:`ContentStore`, :mod:`copying` creates a stored content elsewhere.
+* :mod:`checked_file` hashes what is read or copied.
 * :mod:`verification` finds what the disk has damaged; :mod:`upkeep` does so in the background.
 """
 

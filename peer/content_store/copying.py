@@ -1,5 +1,5 @@
 """Creates a stored content at a destination: as a reflink where the file system can, else as a copy
-without the holes, or as hard links.
+without the holes, or as hard links. Reflinks and copies are hashed; links read nothing.
 
 The destination is checked, and gets its final name, as that of a fetch (:mod:`peer.storage`).
 """
@@ -14,11 +14,12 @@ import errno
 import fcntl
 import logging
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
 from peer.content.file_filter import select_files
 from peer.content.manifest import Kind, content_id
+from peer.content_store.checked_file import DamagedFile, PublishedFile
 from peer.storage.destination import (
     check_at_the_end,
     check_destination,
@@ -29,19 +30,17 @@ from peer.storage.destination import (
     part_path,
 )
 from peer.storage.final_name import give_name
-from peer.storage.holes import next_data
-from peer.storage.open_files import fill, sync_path, write_all
+from peer.storage.holes import write_sparse
+from peer.storage.open_files import sync_path, write_all
 from peer.storage.partial import Partial, create
 from peer.storage.removal import remove
 from peer.storage.scan import Scanned
 from tracker_raft.errors import LocalError
+from tracker_raft.system.descriptors import SHORT
 
 _CLONE = 1 << 30 | 4 << 16 | 0x94 << 8 | 9
 """FICLONE."""
 _CANNOT = (errno.EOPNOTSUPP, errno.EXDEV, errno.EINVAL, errno.ENOTTY, errno.ENOSYS, errno.EPERM)
-CHUNK_BYTES = 64 * 1024 * 1024
-"""Copied between two reports, and between two chances to be interrupted."""
-READ_BYTES = 1024 * 1024
 
 _log = logging.getLogger(__name__)
 
@@ -59,8 +58,9 @@ def copy_out(
     durable: bool = False,
     progress: CopyProgress | None = None,
 ) -> None:
-    """Create a stored content at ``destination``. Raises :class:`LocalError`, and
-    :class:`BadRequest` for ``include``; the destination is then as it was."""
+    """Create a stored content at ``destination``. Raises :class:`LocalError`,
+    :class:`DamagedFile`, and :class:`BadRequest` for ``include``; the destination is then as it
+    was."""
     manifest = scanned.manifest
     selected = select_files(manifest, include)
     tree = manifest.kind is Kind.TREE
@@ -80,10 +80,11 @@ def copy_out(
                 entry, source = manifest.files[file], scanned.sources[file].path
                 if entry.size:
                     target = f"{whole}/{entry.path}" if tree else str(whole)
-                    copier.create(source, target, entry.size, executable=entry.executable)
+                    copier.create(source, target, PublishedFile(entry, manifest.piece_bytes))
             partial.add_empty_files_and_links()
             if durable:
                 partial.sync()
+            copier.check_created(f"{whole}/{directory}" for directory in selected.directories)
             if update:
                 check_at_the_end(destination, tree=tree)
             partial.publish()
@@ -112,27 +113,44 @@ class _Copier:
         self._links = link
         self._progress = progress
         self._done = 0
+        self._created: list[tuple[str, tuple[int, int, int]]] = []
         self._clones = True
-        """Until the file system has refused it once; so too below."""
-        self._copies_inside = True
+        """Until the file system has refused it once."""
 
-    def create(self, source: str, target: str, size: int, *, executable: bool) -> None:
-        """Raises :class:`OSError`, and :class:`LocalError` if no link is possible."""
+    def create(self, source: str, target: str, file: PublishedFile) -> None:
+        """Raises :class:`OSError`, :class:`DamagedFile`, and :class:`LocalError` if no link is
+        possible."""
         if self._links and _linked(source, target):
-            self._report(size)
+            self._created.append((target, _state(os.lstat(target))))
+            self._report(file.entry.size)
             return
-        reading = os.open(source, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
         try:
-            writing = _create(target, executable=executable)
+            reading = os.open(source, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+        except OSError as error:
+            if error.errno in SHORT:
+                raise
+            raise DamagedFile(file) from error
+        try:
+            writing = _create(target, executable=file.entry.executable)
             try:
                 if self._cloned(reading, writing):
-                    self._report(size)
+                    file.read_all(writing, self._report)  # the source may change, the clone not
                 else:
-                    self._copy(reading, writing, size)
+                    self._copy(reading, writing, file)
+                self._created.append((target, _state(os.fstat(writing))))
             finally:
                 os.close(writing)
         finally:
             os.close(reading)
+
+    def check_created(self, directories: Iterable[str]) -> None:
+        """Raises :class:`OSError` or :class:`LocalError` if something else has removed or changed
+        what was created."""
+        for directory in directories:
+            os.lstat(directory)
+        for target, state in self._created:
+            if _state(os.lstat(target)) != state:
+                raise LocalError(f"{target} changed during the copy; the destination is as it was")
 
     def _cloned(self, reading: int, writing: int) -> bool:
         """Whether the new file shares the blocks of the other one."""
@@ -153,37 +171,12 @@ class _Copier:
             return False
         return True
 
-    def _copy(self, reading: int, writing: int, size: int) -> None:
-        os.ftruncate(writing, size)
-        offset = 0
-        while offset < size:
-            start = next_data(reading, offset)
-            start = size if start is None else start
-            end = min(os.lseek(reading, start, os.SEEK_HOLE) if start < size else size, size)
-            self._report(start - offset)
-            for offset in range(start, end, CHUNK_BYTES):
-                chunk = min(CHUNK_BYTES, end - offset)
-                self._copy_range(reading, writing, offset, chunk)
-                self._report(chunk)
-            offset = end
-
-    def _copy_range(self, reading: int, writing: int, offset: int, count: int) -> None:
-        end = offset + count
-        while self._copies_inside and offset < end:
-            try:
-                done = os.copy_file_range(reading, writing, end - offset, offset, offset)
-            except OSError as error:
-                if error.errno not in _CANNOT:
-                    raise
-                done = 0
-            self._copies_inside = done > 0
-            offset += done
-        buffer = memoryview(bytearray(min(READ_BYTES, end - offset)))
-        while offset < end:
-            piece = buffer[: end - offset]
-            fill(reading, piece, offset)
-            write_all(writing, piece, offset)
-            offset += len(piece)
+    def _copy(self, reading: int, writing: int, file: PublishedFile) -> None:
+        """Write the very bytes that were hashed."""
+        os.ftruncate(writing, file.entry.size)
+        sparse = os.fstat(reading).st_blocks * 512 < file.entry.size
+        write = write_sparse if sparse else write_all
+        file.read_all(reading, self._report, lambda piece, offset: write(writing, piece, offset))
 
     def _report(self, count: int) -> None:
         self._done += count
@@ -191,22 +184,26 @@ class _Copier:
             self._progress(self._done, self._total)
 
 
+def _state(found: os.stat_result) -> tuple[int, int, int]:
+    return found.st_ino, found.st_size, found.st_mtime_ns
+
+
 def _create(target: str, *, executable: bool) -> int:
     try:
-        return create(target, executable, os.O_WRONLY | os.O_TRUNC)
+        return create(target, executable, os.O_RDWR | os.O_TRUNC)
     except PermissionError:
         os.unlink(target)  # a read-only file that a killed process has linked
-        return create(target, executable, os.O_WRONLY)
+        return create(target, executable, os.O_RDWR)
 
 
 def _linked(source: str, target: str) -> bool:
-    """Create a hard link. False if the file has too many; then a copy will do."""
+    """Create a hard link. False if the file has too many or is gone; then it is left to a copy."""
     with contextlib.suppress(FileNotFoundError):
         os.unlink(target)
     try:
         os.link(source, target)
     except OSError as error:
-        if error.errno == errno.EMLINK:
+        if error.errno in (errno.EMLINK, errno.ENOENT):
             return False
         if error.errno == errno.EXDEV:
             raise LocalError(

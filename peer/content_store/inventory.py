@@ -109,23 +109,24 @@ class Inventory:
             yield self.file(key, file.size)
 
     def file(self, key: bytes, size: int) -> StoredFile | None:
-        """A file, as it was stored; None if it is missing, or was written to."""
+        """A file, as it was stored; None if it is missing, or may have been written to."""
+        found = self.candidate(key, size)
+        return found if found is not None and found.mtime_ns == STORED_NS else None
+
+    def candidate(self, key: bytes, size: int) -> StoredFile | None:
+        """A file of the right size, whatever its time."""
         path = self._layout.file(key)
         try:
             found = os.lstat(path)
         except FileNotFoundError:
             return None
-        whole = found.st_size == size and found.st_mtime_ns == STORED_NS
-        return StoredFile(path, size, STORED_NS, stamps_of(found)) if whole else None
+        if found.st_size != size or not stat.S_ISREG(found.st_mode):
+            return None
+        return StoredFile(path, size, found.st_mtime_ns, stamps_of(found))
 
     def has(self, key: bytes, size: int) -> bool:
         """Whether there is such a :meth:`file`."""
         return is_whole(self._layout.file(key), size, STORED_NS)
-
-    def lost(self, entry: ContentDirectory) -> dict[bytes, None]:
-        """The keys of the files that a content lacks."""
-        files = self.files(entry).by_key
-        return {key: None for key, size in files.items() if not self.has(key, size)}
 
     def missing_bytes(self, files: ContentFiles) -> int:
         """Bytes of the files that are not here."""

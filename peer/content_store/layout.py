@@ -2,8 +2,9 @@
 
 ::
 
+    format                   the number of this layout, in a line. A store without it has format 1
     files/ab/abcd...         each different file once, read-only, named by its key, and of the year
-                             2000: one that was written to has another time
+                             2000: one with another time is hashed before it is used
     contents/ID/             a stored content. All of its files are in files/
         manifest             the time of its last use is that of this file
         names                the names it was asked for by, one in a line
@@ -42,12 +43,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from peer.storage.removal import files_below, remove
+from tracker_raft.errors import LocalError
 from tracker_raft.system.own_files import make_directories, require_own_directory
 from tracker_raft.system.this_machine import boot_id
 
+FORMAT = 1
+"""Raised when an older release would misread or damage a store."""
 STORED_NS = 946_684_800 * 10**9
 """The modification time of every file in ``files``, the start of the year 2000. Root can write to a
-read-only file, for example through a hard link. This shows it."""
+read-only file, for example through a hard link. Another time hints at that."""
 _SYNCED = b"synced\n"
 _ID = re.compile("[0-9a-f]{64}")
 """The name of a file or a content. Others are not ours."""
@@ -181,8 +185,30 @@ class StoreLayout:
     def create(self) -> None:
         """Create what is missing. Raises also :class:`~tracker_raft.errors.LocalError`."""
         require_own_directory(self.top)
+        marker = self.top / "format"
+        # A power cut may leave a new file empty, or filled with zeros.
+        found = (read(marker) or b"").strip(b"\0 \r\n").decode("ascii", "replace")
+        if found and found != str(FORMAT):
+            raise LocalError(self._other_format(found))
         for directory in (self._contents, self._incoming, self._files, self._removed):
             make_directories(directory)
+        if not found:
+            write(marker, b"%d\n" % FORMAT)
+
+    def _other_format(self, found: str) -> str:
+        if re.fullmatch("[1-9][0-9]{0,8}", found):
+            return (
+                f"the store {self.top} has format {found}, and this release reads format {FORMAT}; "
+                f"nothing was changed. Use a newer release, or another directory with --store"
+            )
+        return (
+            f"{self.top / 'format'} has {found[:40]!a}, not the number of a format; nothing was "
+            f"changed. The file is damaged, or the directory is no store"
+        )
+
+    def exists(self) -> bool:
+        """Whether the directory is a store, of any format."""
+        return (self.top / "format").is_file() or (self._contents.is_dir() and self._files.is_dir())
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:

@@ -166,7 +166,7 @@ class Room:
                     self._unlink(source.path)
         for entry in self._layout.all_stored():
             files = self._inventory.files(entry).by_key
-            lost = any(key in files and not self._inventory.has(key, files[key]) for key in damaged)
+            lost = any(not self._inventory.has(key, files[key]) for key in damaged.keys() & files)
             if lost or (not files and self._inventory.manifest(entry) is None):
                 self._layout.move_to_incoming(entry)
                 self.on_removed(entry.content)

@@ -8,13 +8,14 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from peer.content.manifest import Kind, Manifest
+from peer.content_store.checked_file import DamagedFile, PublishedFile
 from peer.content_store.copying import CopyProgress, copy_out
-from peer.content_store.files import ContentFiles, file_keys, files_of
+from peer.content_store.files import ContentFiles, file_key, file_keys, files_of
 from peer.content_store.inventory import (
     Inventory,
     StoredContent,
@@ -24,7 +25,7 @@ from peer.content_store.inventory import (
 )
 from peer.content_store.layout import ContentDirectory, StoreLayout, read, write
 from peer.content_store.room import Room
-from peer.content_store.verification import VerificationPass
+from peer.content_store.verification import VerificationPass, confirm, stored_mode
 from peer.storage import failpoints
 from peer.storage.destination import explained, free_bytes
 from peer.storage.partial import current_umask
@@ -101,8 +102,9 @@ class ContentStore:
     def find(self, content: bytes) -> Scanned | None:
         """A stored content, to be served or read; None if it is not here, or not all of it.
 
-        What was not certain to be on disk when the machine stopped is verified first. A content
-        that lacks a file, or has one that was written to, is :meth:`unfinished` from now on.
+        What was not certain to be on disk when the machine stopped is verified first, and so are
+        files whose time has changed. A content that lacks a file then is :meth:`unfinished` from
+        now on.
         """
         with explained(f"read the store {self.directory}"):
             entry = self._layout.stored(content)
@@ -111,8 +113,15 @@ class ContentStore:
                 return None
             found = self._inventory.find(entry)
             if found is None:
-                self._take_out(self._inventory.lost(entry))
+                with contextlib.suppress(FileNotFoundError), entry.alone():  # it has left
+                    self._check_changed(entry)
+                found = self._inventory.find(entry)
             return found
+
+    def verified_s(self, content: bytes) -> float:
+        """When all of a stored content was verified last, on the wall clock; 0: never."""
+        with explained(f"read the store {self.directory}"):
+            return self._layout.stored(content).verified_s()
 
     def _require_trust(self, entry: ContentDirectory) -> None:
         """Verify a content if that is necessary, only once for all that ask for it."""
@@ -151,19 +160,23 @@ class ContentStore:
         where the file system can, else they are copies. ``link``: they are hard links, which nobody
         can write to. The other arguments are those of :meth:`peer.node.Peer.fetch`.
 
-        Raises :class:`NotFound`, :class:`BadRequest`, and :class:`LocalError`; then the destination
-        is as it was.
+        Raises :class:`NotFound`, :class:`BadRequest`, :class:`LocalError`, and :class:`DamagedFile`
+        for a file that has left the store for it; then the destination is as it was.
         """
         with self.hold(content) as scanned:
-            copy_out(
-                scanned,
-                destination,
-                include=include,
-                update=update,
-                link=link,
-                durable=durable,
-                progress=progress,
-            )
+            try:
+                copy_out(
+                    scanned,
+                    destination,
+                    include=include,
+                    update=update,
+                    link=link,
+                    durable=durable,
+                    progress=progress,
+                )
+            except DamagedFile as damage:
+                self.check([damage.file])
+                raise
 
     def _unknown(self, content: bytes) -> NotFound:
         return NotFound(f"content {content.hex()} is not in the store {self.directory}")
@@ -179,10 +192,18 @@ class ContentStore:
             self._take_arrived(entry)
         return entry.arrived
 
-    def room_for(self, content: bytes, manifest: Manifest, replaces: bytes = b"") -> int:
+    def room_for(
+        self,
+        content: bytes,
+        manifest: Manifest,
+        replaces: bytes = b"",
+        progress: Callable[[int], object] = lambda count: None,
+    ) -> int:
         """Make room for a content, and reserve it until :meth:`adopt` or :meth:`give_up`. What was
         used longest ago is removed for it, if need be. ``replaces``: a content whose files are to
         become those of this one, so that both need the same room.
+
+        Files of it that are here already are hashed, with ``progress`` as in :meth:`check`.
 
         Returns the bytes of the files that are not here. With 0 there is nothing to fetch. Raises
         :class:`LocalError` with the numbers if there is too little room; nothing is reserved then.
@@ -191,8 +212,9 @@ class ContentStore:
         entry = self._layout.incoming(content)
         if content in self._fetches or self.find(content) is not None:
             return self._inventory.missing_bytes(new)
-        with explained(f"read the store {self.directory}"):
-            self._require_trust(entry)
+        with self._room.changing():
+            self._take_arrived(entry)
+        self.check(_published(manifest), progress)
         with self._room.changing():
             stored = self._layout.stored(content)
             if stored.exists():  # without some of its files
@@ -275,7 +297,7 @@ class ContentStore:
             elif not is_whole(source, file.size):
                 missing[key] = file.size
                 continue
-            self._layout.add_file(source, key, (0o555 if file.executable else 0o444) & ~umask)
+            self._layout.add_file(source, key, stored_mode(executable=file.executable, umask=umask))
             failpoints.reach("store.file")
         remove(entry.arrived)
         return sum(missing.values())
@@ -355,6 +377,8 @@ class ContentStore:
                 self._take_out({})
                 return ["manifest"]
             manifest, stop, throttle = found[0], stop or threading.Event(), Throttle(bytes_s)
+            self._check_changed(entry)
+            entry = self._entry(content)  # it has moved if a file was damaged
             sources = list(self._inventory.sources(manifest))
 
             def has_read(count: int) -> None:
@@ -375,6 +399,34 @@ class ContentStore:
                 entry.set_verified(synced=entry.is_synced() or not entry.is_trusted())
         return [manifest.files[file].path for file in damaged]
 
+    def check(
+        self, files: Iterable[PublishedFile], progress: Callable[[int], object] = lambda count: None
+    ) -> bool:
+        """Hash these files now, whatever their times say; return whether all are here and intact.
+        Damaged ones are removed as by :meth:`verify`. ``progress`` gets the bytes that were read,
+        and may raise to stop."""
+        seen, damaged = set[bytes](), dict[bytes, StoredFile | None]()
+        with explained(f"verify the store {self.directory}"):
+            for file in files:
+                key = file_key(file.entry, file.piece_bytes)
+                if key not in seen:
+                    seen.add(key)
+                    source = self._inventory.candidate(key, file.entry.size)
+                    if source is None or not confirm(source, file, progress):
+                        damaged[key] = source
+            if damaged:
+                self._take_out(damaged)
+        return not damaged
+
+    def _check_changed(self, entry: ContentDirectory) -> None:
+        """Hash the files of a content that do not look as they were stored."""
+        found = self._inventory.manifest(entry)
+        if found is None:
+            self._take_out({})
+            return
+        pairs = zip(_published(found[0]), self._inventory.sources(found[0]), strict=True)
+        self.check(file for file, source in pairs if source is None)
+
     def _take_out(self, damaged: Mapping[bytes, StoredFile | None]) -> None:
         with self._room.changing():
             self._room.take_out(damaged)
@@ -393,3 +445,7 @@ class ContentStore:
                 with contextlib.suppress(FileNotFoundError):  # removed meanwhile
                     if entry.verified_s() == verified_s:
                         entry.set_synced()
+
+
+def _published(manifest: Manifest) -> Iterator[PublishedFile]:
+    return (PublishedFile(entry, manifest.piece_bytes) for entry in manifest.files)

@@ -2,19 +2,55 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
 from peer.content.manifest import Manifest
-from peer.storage.open_files import fill
+from peer.content_store.checked_file import DamagedFile, PublishedFile
+from peer.content_store.layout import STORED_NS
+from peer.storage.partial import current_umask
 from peer.storage.scan import SourceFile
-from tracker_raft.errors import LocalError
 from tracker_raft.system.descriptors import SHORT
 
 SAVE_BYTES = 256 * 1024 * 1024
 """The position is saved whenever so much was read."""
+
+
+def stored_mode(*, executable: bool, umask: int) -> int:
+    return (0o555 if executable else 0o444) & ~umask
+
+
+def confirm(source: SourceFile, file: PublishedFile, progress: Callable[[int], object]) -> bool:
+    """Whether a file has the published bytes. If so, and its time is another one, it gets the time
+    and the mode of a stored file back. Raises :class:`OSError` if this process can open no more
+    files."""
+    fd = _open(source)
+    if fd is None:
+        return False
+    try:
+        before = os.fstat(fd)
+        file.read_all(fd, progress)
+        after = os.fstat(fd)
+        if after.st_mtime_ns != STORED_NS:
+            if after.st_mtime_ns != before.st_mtime_ns:
+                return False  # it is being written to
+            os.fchmod(fd, stored_mode(executable=file.entry.executable, umask=current_umask()))
+            os.utime(fd, ns=(STORED_NS, STORED_NS))
+    except DamagedFile:
+        return False
+    finally:
+        os.close(fd)
+    return True
+
+
+def _open(source: SourceFile) -> int | None:
+    try:
+        return os.open(source.path, source.flags)
+    except OSError as error:
+        if error.errno in SHORT:
+            raise
+        return None
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,20 +82,14 @@ class VerificationPass:
     def _is_intact(self, file: int, source: SourceFile, first: int) -> bool:
         """Whether the pieces from ``first`` on are right; those after the end are believed."""
         pieces = self.manifest.pieces
-        buffer = memoryview(bytearray(min(self.manifest.piece_bytes, source.size)))
-        try:
-            fd = os.open(source.path, source.flags)
-        except OSError as error:
-            if error.errno in SHORT:
-                raise
+        published = PublishedFile(self.manifest.files[file], self.manifest.piece_bytes)
+        fd = _open(source)
+        if fd is None:
             return False
         try:
             unsaved_bytes = 0
             for span in pieces.spans(first, pieces.pieces_of(file).end - first):
-                fill(fd, piece := buffer[: span.length], span.offset)
-                digest = hashlib.sha256(piece).digest()
-                if digest != self.manifest.hash_of(file, span.piece_of_file):
-                    return False
+                published.read(fd, span.offset)
                 unsaved_bytes += span.length
                 self.read(span.length)
                 if (ends := self.ends()) or unsaved_bytes >= SAVE_BYTES:
@@ -67,7 +97,7 @@ class VerificationPass:
                     unsaved_bytes = 0
                 if ends:
                     break
-        except (OSError, LocalError):
+        except DamagedFile:
             return False
         finally:
             os.close(fd)

@@ -43,3 +43,16 @@ def check_store(store: ContentStore) -> None:
         used.update(source.path for source in found.sources)
     if not store.unfinished():
         assert used == {str(path) for path in stored_files(store)}
+
+
+def rot(path: Path, at: int = PIECE + 7) -> None:
+    """Change a byte as a disk does, which changes no time."""
+    before = path.stat()
+    path.chmod(0o600)
+    with path.open("r+b") as file:
+        file.seek(at)
+        changed = bytes([file.read(1)[0] ^ 0xFF])
+        file.seek(at)
+        file.write(changed)
+    path.chmod(before.st_mode)
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))

@@ -11,6 +11,7 @@ import math
 import ssl
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
+from dataclasses import replace
 from enum import Enum, auto
 from http import HTTPStatus
 from typing import Final, Protocol
@@ -18,6 +19,7 @@ from typing import Final, Protocol
 import h11
 
 from tracker_raft.errors import BadRequest, Busy, P2PError
+from tracker_raft.http import conditions
 from tracker_raft.http.messages import Request, Response, said
 from tracker_raft.http.streams import HELLO, EventStream
 from tracker_raft.identity.principal import Principal
@@ -72,6 +74,15 @@ class HttpHost(Protocol):
         """Call :meth:`HttpConnection.respond` once, now or later."""
 
     def lost(self, connection: HttpConnection) -> None: ...
+
+
+def _conditions(request: h11.Request) -> dict[str, str]:
+    found: dict[str, str] = {}
+    for key, value in request.headers:
+        if (name := key.decode("ascii")) in conditions.HEADERS:
+            text = value.decode("ascii", "replace")
+            found[name] = f"{found[name]}, {text}" if name in found else text
+    return found
 
 
 class HttpConnection(asyncio.BufferedProtocol):
@@ -215,6 +226,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         target = self._request.target.decode("ascii", "replace")
         site, part = named.get(b"sec-fetch-site", ""), named.get(b"range", "")
         request = Request.parse(target, host, origin, site=site, range=part)
+        request = replace(request, conditions=_conditions(self._request))
         if not self.has_asked():
             self._host.greet(self)
         self._asked_s = self._host.loop.time()

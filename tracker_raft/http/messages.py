@@ -46,6 +46,8 @@ class Request:
     """Whether that is another site, as a browser reports it (``Sec-Fetch-Site``)."""
     range: str = ""
     """The part of the document that is wanted; see :func:`part_of`."""
+    conditions: Mapping[str, str] = field(default_factory=dict)
+    """The headers for :func:`tracker_raft.http.conditions.evaluate`."""
 
     @classmethod
     def parse(
@@ -87,7 +89,9 @@ class Response:
         """With those that are always sent."""
         policy = " ".join((_POLICY, *self.connects))
         headers = [("Content-Type", self.kind), *SAFE, ("Content-Security-Policy", policy)]
-        if self.parts is None and self.stream is None:
+        if self.status == 304:  # these headers would replace those that the client has stored
+            del headers[0]
+        elif self.parts is None and self.stream is None:
             headers.append(("Content-Length", str(len(self.body))))
         elif self.length is not None:
             headers.append(("Content-Length", str(self.length)))

@@ -91,3 +91,29 @@ def test_a_mistyped_directory_is_not_created(tmp_path: Path) -> None:
     assert result.exit_code == 1
     assert "there is no store in" in result.stderr
     assert not (tmp_path / "stroe").exists()
+
+
+def test_another_directory_is_not_made_a_store(tmp_path: Path) -> None:
+    result = CliRunner().invoke(main, ["store", "gc", "--store", str(tmp_path)])
+    assert "there is no store in" in result.stderr
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("limit", ["100", " 100 ", "1.5", "999999", "0", "", "-1", "G", "1,5G"])
+def test_a_limit_without_its_unit_removes_nothing(
+    run: Run, store: ContentStore, tmp_path: Path, limit: str
+) -> None:
+    put(store, random_file(tmp_path / "one"))
+    assert run("gc", "--limit", limit).exit_code == 2
+    assert len(store.contents()) == 1
+    agent = CliRunner().invoke(main, ["agent", "--limit", limit, "--store", str(tmp_path / "new")])
+    assert (agent.exit_code, "--limit" in agent.stderr) == (2, True)
+
+
+@pytest.mark.parametrize(("limit", "left"), [("1", 0), ("100B", 0), ("1k", 0), ("1000000", 1)])
+def test_a_limit_that_was_meant_holds(
+    run: Run, store: ContentStore, tmp_path: Path, limit: str, left: int
+) -> None:
+    put(store, random_file(tmp_path / "one"))
+    assert run("gc", "--limit", limit).exit_code == 0
+    assert len(store.contents()) == left

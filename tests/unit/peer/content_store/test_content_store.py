@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from content_store_driver import check_store, put, random_file, stored_files
+from content_store_driver import check_store, put, random_file, rot, stored_files
 from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import content_id
@@ -161,16 +161,6 @@ def test_a_damaged_file_leaves_and_is_fetched_alone(store: ContentStore, tmp_pat
     assert store.room_for(second, trees[1].manifest) == 0, "it came with the other one"
     put(store, trees[1])
     check_store(store)
-
-
-def rot(path: Path, at: int = PIECE + 7) -> None:
-    """Change a byte as a disk does, which changes no time."""
-    before = path.stat()
-    path.chmod(0o600)
-    with path.open("r+b") as file:
-        file.seek(at)
-        file.write(b"!")
-    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
 def gone(store: ContentStore) -> list[bytes]:

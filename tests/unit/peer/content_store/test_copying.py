@@ -11,7 +11,7 @@ import pytest
 from content_store_driver import check_store, put, random_file
 from store_driver import PIECE, listing, make_tree
 
-from peer.content_store import ContentStore, copying
+from peer.content_store import ContentStore, checked_file, copying
 from peer.storage.scan import scan
 from tracker_raft.errors import LocalError, NotFound
 
@@ -82,9 +82,8 @@ def test_any_file_system_will_do(
     def unsupported(*_: object) -> int:
         raise OSError(errno.EXDEV, os.strerror(errno.EXDEV))
 
-    monkeypatch.setattr(copying.os, "copy_file_range", unsupported)
     monkeypatch.setattr(copying.fcntl, "ioctl", unsupported)
-    monkeypatch.setattr(copying, "CHUNK_BYTES", PIECE)
+    monkeypatch.setattr(checked_file, "BATCH_BYTES", PIECE)
     content = put(store, random_file(tmp_path / "source", 5 * PIECE + 1))
     store.copy_to(content, tmp_path / "copy")
     assert (tmp_path / "copy").read_bytes() == (tmp_path / "source").read_bytes()

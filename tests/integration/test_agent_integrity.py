@@ -1,0 +1,157 @@
+"""Every way out of an agent's store gives the published bytes or an error."""
+
+from __future__ import annotations
+
+import dataclasses
+import mmap
+import os
+import random
+import time
+from contextlib import closing
+from http.client import HTTPConnection, IncompleteRead
+from types import SimpleNamespace
+
+import pytest
+from agent_world import FakeAgentTrackers, running_agent, socket_directory
+from content_store_driver import rot, stored_files
+from peer_world import QUICK, small_pieces
+from waiting import wait_until
+
+from peer import NoSource, Peer
+from peer.agent_client import events
+from peer.agent_client.location import connect
+from tracker_raft.errors import Damaged
+
+DATA = random.Random(1).randbytes(1_000_000)
+ROTTEN = 600_000
+HASTY = dataclasses.replace(QUICK, stall_timeout_s=0.5)
+
+
+@pytest.fixture
+def host(request, tmp_path):
+    """An agent whose store has "a", a peer that shares it, and a program of the agent's host."""
+    (tmp_path / "a").write_bytes(DATA)
+    trackers, options = FakeAgentTrackers(), {"watch_s": 3600, **getattr(request, "param", {})}
+    with (
+        small_pieces(),
+        socket_directory() as directory,
+        Peer(client=trackers, limits=QUICK, agent=False) as giver,
+        running_agent(tmp_path / "store", trackers, directory / "s", **options) as agent,
+        Peer(client=trackers, limits=HASTY, agent=str(agent.socket)) as program,
+    ):
+        shared = giver.share(tmp_path / "a", "a")
+        trackers.place("a")
+        wait_until(agent.store.contents, "it is stored")
+        wait_until(lambda: not ask(agent, "/contents")[1].count(b"fetching"), "the fetch has ended")
+        trackers.place()
+        (file,) = stored_files(agent.store)
+        yield SimpleNamespace(
+            trackers=trackers, giver=giver, shared=shared, agent=agent, program=program, file=file
+        )
+
+
+without_source = pytest.mark.parametrize("host", [{"limits": HASTY}], indirect=True)
+
+
+def ask(agent, path, *headers):
+    with closing(HTTPConnection("localhost")) as connection:
+        connection.sock = connect(agent.socket)
+        connection.putrequest("GET", path)
+        for header in headers:
+            connection.putheader(*header.split(": "))
+        connection.endheaders()
+        reply = connection.getresponse()
+        return reply.status, reply.read(), reply.headers
+
+
+@pytest.mark.parametrize("how", [{}, {"update": True}, {"link": True, "verify": True}])
+def test_a_fetch_heals_the_store(host, tmp_path, how):
+    rot(host.file, ROTTEN)
+    if "update" in how:
+        (tmp_path / "copy").write_bytes(b"old")
+    fetched = host.program.fetch("a", tmp_path / "copy", **how)
+    assert (fetched.by_agent, fetched.verified_s) == (True, None)
+    assert "verified_s" not in events.of_fetched(fetched)
+    assert fetched.path.read_bytes() == host.file.read_bytes() == DATA
+
+
+def test_a_link_says_when_it_was_verified(host, tmp_path):
+    day_ago_s = int(time.time()) - 86400
+    (stamp,) = host.agent.store.directory.glob("contents/*/verified")
+    os.utime(stamp, (day_ago_s, day_ago_s))
+    fetched = host.program.fetch("a", tmp_path / "link", link=True)
+    assert fetched.verified_s == events.of_fetched(fetched)["verified_s"] == day_ago_s
+    rot(host.file, ROTTEN)
+    host.program.fetch("a", tmp_path / "link", link=True, verify=True, update=True)
+    assert (tmp_path / "link").read_bytes() == DATA
+
+
+def test_a_touched_file_is_not_fetched_again(host, tmp_path):
+    os.utime(host.file)
+    assert ask(host.agent, "/content/a")[1] == DATA
+    os.utime(host.file)
+    assert host.program.fetch("a", tmp_path / "copy").path.read_bytes() == DATA
+    assert host.giver.bytes_served == len(DATA)
+
+
+@pytest.mark.parametrize("read", ["all", "blocks", "mapped"])
+def test_an_open_file_heals(host, read):
+    with host.program.open("a") as file:
+        assert file.read(10) == DATA[:10]
+        rot(host.file, ROTTEN)
+        if read == "mapped":
+            with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as mapped:
+                assert mapped[:] == DATA
+        rest = b"".join(iter(lambda: file.read(5000), b"")) if read == "blocks" else file.read()
+        assert rest == DATA[10:]
+    assert host.file.read_bytes() == DATA
+
+
+@pytest.mark.parametrize("start", [0, ROTTEN - 1])
+def test_a_response_heals(host, start):
+    rot(host.file, ROTTEN)
+    assert ask(host.agent, "/content/a", f"Range: bytes={start}-")[:2] == (206, DATA[start:])
+
+
+def test_a_file_that_is_cut_short_while_it_is_open_does_not_end_early(host):
+    with host.program.open("a") as file:
+        host.file.chmod(0o600)
+        os.truncate(host.file, ROTTEN)
+        assert file.read() == DATA
+
+
+@without_source
+@pytest.mark.parametrize("way", ["fetch", "open", "http"])
+def test_without_a_source_damage_is_an_error(host, tmp_path, way):
+    host.giver.withdraw(host.shared.content)
+    rot(host.file, ROTTEN)
+    if way == "fetch":
+        with pytest.raises(NoSource):
+            host.program.fetch("a", tmp_path / "copy")
+        assert not (tmp_path / "copy").exists()
+    elif way == "open":
+        with host.program.open("a") as file, pytest.raises(Damaged, match="not fetched again"):
+            file.read()
+    else:
+        with pytest.raises(IncompleteRead) as cut:
+            ask(host.agent, "/content/a")
+        assert DATA[:ROTTEN].startswith(cut.value.partial)
+    assert host.agent.store.contents() == []
+
+
+def test_conditions_keep_versions_apart(host, tmp_path):
+    old = ask(host.agent, "/content/a")[2]["ETag"]
+    assert ask(host.agent, "/content/a", "Range: bytes=5-", f"If-Range: {old}")[0] == 206
+    status, body, headers = ask(
+        host.agent, "/content/a", f"If-None-Match: {old}", 'If-None-Match: "other"'
+    )
+    assert (status, body, headers["ETag"], headers["Content-Length"]) == (304, b"", old, None)
+    assert ask(host.agent, "/content/a/none", f"If-None-Match: {old}")[0] == 404
+    (tmp_path / "new").write_bytes(b"new version")
+    host.giver.share(tmp_path / "new", "a", replace=True)
+    assert ask(host.agent, "/content/a", f"If-Match: {old}")[0] == 412
+    for wanted in ("Range: bytes=5-", "Range: bytes=5000-"):
+        assert ask(host.agent, "/content/a", wanted, f"If-Range: {old}")[:2] == (
+            200,
+            b"new version",
+        )
