@@ -1,4 +1,4 @@
-"""All commands of ``p2p-cluster``, by the module that has them."""
+"""All commands of ``p2p-cluster``, by task and module."""
 
 from __future__ import annotations
 
@@ -7,24 +7,25 @@ from typing import Final
 import click
 
 from tracker_raft.cli import group as cluster_cli
-from tracker_raft.cli.common import Commands, Guarded
+from tracker_raft.cli.program import Commands, Program, Task
 
-_MODULES: Final = {
-    "peer.cli.transfer": ("share", "get", "downloads"),
-    "peer.cli.origins": ("publish",),
-    "peer.cli.follow": ("follow",),
-    "peer.cli.agent": ("agent",),
-    "peer.cli.store": ("store",),
-    "peer.cli.names": ("ls", "peers", "rm"),
-    "peer.cli.demo": ("demo",),
-    **cluster_cli.MODULES,
-    "tracker_raft.testing.command": ("chaos",),
-}
+_ROWS: Final = (
+    (Task.FILES, "peer.cli.transfer", "share get"),
+    (Task.FILES, "peer.cli.follow", "follow"),
+    (Task.FILES, "peer.cli.origins", "publish"),
+    (Task.FILES, "peer.cli.transfer", "downloads"),
+    (Task.NAMES, "peer.cli.names", "ls peers rm"),
+    (Task.HOSTS, "peer.cli.agent", "agent"),
+    (Task.HOSTS, "peer.cli.store", "store"),
+    (Task.OTHER, "peer.cli.demo", "demo"),
+    (Task.OTHER, "tracker_raft.testing.command", "chaos"),
+    *cluster_cli.ROWS,
+)
 
 
 @click.group(
-    cls=Guarded,
-    commands=Commands(_MODULES),
+    cls=Program,
+    commands=Commands(_ROWS),
     context_settings={"help_option_names": ["-h", "--help"]},
     epilog="'p2p-cluster COMMAND --help' shows examples.",
     help="Distribute files from peer to peer, with trackers that are replicated by Raft.",

@@ -9,14 +9,8 @@ import click
 
 from peer.cli.checks import check_name_or_id, checked
 from peer.cli.origins import bound_names, origin_json, origin_row, unbound
-from tracker_raft.cli.common import (
-    check_no_path,
-    cluster_meant,
-    emit_json,
-    json_option,
-    prefix_argument,
-    trackers_option,
-)
+from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import NotFound
 from tracker_raft.output.printing import echo, print_table

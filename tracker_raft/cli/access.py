@@ -11,14 +11,8 @@ from pathlib import Path
 
 import click
 
-from tracker_raft.cli.common import (
-    APP,
-    cluster_meant,
-    emit_json,
-    json_option,
-    remember_cluster,
-    tracker_options,
-)
+from tracker_raft.cli.common import APP, emit_json, json_option
+from tracker_raft.cli.selection import cluster_meant, remember_cluster, tracker_options
 from tracker_raft.client import AuthorityState, KeyState, OpenJoinLine, TrackerClient
 from tracker_raft.client.calls.access import JOIN_LINE_S
 from tracker_raft.client.calls.authorities import ROTATE_S

@@ -7,13 +7,11 @@ from pathlib import Path
 
 import click
 
-from tracker_raft.cli.common import (
+from tracker_raft.cli.common import emit_json, error_text, json_option
+from tracker_raft.cli.selection import (
     cluster_meant,
     default_data_dir,
     elsewhere,
-    emit_json,
-    error_text,
-    json_option,
     last_cluster,
     require_one_cluster,
     settings_given,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from tracker_raft.cli.common import cluster_meant, tracker_options
+from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.introduction import INTRODUCTION_S
 from tracker_raft.output.printing import echo

@@ -6,13 +6,8 @@ from pathlib import Path
 
 import click
 
-from tracker_raft.cli.common import (
-    cluster_meant,
-    emit_json,
-    json_option,
-    node_id,
-    tracker_options,
-)
+from tracker_raft.cli.common import emit_json, json_option, node_id
+from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo

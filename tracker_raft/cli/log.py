@@ -9,7 +9,8 @@ from typing import Any
 import click
 
 from tracker_raft.backup.take import take_snapshot
-from tracker_raft.cli.common import cluster_meant, emit_json, node_id, tracker_options
+from tracker_raft.cli.common import emit_json, node_id
+from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.status import ask_trackers
 from tracker_raft.config import Address

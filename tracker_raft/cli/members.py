@@ -7,14 +7,8 @@ from pathlib import Path
 
 import click
 
-from tracker_raft.cli.common import (
-    cluster_meant,
-    elsewhere,
-    emit_json,
-    json_option,
-    node_id,
-    tracker_options,
-)
+from tracker_raft.cli.common import emit_json, json_option, node_id
+from tracker_raft.cli.selection import cluster_meant, elsewhere, tracker_options
 from tracker_raft.cli.target import attach
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster

@@ -10,7 +10,8 @@ from typing import Any, TypeVar
 import click
 
 from tracker_raft.cli.access import ID_CHARS
-from tracker_raft.cli.common import APP, cluster_meant, emit_json, json_option, tracker_options
+from tracker_raft.cli.common import APP, emit_json, json_option
+from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.client import RequestedRole, TrackerClient
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration

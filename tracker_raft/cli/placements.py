@@ -9,15 +9,8 @@ from typing import Any, TypeVar
 import click
 
 from tracker_raft.cli.access import Duration
-from tracker_raft.cli.common import (
-    APP,
-    check_no_path,
-    cluster_meant,
-    emit_json,
-    json_option,
-    prefix_argument,
-    trackers_option,
-)
+from tracker_raft.cli.common import APP, check_no_path, emit_json, json_option, prefix_argument
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Placement, TrackerClient
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo, print_table

@@ -6,7 +6,8 @@ from dataclasses import asdict
 
 import click
 
-from tracker_raft.cli.common import cluster_meant, emit_json, json_option, trackers_option
+from tracker_raft.cli.common import emit_json, json_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import UNSEEDED_MAX_MS, VERSIONS_KEPT_MAX

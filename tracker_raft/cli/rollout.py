@@ -13,14 +13,9 @@ from functools import partial
 import click
 
 from tracker_raft.cli.access import Duration
-from tracker_raft.cli.common import (
-    EXIT_FAILED,
-    cluster_meant,
-    emit_json,
-    json_option,
-    trackers_option,
-)
+from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.placements import reference_argument
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
 from tracker_raft.output.printing import aligned, echo, echo_lines
 from tracker_raft.output.screen import Line, screen

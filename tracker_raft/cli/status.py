@@ -12,12 +12,10 @@ from typing import Any
 import click
 
 from tracker_raft.cli.access import authority_text
-from tracker_raft.cli.common import (
-    APP,
+from tracker_raft.cli.common import APP, emit_json, json_option
+from tracker_raft.cli.selection import (
     cluster_meant,
     elsewhere,
-    emit_json,
-    json_option,
     require_one_cluster,
     tracker_options,
 )

@@ -4,13 +4,8 @@ from __future__ import annotations
 
 import click
 
-from tracker_raft.cli.common import (
-    check_no_path,
-    cluster_meant,
-    emit_json,
-    json_option,
-    trackers_option,
-)
+from tracker_raft.cli.common import check_no_path, emit_json, json_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo

@@ -8,7 +8,8 @@ from typing import Any, TypeVar
 
 import click
 
-from tracker_raft.cli.common import APP, given_path, is_of_one_tracker, last_cluster
+from tracker_raft.cli.common import APP, given_path
+from tracker_raft.cli.selection import is_of_one_tracker, last_cluster
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.state import Layout
 from tracker_raft.errors import BadRequest, LocalError, NotFound

@@ -11,7 +11,8 @@ from typing import Any
 
 import click
 
-from tracker_raft.cli.common import cluster_meant, emit_json, json_option, tracker_options
+from tracker_raft.cli.common import emit_json, json_option
+from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import Unavailable
 from tracker_raft.output.printing import aligned, echo_lines

@@ -10,14 +10,8 @@ from pathlib import Path
 import click
 
 from tracker_raft.cli.backup import restore_here
-from tracker_raft.cli.common import (
-    APP,
-    default_data_dir,
-    emit_json,
-    given_path,
-    json_option,
-    remember_cluster,
-)
+from tracker_raft.cli.common import APP, emit_json, given_path, json_option
+from tracker_raft.cli.selection import default_data_dir, remember_cluster
 from tracker_raft.cli.status import live_page, print_nodes
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster import status as cluster_status

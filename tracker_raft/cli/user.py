@@ -9,7 +9,8 @@ from pathlib import Path
 import click
 
 from tracker_raft.cli.access import ID_CHARS, certs, revoke
-from tracker_raft.cli.common import cluster_meant, emit_json, json_option, tracker_options
+from tracker_raft.cli.common import emit_json, json_option
+from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.client import Quota, QuotaUse, TrackerClient, UserState
 from tracker_raft.client.calls.users import keys_of
 from tracker_raft.errors import BadRequest

@@ -8,13 +8,8 @@ from typing import Any
 
 import click
 
-from tracker_raft.cli.common import (
-    APP,
-    cluster_meant,
-    emit_json,
-    prefix_argument,
-    trackers_option,
-)
+from tracker_raft.cli.common import APP, emit_json, prefix_argument
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient, Watch
 from tracker_raft.errors import BadRequest, Unavailable
 from tracker_raft.output.printing import echo

@@ -12,11 +12,9 @@ from authorities import Authorities
 from click.testing import CliRunner
 
 from peer.cli.group import main
-from tracker_raft.cli.common import (
-    Guarded,
+from tracker_raft.cli.common import Guarded, emit_json, json_option
+from tracker_raft.cli.selection import (
     cluster_meant,
-    emit_json,
-    json_option,
     last_cluster,
     remember_cluster,
     trackers_option,

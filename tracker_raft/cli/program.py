@@ -1,0 +1,143 @@
+"""A program's commands: imported on demand, listed by task, and suggested for a wrong name."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterable, Iterator, MutableMapping
+from enum import StrEnum
+from importlib import import_module
+from typing import Final
+
+import click
+
+from tracker_raft.cli.common import APP, Guarded
+
+
+class Task(StrEnum):
+    """The headings of ``--help`` and of the reference page, in their order."""
+
+    FILES = "Share and fetch"
+    NAMES = "Names and versions"
+    HOSTS = "Put names on hosts"
+    LOCAL = "Trackers on this machine"
+    INSPECT = "Inspect a cluster"
+    MEMBERS = "Run trackers on several machines"
+    ACCESS = "Users and access"
+    BACKUP = "Backup and recovery"
+    OTHER = "Other"
+
+
+Row = tuple[Task, str, str]
+"""A task, a module, and the names of its commands for that task, divided by spaces."""
+
+_ELSEWHERE: Final = {
+    "pull fetch download clone cp": "get NAME",
+    "push put upload add serve seed": "share PATH",
+    "list dir find search": "ls",
+    "versions history tags": "ls NAME --versions",
+    "remove delete del unpublish": "rm NAME",
+    "sync mirror": "follow NAME",
+    "rollback revert undo promote": "tag NAME@vN TAG",
+    "deploy": "place NAME",
+    "gc prune clean": "store gc",
+    "pin": "store pin NAME",
+    "unpin": "store unpin NAME",
+    "start init": "up 3",
+    "stop": "down",
+    "info health ps": "status",
+    "login": "join LINE",
+}
+"""What other tools call a command, and what to type here."""
+_NOTES: Final = {
+    "tag NAME@vN TAG": "That points TAG at version N, and hosts that follow NAME@TAG fetch it. "
+    f"'{APP} ls NAME --versions' lists the versions."
+}
+
+
+class Commands(MutableMapping[str, click.Command]):
+    """The commands of a group by name. Each is imported when it is first used: a tracker then holds
+    no code of other commands, and all start sooner."""
+
+    def __init__(self, rows: Iterable[Row]) -> None:
+        self._places = {
+            name: (task, module) for task, module, names in rows for name in names.split()
+        }
+        self._imported: dict[str, click.Command] = {}
+
+    def by_task(self) -> dict[Task, list[str]]:
+        """The names for each task that has any, in the order of the rows."""
+        found: dict[Task, list[str]] = {task: [] for task in Task}
+        for name, (task, _) in self._places.items():
+            found[task].append(name)
+        return {task: names for task, names in found.items() if names}
+
+    def __getitem__(self, name: str) -> click.Command:
+        if name not in self._imported:
+            found = vars(import_module(self._places[name][1])).values()
+            commands = {one for one in found if isinstance(one, click.Command)}
+            (self._imported[name],) = (one for one in commands if one.name == name)
+        return self._imported[name]
+
+    def __setitem__(self, name: str, command: click.Command) -> None:
+        self._places.setdefault(name, (Task.OTHER, command.__module__))
+        self._imported[name] = command
+
+    def __delitem__(self, name: str) -> None:
+        del self._places[name]
+        self._imported.pop(name, None)
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._places
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._places)
+
+    def __len__(self) -> int:
+        return len(self._places)
+
+
+class Program(Guarded):
+    """The outermost group of commands."""
+
+    commands: Commands
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        width = max(map(len, self.commands))
+        for task, names in self.commands.by_task().items():
+            rows = [(name.ljust(width), self.commands[name].get_short_help_str()) for name in names]
+            with formatter.section(task):
+                formatter.write_dl(rows)
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        name = args[0]
+        if name not in self.commands and not name.startswith("-") and not ctx.resilient_parsing:
+            ctx.fail(f"No such command {name!r}. {self._suggestion(name.lower())}".rstrip())
+        return super().resolve_command(ctx, args)
+
+    def _suggestion(self, word: str) -> str:
+        lines = {
+            other: line
+            for others, line in _ELSEWHERE.items()
+            for other in others.split()
+            if line.split()[0] in self.commands
+        }
+        lines |= {"help": "--help"} | {one.name: one.opts[0] for one in self.params if one.name}
+        lines |= {name: name for name in self.commands}
+        near = [word] if word in lines else _near(word, lines)
+        meant = list(dict.fromkeys(lines[one] for one in near))
+        if not meant:
+            return ""
+        question = " or ".join(f"'{APP} {line}'" for line in meant)
+        return f"Did you mean {question}? {_NOTES.get(meant[0], '')}"
+
+
+def _near(word: str, known: Iterable[str]) -> list[str]:
+    """Those with the same letters, else those that begin with ``word``, else similar ones."""
+    words = list(known)
+    return (
+        [one for one in words if sorted(one) == sorted(word)]
+        or [one for one in words if len(word) > 2 and one.startswith(word)][:3]
+        or difflib.get_close_matches(word, words, n=2, cutoff=0.75)
+    )

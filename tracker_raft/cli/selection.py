@@ -1,0 +1,251 @@
+"""Which cluster a command means, and with which identity."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+from click.core import ParameterSource
+
+from tracker_raft.cli.common import error_text, given_path
+from tracker_raft.cluster.state import LAYOUT_NAME, Layout, write_whole
+from tracker_raft.errors import (
+    BadRequest,
+    LocalError,
+)
+from tracker_raft.identity import own_clusters
+from tracker_raft.identity.credentials import DIRECTORY, Credentials
+from tracker_raft.output.printing import echo
+from tracker_raft.settings import (
+    FILE_NAME,
+    LAST_NAME,
+    NO_IDENTITY,
+    TRACKERS_ENV,
+    Settings,
+    addresses_among,
+    config_file,
+    last_recorded,
+)
+from tracker_raft.system.own_files import make_directories
+from tracker_raft.system.user_dirs import APP, NO_HOME, user_data, user_state
+
+_Function = TypeVar("_Function", bound=Callable[..., Any])
+
+
+def trackers_option(function: _Function) -> _Function:
+    """Add ``--trackers``, ``--config`` and ``--identity``; pass the value of the first to
+    :func:`cluster_meant`."""
+
+    def given(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
+        if value is None or value.strip():
+            return value
+        if ctx.get_parameter_source(str(param.name)) is ParameterSource.COMMANDLINE:
+            # Usually from an unset shell variable: 'rm' could then change another cluster.
+            raise click.BadParameter("it is empty; omit it to use the cluster last started here")
+        return None
+
+    function = click.option(
+        "--identity",
+        metavar="DIR",
+        expose_value=False,
+        callback=_remember,
+        help="Directory with your certificate, or 'none' to connect without TLS. Default: that of "
+        "the joined cluster.",
+    )(function)
+    function = click.option(
+        "--config",
+        type=given_path,
+        metavar="FILE",
+        expose_value=False,
+        is_eager=True,
+        callback=_remember,
+        help=f"Use this settings file instead of the user's {FILE_NAME}.",
+    )(function)
+    return click.option(
+        "--trackers",
+        envvar=TRACKERS_ENV,
+        metavar="HOST:PORT,...",
+        callback=given,
+        help="Tracker addresses. One live tracker is enough. Default: "
+        f"${TRACKERS_ENV}, else {FILE_NAME}, else the cluster last started or joined here.",
+    )(function)
+
+
+def _remember(ctx: click.Context, param: click.Parameter, value: Path | str | None) -> None:
+    if value == "":
+        raise click.BadParameter("it is empty; omit it to use the default")
+    ctx.meta[f"{__name__}.{param.name}"] = value
+
+
+def _given(name: str) -> Any:
+    """The value of ``--config`` or ``--identity``."""
+    context = click.get_current_context(silent=True)
+    return None if context is None else context.meta.get(f"{__name__}.{name}")
+
+
+def settings_given() -> Settings:
+    """The settings in the environment and the file, and ``--identity``. Raises
+    :class:`click.UsageError`."""
+    try:
+        return Settings.load(_given("config")).but(identity=_given("identity"))
+    except BadRequest as error:
+        raise click.UsageError(str(error)) from None
+
+
+def cluster_meant(trackers: str | None, data_dir: Path | None = None) -> Settings:
+    """The settings with the trackers of the selected cluster, and the identity for it.
+
+    The first of: ``data_dir``; ``trackers``; P2P_TRACKERS; the settings file; the cluster of the
+    given identity; the cluster last started or joined here. Invalid addresses are ignored with a
+    warning. Raises :class:`click.UsageError` if there is none.
+    """
+    if data_dir is not None:
+        require_one_cluster(data_dir)
+        directory = data_dir.expanduser().absolute()
+        found = _cluster_in(directory)
+        if found is None:
+            from tracker_raft.raft.log.head import NAME  # rarely needed, and it takes long
+
+            if (directory / NAME).exists():
+                raise click.UsageError(
+                    f"the tracker in {data_dir} has no identity: name its address with --trackers"
+                )
+            raise click.UsageError(f"no cluster in {data_dir}: it has no {LAYOUT_NAME}")
+        return found
+    settings = settings_given()
+    environment = os.environ.get(TRACKERS_ENV)
+    given = TRACKERS_ENV if trackers == environment else "--trackers"  # click reads both
+    for source, text in ((given, trackers), (TRACKERS_ENV, environment)):
+        if text is not None and text.strip():
+            return settings.but(trackers=_addresses(source, text))
+    if named := settings.trackers:
+        file = str(config_file(_given("config")))
+        return settings.but(trackers=_addresses(file, " ".join(named)))
+    if joined := _joined_cluster(settings):
+        return joined
+    place = last_cluster()
+    hint = (
+        f"set --trackers HOST:PORT,... or {TRACKERS_ENV}, join a cluster with '{APP} join LINE', "
+        f"or start one on this machine: {APP} up 3"
+    )
+    context = click.get_current_context(silent=True)
+    if context is not None and "data_dir" in context.params:
+        hint += ". If a tracker runs here, name its directory with --data-dir"
+    if place is None:
+        raise click.UsageError(f"no trackers are known; {hint}")
+    found = _cluster_in(place)
+    if found is None:
+        raise click.UsageError(
+            f"no trackers are known: the cluster last started, in {place}, is gone; {hint}"
+        )
+    return found
+
+
+def _cluster_in(data_dir: Path) -> Settings | None:
+    """The cluster on this machine whose data is in ``data_dir``, or the cluster of one tracker that
+    has its data there. Unless ``--identity`` is given, this is as their operator."""
+    layout = Layout.load(data_dir)
+    if layout is not None:
+        own = own_clusters.operator_of(data_dir)
+        trackers = layout.endpoints
+    elif own := Credentials.found(data_dir / DIRECTORY):
+        trackers = [*map(str, own.trackers())]
+    else:
+        return None
+    identity = _given("identity") or (NO_IDENTITY if own is None else str(own.directory))
+    return settings_given().but(trackers=tuple(trackers), identity=identity)
+
+
+def _joined_cluster(settings: Settings) -> Settings | None:
+    """The cluster of the given identity, else the joined one, unless another was started since."""
+    named = settings.identity not in (None, NO_IDENTITY)
+    if not named and last_cluster() is not None and not last_recorded().get("joined"):
+        return None
+    credentials = settings.credentials()
+    listed = () if credentials is None else credentials.trackers()
+    return settings.but(trackers=tuple(map(str, listed))) if listed else None
+
+
+def _addresses(source: str, text: str) -> tuple[str, ...]:
+    words = text.replace(",", " ").split()
+    try:
+        found = addresses_among(words, lambda why: echo(f"warning: {source}: {why}", err=True))
+    except BadRequest as error:
+        raise click.UsageError(f"{source}: {error}") from None
+    if not found:
+        raise click.UsageError(f"{source}: no address in {text!r}, expected HOST:PORT,...")
+    return tuple(map(str, found))
+
+
+def default_data_dir() -> Path:
+    """The default data directory of a cluster. Raises :class:`LocalError` without a home."""
+    place = user_data()
+    if place is None:
+        raise LocalError(f"{NO_HOME}: name a directory with --data-dir; nothing was done")
+    return place
+
+
+def remember_cluster(data_dir: Path | None) -> None:
+    """Record ``data_dir`` as that of the cluster last started; None: this user has joined a cluster
+    since. Raises :class:`LocalError`."""
+    state = user_state()
+    if state is None:
+        raise LocalError(f"cannot record the cluster as the last one: {NO_HOME}")
+    path = state / LAST_NAME
+    if data_dir is None:
+        value = {**last_recorded(), "joined": True}
+    else:
+        layout = Layout.load(data_dir)
+        trackers = [] if layout is None else layout.endpoints
+        value = {"data_dir": str(data_dir.absolute()), "trackers": trackers}
+    try:
+        make_directories(path.parent)
+        write_whole(path, json.dumps(value) + "\n")
+    except OSError as error:
+        raise LocalError(f"cannot record the cluster in {path}: {error_text(error)}") from error
+
+
+def last_cluster() -> Path | None:
+    """The data directory of the cluster last started on this machine; None if unknown."""
+    data_dir = last_recorded().get("data_dir")
+    return Path(data_dir) if isinstance(data_dir, str) else None
+
+
+def tracker_options(function: _Function) -> _Function:
+    """Add ``--trackers`` and ``--data-dir``; pass their values to :func:`cluster_meant`."""
+    function = click.option(
+        "--data-dir",
+        type=given_path,
+        metavar="DIR",
+        help="Data directory of a cluster on this machine, instead of --trackers.",
+    )(function)
+    return trackers_option(function)
+
+
+def require_one_cluster(data_dir: Path | None) -> None:
+    """Raises :class:`click.UsageError` if both ``--trackers`` and ``--data-dir`` were given."""
+    # Trackers from the environment are a default, which --data-dir replaces.
+    source = click.get_current_context().get_parameter_source("trackers")
+    if data_dir is not None and source is ParameterSource.COMMANDLINE:
+        raise click.UsageError("--trackers and --data-dir both select a cluster; give only one")
+
+
+def is_of_one_tracker(data_dir: Path) -> bool:
+    """Whether ``data_dir`` is that of a tracker of ``node``, with its certificate."""
+    return Layout.load(data_dir) is None and Credentials.found(data_dir / DIRECTORY) is not None
+
+
+def elsewhere(trackers: str | None, data_dir: Path | None) -> bool:
+    """Whether to ask the cluster's trackers, because it is not one of ``up`` on this machine. It is
+    selected by addresses, an identity, or the directory of one tracker."""
+    source = click.get_current_context().get_parameter_source("trackers")
+    if source is ParameterSource.COMMANDLINE:
+        return True
+    if data_dir is not None:
+        return is_of_one_tracker(data_dir)
+    settings = settings_given()
+    return bool(trackers or settings.trackers or _joined_cluster(settings))
