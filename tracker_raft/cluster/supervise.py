@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
+from tracker_raft.backoff import backoff_s
+
 PAUSE_MIN_S = 0.5
 PAUSE_MAX_S = 30.0
 STEADY_S = 60.0
@@ -70,7 +72,7 @@ class Supervisor:
 
     def _ended(self, one: _Watched, now_s: float) -> None:
         one.up_since_s = None
-        one.due_s = now_s + min(PAUSE_MIN_S * 2**one.attempts, PAUSE_MAX_S)
+        one.due_s = now_s + backoff_s(one.attempts, PAUSE_MIN_S, PAUSE_MAX_S)
 
     def attempts(self, node: str) -> int:
         """Number of restarts in a row."""

@@ -24,6 +24,8 @@ from __future__ import annotations
 
 import random as random_module
 
+from tracker_raft.backoff import backoff_s
+
 
 class Breaker:
     """Circuit breaker of one endpoint. Not thread-safe: its owner holds a lock."""
@@ -34,9 +36,13 @@ class Breaker:
         self.open_max_s = open_max_s
         self.retry_at: float | None = None
         """None while closed; else the time from which one probe is allowed."""
-        self._open_s = open_min_s
+        self._failed_probes = 0
         self._failures = 0
         self._probing = False
+
+    @property
+    def _open_s(self) -> float:
+        return backoff_s(self._failed_probes, self.open_min_s, self.open_max_s)
 
     def admits(self, now: float) -> bool:
         """Whether an attempt is allowed: closed, or half-open without a probe in progress."""
@@ -55,7 +61,7 @@ class Breaker:
     def succeeded(self) -> None:
         """Any reply closes the breaker."""
         self.retry_at = None
-        self._open_s = self.open_min_s
+        self._failed_probes = 0
         self._failures = 0
         self._probing = False
 
@@ -67,7 +73,7 @@ class Breaker:
             if self._failures >= self.failures_max:
                 self.retry_at = now + self._open_s
         elif probe:
-            self._open_s = min(self._open_s * 2, self.open_max_s)
+            self._failed_probes += 1
             self.retry_at = now + self._open_s
 
     def abandoned(self, probe: bool) -> None:
@@ -96,11 +102,12 @@ class JitteredBackoff:
     """
 
     def __init__(self, min_s: float, max_s: float, random: random_module.Random) -> None:
-        self._bound_s = min_s
+        self._retries = 0
+        self._min_s = min_s
         self._max_s = max_s
         self._random = random
 
     def next_s(self) -> float:
-        bound_s = min(self._bound_s, self._max_s)
-        self._bound_s = bound_s * 2
+        bound_s = backoff_s(self._retries, self._min_s, self._max_s)
+        self._retries += 1
         return self._random.uniform(0.0, bound_s)

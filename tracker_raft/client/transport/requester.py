@@ -48,6 +48,7 @@ from hashlib import sha256
 from weakref import WeakSet
 
 from tracker_raft import wire
+from tracker_raft.backoff import backoff_s
 from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call, Reply
 from tracker_raft.client.transport.connection import ConnectionPool, TrackerConnection
@@ -81,7 +82,7 @@ SECRET_BYTES = 32
 LAST_ATTEMPT_S = 0.05
 """No attempt of a write starts with less time than this, unless an earlier one may have run. A
 write sent too late for a reply would turn "it did not happen" into "unknown"."""
-SILENCE_DOUBLINGS_MAX = 6
+SILENCE_FACTOR_MAX = 64
 RENEWALS_MAX = 3
 """Renewals of the certificate for one call: the authorities may change again meanwhile."""
 NOTICE_S = 2.0
@@ -344,7 +345,7 @@ class Requester:
         """After this silence a tracker is probably not alive. Doubles with each silent attempt, in
         case all trackers are slow."""
         silence_s = call.silence_s or self._config.silence_s
-        return silence_s * 2.0 ** min(call.silences, SILENCE_DOUBLINGS_MAX)
+        return backoff_s(call.silences, silence_s, silence_s * SILENCE_FACTOR_MAX)
 
     def _request(self, connection: TrackerConnection, call: Call) -> wire.Message:
         try:
