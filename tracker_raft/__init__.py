@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from tracker_raft.client import Page as Page
     from tracker_raft.client import PartClaim as PartClaim
     from tracker_raft.client import PeerPage as PeerPage
+    from tracker_raft.client import PeerPage as Swarm  # noqa: F401 deprecated
     from tracker_raft.client import Placement as Placement
     from tracker_raft.client import Published as Published
     from tracker_raft.client import Quota as Quota
@@ -122,6 +123,7 @@ else:
             "FileRecord Level NamespaceRole NewFile PeerRecord RequestState RolloutState "
             "RotateMode",
         },
+        renamed={"Swarm": "PeerPage"},
     )
 
 __version__ = SOFTWARE

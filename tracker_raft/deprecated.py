@@ -47,7 +47,7 @@ def keywords(**successors: str | None) -> Callable[[_Callable], _Callable]:
 
         @functools.wraps(function)
         def call(*args: Any, **given: Any) -> Any:
-            for old in successors.keys() & given.keys():
+            for old in successors.keys() & given.keys() if given else ():
                 new, value = successors[old], given.pop(old)
                 warn(f"{target.__name__}({old}=)", new and f"{new}=")
                 if new is not None:

@@ -135,6 +135,7 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
     Remove NAME with all its versions, or one version of it (NAME@vN).
 
     Their tags are removed too. Peers that have the content can still serve it by its content id.
+    A name that is bound to an origin and not yet published is unbound.
 
     \b
     Example:

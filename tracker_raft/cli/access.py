@@ -137,7 +137,9 @@ def invite(
 @click.argument("line", envvar="P2P_JOIN", metavar="LINE|-", default="")
 @click.option("--name", help="Your name in the cluster. Default: user and host.")
 @click.option(
-    "--replace", is_flag=True, help="Join also if this user has a certificate, and replace it."
+    "--replace",
+    is_flag=True,
+    help="Replace this user's certificate: for another cluster or role, or after a revocation.",
 )
 def join(line: str, name: str | None, replace: bool) -> None:
     if line == "-":
@@ -246,7 +248,7 @@ def _line_row(one: OpenJoinLine) -> tuple[str, ...]:
     "--invited",
     is_flag=True,
     help="Also those who joined with a join line that the user made or used, their guests, and so "
-    "on.",
+    "on. Trackers stay, and so do you.",
 )
 @click.option("--force", is_flag=True, help="Revoke several keys. Without this option, list them.")
 @tracker_options

@@ -28,7 +28,7 @@ from tracker_raft.output.units import duration
       p2p-cluster audit --json > audit.json
     """,
 )
-@click.option("--user", default="", help="Only this name, or this start of a key id.")
+@click.option("--user", default="", help="Only this name, or 8 or more digits of a key id.")
 @click.option("--name", "prefix", default="", metavar="PREFIX", help="Only names that begin so.")
 @click.option(
     "--since", "within_s", type=Duration(), metavar="TIME", help="Only the last 90s, 15m, 2h or 7d."

@@ -50,6 +50,8 @@ EXIT_INTERRUPTED = 130
 
 OF_NAMES = frozenset({"get", "peers", "place", "preheat", "rm", "share", "tag", "untag"})
 """Commands that take a published name."""
+CLUSTER_MEANT = f"{__name__}.cluster"
+"""Key of click's ``meta``: the settings of the cluster that the command has selected."""
 
 
 class Guarded(click.Group):
@@ -77,12 +79,13 @@ class Guarded(click.Group):
                 _report(error, ctx)
             ctx.exit(EXIT_FAILED)
         except (P2PError, OSError) as error:
-            _report(error, ctx, self._hint(error, ctx.invoked_subcommand))
+            _report(error, ctx, "" if JSON_WANTED in ctx.meta else self._hint(error, ctx))
             ctx.exit(exit_status(error))
         return result
 
-    def _hint(self, error: Exception, command: str | None) -> str:
+    def _hint(self, error: Exception, ctx: click.Context) -> str:
         """A sentence that names a helpful command of this group; empty if there is none."""
+        command = ctx.invoked_subcommand
         if (
             isinstance(error, Forbidden)
             and command is not None

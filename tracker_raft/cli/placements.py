@@ -12,6 +12,7 @@ from tracker_raft.cli.access import Duration
 from tracker_raft.cli.common import APP, check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Placement, TrackerClient
+from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, size
@@ -49,7 +50,7 @@ def checked_reference(ctx: click.Context, param: click.Parameter, value: str) ->
 
 def _selector(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) -> str:
     try:
-        return join_labels(parse_labels(",".join(value)))
+        return join_labels(parse_labels(",".join(value))) if value else OMITTED
     except BadRequest as error:
         raise click.BadParameter(str(error)) from None
 
@@ -85,7 +86,7 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
     """,
 )
 @reference_argument
-@on_option("Only hosts with all these labels. Default: all hosts.")
+@on_option("Only hosts with all these labels. Repeatable. Default: all hosts.")
 @copies_option
 @trackers_option
 @json_option
@@ -105,7 +106,7 @@ def place(name: str, on: str, copies: int | str, trackers: str | None, as_json: 
     """,
 )
 @reference_argument
-@on_option("Only hosts with all these labels. Default: all hosts.")
+@on_option("Only hosts with all these labels. Repeatable. Default: all hosts.")
 @copies_option
 @click.option(
     "--for",

@@ -1,4 +1,4 @@
-"""A program's commands: imported on demand, listed by task, and suggested for a wrong name."""
+"""A program's commands: imported on demand, listed by task, and helpful about wrong input."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from typing import Final
 
 import click
 
-from tracker_raft.cli.common import APP, Guarded
+from tracker_raft.cli.common import APP, CLUSTER_MEANT, OF_NAMES, Guarded
+from tracker_raft.cli.typed import Typed, check_typed
+from tracker_raft.errors import NotFound
+from tracker_raft.system.streams import as_text
 
 
 class Task(StrEnum):
@@ -52,6 +55,7 @@ _NOTES: Final = {
     "tag NAME@vN TAG": "That points TAG at version N, and hosts that follow NAME@TAG fetch it. "
     f"'{APP} ls NAME --versions' lists the versions."
 }
+_TYPED: Final = f"{__name__}.typed"
 
 
 class Commands(MutableMapping[str, click.Command]):
@@ -114,7 +118,26 @@ class Program(Guarded):
         name = args[0]
         if name not in self.commands and not name.startswith("-") and not ctx.resilient_parsing:
             ctx.fail(f"No such command {name!r}. {self._suggestion(name.lower())}".rstrip())
-        return super().resolve_command(ctx, args)
+        found, command, rest = super().resolve_command(ctx, args)
+        if command is not None and not ctx.resilient_parsing:
+            ctx.meta[_TYPED] = check_typed(ctx, command, rest)
+        return found, command, rest
+
+    def _hint(self, error: Exception, ctx: click.Context) -> str:
+        typed: Typed = ctx.meta.get(_TYPED, {})
+        names = [words[0] for one, words in typed.items() if isinstance(one, click.Argument)]
+        if (
+            isinstance(error, NotFound)
+            and ctx.invoked_subcommand in OF_NAMES - {"share"}  # whose argument is a path
+            and CLUSTER_MEANT in ctx.meta
+            and names
+        ):
+            from tracker_raft.cli.near_names import near_names  # a tracker holds no client
+
+            name, at, version = as_text(names[0]).partition("@")
+            if near := near_names(ctx.meta[CLUSTER_MEANT], name):
+                return f". Did you mean {' or '.join(repr(one + at + version) for one in near)}?"
+        return super()._hint(error, ctx)
 
     def _suggestion(self, word: str) -> str:
         lines = {

@@ -53,6 +53,8 @@ SECONDS = click.IntRange(0, UNSEEDED_MAX_MS // 1000)
     metavar="S",
     help="Remove untagged versions that no peer has served for S seconds; 0: never.",
 )
+@click.option("--unsourced-after", type=SECONDS, hidden=True)
+@click.option("--remove-unsourced-after", type=SECONDS, hidden=True)
 @trackers_option
 @json_option
 def retention(
@@ -60,6 +62,8 @@ def retention(
     no_versions: bool,
     unseeded_after_s: int | None,
     remove_unseeded_after_s: int | None,
+    unsourced_after: int | None,
+    remove_unsourced_after: int | None,
     trackers: str | None,
     as_json: bool,
 ) -> None:
@@ -67,8 +71,10 @@ def retention(
         raise click.UsageError("--versions and --no-versions cannot be combined")
     wanted = {
         "versions_kept": 0 if no_versions else versions,
-        "unseeded_after_s": unseeded_after_s,
-        "remove_unseeded_after_s": remove_unseeded_after_s,
+        "unseeded_after_s": _either("--unseeded-after", unseeded_after_s, unsourced_after),
+        "remove_unseeded_after_s": _either(
+            "--remove-unseeded-after", remove_unseeded_after_s, remove_unsourced_after
+        ),
     }
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         if all(value is None for value in wanted.values()):
@@ -76,12 +82,27 @@ def retention(
         else:
             kept = client.set_retention(**wanted)
     if as_json:
-        emit_json(asdict(kept))
+        policy = asdict(kept)  # older scripts read the keys under their former names
+        emit_json(policy | {_former(key): value for key, value in policy.items()})
         return
     most = f"the newest {kept.versions_kept} of each name, and tagged ones"
     echo(f"versions  {most if kept.versions_kept else f'up to {VERSIONS_KEPT_MAX} of each name'}")
     echo(f"unseeded  shown {_after(kept.unseeded_after_s)}")
     echo(f"unseeded  removed {_after(kept.remove_unseeded_after_s)}")
+
+
+def _former(name: str) -> str:
+    return name.replace("unseeded", "unsourced")
+
+
+def _either(option: str, value: int | None, former: int | None) -> int | None:
+    """The value of ``option``, given under its present or its former name."""
+    if former is None:
+        return value
+    if value is not None:
+        raise click.UsageError(f"{_former(option)} is the former name of {option}; give only one")
+    echo(f"warning: {_former(option)} is deprecated; use {option}", err=True)
+    return former
 
 
 def _after(seconds: float) -> str:

@@ -55,7 +55,11 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
 @reference_argument
 @click.option("--wait", "waits", is_flag=True, help="End when all have it, or when that cannot be.")
 @click.option(
-    "--timeout", "timeout_s", type=Duration(), metavar="TIME", help="With --wait: fail after this."
+    "--timeout",
+    "timeout_s",
+    type=Duration(),
+    metavar="TIME",
+    help="With --wait: fail after 90s, 15m, 2h or 7d.",
 )
 @trackers_option
 @json_option

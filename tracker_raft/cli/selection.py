@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from tracker_raft.cli.common import error_text, given_path
+from tracker_raft.cli.common import CLUSTER_MEANT, error_text, given_path
 from tracker_raft.cluster.state import LAYOUT_NAME, Layout, write_whole
 from tracker_raft.errors import (
     BadRequest,
@@ -103,6 +103,13 @@ def cluster_meant(trackers: str | None, data_dir: Path | None = None) -> Setting
     given identity; the cluster last started or joined here. Invalid addresses are ignored with a
     warning. Raises :class:`click.UsageError` if there is none.
     """
+    settings = _select(trackers, data_dir)
+    if context := click.get_current_context(silent=True):
+        context.meta[CLUSTER_MEANT] = settings
+    return settings
+
+
+def _select(trackers: str | None, data_dir: Path | None) -> Settings:
     if data_dir is not None:
         require_one_cluster(data_dir)
         directory = data_dir.expanduser().absolute()

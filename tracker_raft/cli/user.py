@@ -12,6 +12,7 @@ from tracker_raft.cli.access import ID_CHARS, certs, revoke
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.client import Quota, QuotaUse, TrackerClient, UserState
+from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.client.calls.users import keys_of
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import print_table
@@ -127,7 +128,7 @@ def quota(
         if not change:
             return client.quota(key)
         limits = {"names": names, "size": size, "sessions": sessions, "requests_s": requests_s}
-        return client.set_quota(key, **limits)
+        return client.set_quota(key or OMITTED, **limits)
 
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
         keys = [one.key for one in keys_of(who, list(client.certificates()))] if who else [""]

@@ -56,4 +56,5 @@ else:
             "tracker_client": "TrackerClient",
             "calls.watch": "Watch",
         },
+        renamed={"Swarm": "PeerPage"},
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from tracker_raft import deprecated
 from tracker_raft.protocol.commands import (
     AccessRole,
     AgentState,
@@ -35,6 +36,9 @@ class Tagged:
     changed: bool
 
 
+@deprecated.keywords(
+    unsourced_after_s="unseeded_after_s", remove_unsourced_after_s="remove_unseeded_after_s"
+)
 @dataclass(frozen=True, slots=True)
 class RetentionPolicy:
     """Which versions the cluster keeps, and for how long."""
@@ -45,6 +49,11 @@ class RetentionPolicy:
     """Records report versions that no peer has served for this long; 0: never."""
     remove_unseeded_after_s: float = 0.0
     """Versions without a tag are removed after this time without a peer; 0: never."""
+
+    unsourced_after_s = deprecated.attribute("unsourced_after_s", "unseeded_after_s")
+    remove_unsourced_after_s = deprecated.attribute(
+        "remove_unsourced_after_s", "remove_unseeded_after_s"
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,7 @@ configured one). Besides the errors in its own description it may raise:
   its reply was lost. A read shows which.
 * :class:`~tracker_raft.errors.LocalError`: the client is closed.
 
-``requester.py`` describes failover and retries.
+:mod:`tracker_raft.client.transport.requester` describes failover and retries.
 """
 
 from __future__ import annotations
@@ -307,7 +307,7 @@ class TrackerClient(
     ) -> int:
         """Remove ``peer`` from the swarm of ``content``, or from all; returns the number of
         swarms."""
-        operation = commands.Leave(peer, content_bytes(content) if content else b"")
+        operation = commands.Leave(peer, b"" if content == b"" else content_bytes(content))
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: count_of(body, "left"))
 

@@ -21,6 +21,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, ParamSpec, Self, TypeVar
 
+from tracker_raft import deprecated
 from tracker_raft.client.calls.membership import CHANGE_S
 from tracker_raft.cluster import growth, ports, status
 from tracker_raft.cluster.launch import (
@@ -72,6 +73,12 @@ def _timeout_s_too(function: Callable[_P, _R]) -> Callable[_P, _R]:
     return call
 
 
+def _directory(data_dir: Path | str) -> Path:
+    if data_dir == "":
+        raise BadRequest("data_dir is empty; the current directory is '.'")
+    return Path(data_dir).expanduser().absolute()
+
+
 class Cluster:
     """The tracker processes of one data directory. Made by :meth:`up` or :meth:`attach`.
 
@@ -80,8 +87,19 @@ class Cluster:
     ``status`` may be called at any time. In a forked child, leaving the block stops nothing.
     """
 
-    def __init__(self, group: NodeGroup, temporary: TemporaryDirectory | None = None) -> None:
+    def __init__(
+        self,
+        group: NodeGroup | None = None,
+        temporary: TemporaryDirectory | None = None,
+        *,
+        crew: NodeGroup | None = None,
+    ) -> None:
         """Use :meth:`up` or :meth:`attach`; this starts nothing."""
+        if crew is not None:
+            deprecated.warn("Cluster(crew=)", "group=")
+            group = crew
+        if group is None:
+            raise TypeError("use Cluster.up() or Cluster.attach() to make a Cluster")
         self._group = group
         self._processes = group.processes
         self._temporary = temporary
@@ -136,7 +154,7 @@ class Cluster:
         )
         until = time.monotonic() + deadline_s
         if data_dir is not None:
-            directory = Path(data_dir).expanduser().absolute()
+            directory = _directory(data_dir)
             return cls(bring_up(directory, nodes, base_port, until, launch))
         if detach:
             raise BadRequest(
@@ -157,7 +175,7 @@ class Cluster:
         Raises :class:`NotFound` if there is none, :class:`Damaged` if its description is corrupt,
         :class:`LocalError` if it belongs to another user or other users may write to it.
         """
-        directory = Path(data_dir).expanduser().absolute()
+        directory = _directory(data_dir)
         require_own_directory(directory)
         layout = Layout.load(directory)
         if layout is None:

@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from tracker_raft import deprecated
 from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, read_reply
+from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.results import (
     AgentRecord,
@@ -45,7 +47,7 @@ class PlacementCalls:
     def place(
         self,
         name: str,
-        on: str = "",
+        on: str = OMITTED,
         copies: int | None = None,
         ttl_s: float | None = None,
         *,
@@ -54,15 +56,19 @@ class PlacementCalls:
         """Make the agents that match ``on`` have ``name``, now and after each new version.
 
         ``name``: as in ``models/a``, ``models/a@stable`` or ``models/a@v3``. ``on``: labels that an
-        agent must have, as in ``gpu=h200,zone=a``; empty: all agents. ``copies``: on so many of
-        them; None: on all. ``ttl_s``: the placement ends after this time; None: never. Replaces one
-        of the same name on the same agents. Raises :class:`NotFound` if nothing has this name, and
-        :class:`Conflict` if that one has no end and this one would.
+        agent must have, as in ``gpu=h200,zone=a``; omit it for all agents. ``copies``: on so many
+        of them; None: on all. ``ttl_s``: the placement ends after this time; None: never. Replaces
+        one of the same name on the same agents. Raises :class:`NotFound` if nothing has this name,
+        and :class:`Conflict` if that one has no end and this one would.
         """
         ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
         if copies == 0:
             raise BadRequest("copies is 0, expected 1 or more, or None for all agents")
-        operation = commands.AddPlacement(name, _ordered(on), copies or 0, ttl_ms)
+        if on == "" and on is not OMITTED:  # release 0.2.0 documents it as all agents
+            deprecated.warn('place(on=""), which means all agents,', "place() without on=")
+            on = OMITTED
+        selector = _ordered(narrowing("on", on, "for all agents"))
+        operation = commands.AddPlacement(name, selector, copies or 0, ttl_ms)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(
             operation,
@@ -70,12 +76,19 @@ class PlacementCalls:
             lambda body: _placement({**body["placement"], "hosts": body["hosts"]}),
         )
 
-    def unplace(self, name: str, on: str = "", *, deadline_s: float | None = None) -> None:
+    def unplace(self, name: str, on: str = OMITTED, *, deadline_s: float | None = None) -> None:
         """End the placements of ``name``, or with ``on`` the one with this selector.
 
         Agents may then remove it when they need room. Raises :class:`NotFound` if there is none.
+        An empty ``on`` is the selector of a placement on all agents. Trackers cannot end that one
+        alone, so it raises :class:`BadRequest` if ``name`` has placements with labels.
         """
-        self.call(commands.EndPlacement(name, _ordered(on)), deadline_s=deadline_s)
+        if on == "" and on is not OMITTED:
+            placed = self.placements(name.partition("@")[0], deadline_s=deadline_s)
+            if not any(one.name == name and one.on for one in placed):
+                on = OMITTED
+        selector = _ordered(narrowing("on", on, f"to end all placements of {name!r}"))
+        self.call(commands.EndPlacement(name, selector), deadline_s=deadline_s)
 
     def placements(
         self, prefix: str = "", *, deadline_s: float | None = None

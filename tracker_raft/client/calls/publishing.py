@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from tracker_raft import deprecated
 from tracker_raft.client.calls.decode import flag_of, read_reply
 from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply
@@ -34,14 +35,19 @@ class PublishingCalls:
         piece_bytes: int,
         replace: bool = False,
         deadline_s: float | None = None,
+        owner: str = "",
+        group: str = "",
     ) -> Published:
         """Bind ``name`` to ``content``. Idempotent.
 
         ``size``: bytes of all files together. Raises :class:`Conflict` if the name is bound to
         other content and ``replace`` is not set, :class:`LimitReached` if the tracker is full.
+        ``owner`` and ``group`` are deprecated: the record shows them, and they grant nothing.
         """
+        if owner or group:
+            deprecated.warn("publish(owner=, group=)", "a namespace")
         operation = commands.Publish(
-            name, content_bytes(content), size, manifest_bytes, piece_bytes, replace=replace
+            name, content_bytes(content), size, manifest_bytes, piece_bytes, owner, group, replace
         )
         reply = self._write(operation, deadline_s)
 

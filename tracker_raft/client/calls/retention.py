@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from tracker_raft import deprecated
 from tracker_raft.client.calls.decode import count_of, files_of, flag_of, milliseconds, read_reply
 from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply
@@ -79,6 +80,9 @@ class RetentionCalls:
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return read_reply(operation, reply, _policy_of)
 
+    @deprecated.keywords(
+        unsourced_after_s="unseeded_after_s", remove_unsourced_after_s="remove_unseeded_after_s"
+    )
     def set_retention(
         self,
         *,

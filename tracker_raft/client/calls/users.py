@@ -12,6 +12,7 @@ from typing import Any
 from tracker_raft.client.calls.access import AccessCalls
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.namespaces import NamespaceCalls
+from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.results import KeyState, NamespaceState, Quota, QuotaUse, UserState
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import commands
@@ -77,7 +78,7 @@ class UserCalls(AccessCalls, NamespaceCalls):
 
     def set_quota(
         self,
-        key: str = "",
+        key: str = OMITTED,
         *,
         names: int | None = None,
         size: int | None = None,
@@ -91,6 +92,7 @@ class UserCalls(AccessCalls, NamespaceCalls):
         0: no limit. -1: no own quota. None: unchanged. :class:`~tracker_raft.client.results.Quota`
         describes the limits.
         """
+        key = narrowing("key", key, "to set the common quota")
         operation = commands.SetQuota(key, names, size, sessions, requests_s)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _quota_of)
 

@@ -1,0 +1,56 @@
+"""Checks of a command line as it was typed, for all commands at once."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from typing import Final
+
+import click
+
+from tracker_raft.system.user_dirs import APP
+
+_MAY_BE_EMPTY: Final = frozenset({"prefix", "--zone", "--message"})
+"""The argument PREFIX of commands that only list, and options whose text selects nothing."""
+
+Typed = dict[click.Parameter, list[str]]
+
+
+def check_typed(parent: click.Context, command: click.Command, args: list[str]) -> Typed:
+    """What was typed for each parameter of ``command``, before defaults and conversions.
+
+    An empty value is a usage error. It usually comes from an unset shell variable, and would mean
+    the default, which is often "all".
+    """
+    ctx = click.Context(command, parent, command.name, **command.context_settings)
+    try:
+        values, rest, _ = command.make_parser(ctx).parse_args([*args])
+    except click.UsageError:
+        return {}  # click reports it when it parses the line itself
+    if (asks := command.get_help_option(ctx)) and values.get(str(asks.name)) is True:
+        return {}
+    typed: Typed = {}
+    for one in command.params:
+        value = values.get(str(one.name))
+        words = [*value] if isinstance(value, list | tuple) else [value]
+        if words := [word for word in words if isinstance(word, str)]:
+            typed[one] = words
+        if "" in words and one.opts[0] not in _MAY_BE_EMPTY:
+            one.handle_parse_result(ctx, values, [])  # its own check may have a better message
+            advice = "" if one.required else "; omit it to use the default"
+            raise click.BadParameter(f"it is empty{advice}", ctx, one)
+    if isinstance(command, click.Group) and rest and (inner := command.get_command(ctx, rest[0])):
+        return check_typed(ctx, inner, rest[1:])
+    if command.name == "publish":
+        _check_publishes_no_path(ctx, {str(one.name): words[0] for one, words in typed.items()})
+    return typed
+
+
+def _check_publishes_no_path(ctx: click.Context, typed: dict[str, str]) -> None:
+    """What other tools call ``publish`` is ``share`` here."""
+    name = typed.get("name", "")
+    if "url" not in typed and (os.path.lexists(name) or name.startswith(("/", "./", "../"))):
+        ctx.fail(
+            f"'publish' binds a name to a URL, with --origin. To publish files of this machine: "
+            f"{APP} share {shlex.quote(name)}"
+        )
