@@ -6,10 +6,8 @@ import re
 from functools import cache
 from pathlib import Path
 
-import click
+import cli_page
 import pytest
-
-from peer.cli.group import main
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = sorted(
@@ -81,42 +79,6 @@ def test_every_page_is_in_the_list() -> None:
     assert {page for page in PAGES if page != "docs/README.md"} <= listed
 
 
-# -- the command line ------------------------------------------------------------------------------
-
-COMMON = text("docs/cli.md").split("## Common options\n", 1)[1].split("\n## ", 1)[0]
-
-
-def options(part: str) -> list[str]:
-    """The options in the first column of the tables of a section."""
-    rows = re.findall(r"^\| (`-.+?`) \|", part, re.MULTILINE)
-    return [name for row in rows for name in re.findall(r"(?<![\w-])--?[a-z][a-z0-9-]*", row)]
-
-
-def documented() -> dict[str, str]:
-    """The section of each command."""
-    sections = re.split(r"^### ", text("docs/cli.md"), flags=re.MULTILINE)[1:]
-    parted = (section.partition("\n") for section in sections)
-    return {name: re.split(r"^## ", body, flags=re.MULTILINE)[0] for name, _, body in parted}
-
-
-def test_every_command_is_documented() -> None:
-    """Broken: a new command that no page mentions, or a page that tells of one that is gone."""
-    assert sorted(documented()) == sorted(main.commands)
-
-
-@pytest.mark.parametrize("name", sorted(main.commands))
-def test_a_command_has_the_documented_options(name: str) -> None:
+def test_the_page_of_the_command_line_is_current() -> None:
     """Broken: the page lists an option that ``--help`` does not have, or the other way round."""
-    command, section = main.commands[name], documented()[name]
-    context = click.Context(command, info_name=name)
-    arguments = [piece for piece in command.collect_usage_pieces(context) if piece != "[OPTIONS]"]
-    assert f"`{' '.join(('p2p-cluster', name, *arguments))}`" in section
-    common = re.findall(r"`(--[\w-]+)`", section.partition("\nCommon options: ")[2])
-    assert set(common) <= set(options(COMMON))
-    known = [
-        spelling
-        for parameter in command.params
-        if isinstance(parameter, click.Option) and not parameter.hidden
-        for spelling in (*parameter.opts, *parameter.secondary_opts)
-    ]
-    assert sorted(options(section) + common) == sorted(known)
+    assert text("docs/cli.md") == cli_page.page(), f"docs/cli.md is stale: run {cli_page.COMMAND}"
