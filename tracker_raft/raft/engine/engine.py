@@ -10,6 +10,7 @@ The library never campaigns by itself: :meth:`Engine.campaign` lets it.
 from __future__ import annotations
 
 import math
+import time
 import zlib
 from collections.abc import Callable, Collection
 from enum import Enum
@@ -114,6 +115,11 @@ class _EngineTransport(Transport):  # type: ignore[misc]  # the library is untyp
 
     def send(self, node: EngineNode, message: Message) -> bool:
         return self._send(node.id, message)
+
+
+# The library reads CLOCK_MONOTONIC_RAW, which drifts from the event loop's clock. Deadlines pass
+# between the two, so both must read the same clock. Only the engine's instance is changed.
+syncobj.monotonicTime = time.monotonic
 
 
 class Engine(LogMotion):

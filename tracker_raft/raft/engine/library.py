@@ -9,7 +9,6 @@ globals of that instance are replaced. They are set once, so engines may be made
 from __future__ import annotations
 
 import importlib.util
-import time
 from typing import Any, NoReturn
 
 
@@ -52,9 +51,6 @@ def _load() -> Any:
         createJournal=lambda journal: journal,  # ``journalFile`` holds the journal itself
         createPoller=lambda _: _NoPoller(),
         globalDnsResolver=_NoResolver,
-        # The library reads CLOCK_MONOTONIC_RAW, which drifts from the event loop's clock. Deadlines
-        # pass between the two, so both must read the same clock.
-        monotonicTime=time.monotonic,
     )
     return module
 
