@@ -25,11 +25,20 @@ from tracker_raft.protocol.commands import (
     parse_content_hex,
 )
 from tracker_raft.protocol.origins import READERS, READERS_MAX
+from tracker_raft.system.streams import as_text
 
 
 def _check_digest(text: str) -> None:
     if parse_content_hex(text) is None:
         raise BadRequest(f"{text!a}: expected 64 hexadecimal digits in lower case")
+
+
+def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
+    from peer.origin.urls import encoded_url
+
+    url = encoded_url(as_text(typed))
+    checked(check_new_url)(context, parameter, url)
+    return url
 
 
 @click.command(
@@ -44,6 +53,7 @@ def _check_digest(text: str) -> None:
     Examples:
       p2p-cluster publish models/a --origin https://example.org/a.bin --sha256 5e8f...
       p2p-cluster publish data/set --origin s3://bucket/set/ --rate 200M
+      p2p-cluster publish models/b --origin hf://org/model@v1.0
     """,
 )
 @click.argument("name", callback=checked(check_no_path, check_new_name))
@@ -52,9 +62,9 @@ def _check_digest(text: str) -> None:
     "url",
     required=True,
     metavar="URL",
-    callback=checked(check_new_url),
-    help="https://, http://, file://, s3:// and others. Without credentials: each machine uses its "
-    "own.",
+    callback=_url,
+    help="https://, http://, file://, hf://, s3://, gs://, abfs:// and others. Without "
+    "credentials: each machine uses its own.",
 )
 @click.option(
     "--sha256",

@@ -7,8 +7,12 @@ reading it.
 * :mod:`fetching`: one fetch of a bound name, from the description to the manifest. Read it first.
 * :mod:`work`: the part of one download in that: learns what others read, and reads itself.
 * :mod:`draft`: the manifest of a content whose hashes are still being found out. Pure.
-* :mod:`reading`: reads the parts that this peer has claimed.
-* :mod:`files`: what every kind of origin offers; :mod:`http`, :mod:`local`, :mod:`others`: the
-  kinds; :mod:`opening`: chooses one, and refuses what this machine does not allow.
+* :mod:`reading`: reads the parts that this peer has claimed; :mod:`claims`: keeps the claims;
+  :mod:`checking`: compares complete files with their SHA-256.
+* :mod:`files`: what every kind of origin offers; :mod:`http`, :mod:`hub`, :mod:`local`, :mod:`s3`,
+  :mod:`others`: the kinds; :mod:`opening`: chooses one, and refuses what this machine does not
+  allow; :mod:`urls`: their spelling.
+* :mod:`session`: HTTP requests; :mod:`connections`: pools, proxies and the address guard;
+  :mod:`credentials`: passwords and tokens of this user.
 * :mod:`lingering`: goes on serving a draft to those that are not done.
 """

@@ -4,6 +4,8 @@ A *draft* is an ordinary manifest with a stand-in for each hash, made of the pat
 its file. So peers that see the same files at an origin make the same draft, and a changed file
 makes another one. Its content id names the swarm in which they exchange pieces, with the protocol
 that they use for every content. Nobody mistakes a draft for a content: no bytes have such a hash.
+If the SHA-256 of a file is known, the stand-in is made of that instead, so that peers without
+access to the origin can check the file too.
 
 :class:`Draft` is that manifest with the hashes known so far. A piece without one matches no bytes.
 """
@@ -28,6 +30,8 @@ PART_BYTES_MAX: Final = 64 * MIB
 """Larger only if there would be more than ``PARTS_MAX``."""
 PARTS_WANTED: Final = 64
 """So many peers can read at a time, and a dead one holds up little."""
+_HAS_DIGEST: Final = b"\0sha256\0"
+"""Begins a stand-in whose other 24 bytes are the first ones of the file's SHA-256."""
 
 
 def draft_of(files: Sequence[OriginFile]) -> Manifest:
@@ -44,7 +48,22 @@ def draft_of(files: Sequence[OriginFile]) -> Manifest:
 
 def _stand_ins(file: OriginFile, piece_bytes: int) -> bytes:
     text = f"draft\0{file.path}\0{file.size}\0{file.version}"
-    return hashlib.sha256(text.encode()).digest() * -(-file.size // piece_bytes)
+    one = _of_digest(file.sha256) if file.sha256 else hashlib.sha256(text.encode()).digest()
+    return one * -(-file.size // piece_bytes)
+
+
+def _of_digest(sha256: bytes) -> bytes:
+    return (_HAS_DIGEST + sha256)[:HASH_BYTES]
+
+
+def has_digest(entry: FileEntry) -> bool:
+    """Whether the SHA-256 of this file of a draft is known."""
+    return entry.hashes.startswith(_HAS_DIGEST)
+
+
+def matches_digest(entry: FileEntry, sha256: bytes) -> bool:
+    """Whether a file that :func:`has_digest` should have this one."""
+    return entry.hashes.startswith(_of_digest(sha256))
 
 
 def part_pieces_for(size: int, pieces: int, piece_bytes: int) -> int:

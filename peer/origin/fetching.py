@@ -16,15 +16,15 @@ If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times.
 
 from __future__ import annotations
 
-import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Final, Protocol
 
 from peer.content.manifest import Kind, Manifest, content_id
 from peer.download.downloader import Download
+from peer.origin.claims import LISTING_S, ClaimHolder
 from peer.origin.draft import draft_of, part_pieces_for
 from peer.origin.files import Origin, OriginChanged, OriginError, describe_all, reason_of
 from peer.origin.interfaces import OriginTrackers
@@ -137,15 +137,19 @@ class BoundFetch:
         return state, encoded if encoded and content_id(encoded) == state.draft else b""
 
     def _describe(self, state: OriginState, claim: PartClaim) -> bytes:
+        holder = ClaimHolder(self._trackers, self._peer, state, self._wait)
         try:
-            with self._renewing(claim), closing(open_origin(state.url, self._allowed)) as origin:
-                manifest = draft_of(describe_all(origin, self._wait))
+            with closing(holder), closing(open_origin(state.url, self._allowed)) as origin:
+                holder.hold(claim)
+                holder.alive(LISTING_S)
+                files = describe_all(origin, self._wait, holder.hold_fleet, state.sha256)
+                manifest = draft_of(files)
                 if state.sha256 and manifest.kind is not Kind.FILE:
                     raise OriginError(
                         f"{state.url} has {len(manifest.files)} files, and a SHA-256 is expected, "
                         f"which is that of one file"
                     )
-                has_ranges = origin.has_ranges
+                in_parts = origin.has_ranges and all(file.is_pinned for file in files)
         except P2PError as error:
             reason = "" if self._stopped() else reason_of(error)
             with suppress(P2PError):
@@ -162,7 +166,7 @@ class BoundFetch:
             size=manifest.size,
             pieces=pieces.count,
             part_pieces=part_pieces,
-            in_order=not has_ranges,
+            in_order=not in_parts,
         )
         return encoded
 
@@ -175,21 +179,3 @@ class BoundFetch:
                 return
             time.sleep(min(left_s, DESCRIBED_POLL_S))
         raise OriginError(f"stopped before it was known what {self._name} has")
-
-    @contextmanager
-    def _renewing(self, claim: PartClaim) -> Iterator[None]:
-        """Keep the claim: a long listing takes longer than a lease."""
-        done = threading.Event()
-
-        def renew() -> None:
-            while not done.wait(claim.lease_s / 3):
-                with suppress(P2PError):
-                    self._trackers.report_part(self._name, self._peer, claim)
-
-        thread = threading.Thread(target=renew, name="origin-renew", daemon=True)
-        thread.start()
-        try:
-            yield
-        finally:
-            done.set()
-            thread.join()

@@ -5,10 +5,11 @@ from __future__ import annotations
 import logging
 import random
 import re
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Protocol
 
+from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import LocalError, P2PError, Unavailable
 from tracker_raft.protocol.origins import REASON_BYTES_MAX
 
@@ -18,9 +19,11 @@ ATTEMPTS_MAX = 8
 """Interruptions in a row without a byte between them, after which a reader gives up."""
 TELL_AFTER = 3
 """Failures to describe an origin."""
+TELL_WAIT_S = 5.0
+"""A pause of this length that an origin asks for is logged."""
 PAUSE_MIN_S, PAUSE_MAX_S = 0.25, 30.0
 """Back-off between attempts, doubled each time, with jitter."""
-WAIT_MAX_S = 120.0
+WAIT_MAX_S = 3600.0
 """The longest pause that an origin may ask for."""
 
 _QUERY = re.compile(r"(?<=[^\s?])\?[^\s'\"<>]+")
@@ -40,6 +43,15 @@ class OriginChanged(OriginError):
     code = "origin_changed"
 
 
+class OriginRefused(OriginError):
+    """The origin denies access, or has no such file. Asking again does not help."""
+
+    def __init__(self, message: str, status: int = 0, headers: Mapping[str, str] | None = None):
+        super().__init__(message)
+        self.status, self.headers = status, headers or {}
+        """Of the HTTP reply, if there was one."""
+
+
 class Interrupted(Unavailable):
     """Reading broke off. It can go on where it stopped, after ``retry_after_s``."""
 
@@ -56,6 +68,17 @@ class OriginFile:
     version: str
     """Changes with the bytes: an ETag, or a time of modification. Empty: the origin gives none."""
     executable: bool = False
+    sha256: bytes = b""
+    """What the publisher or the origin says the file has; empty: not known. Every peer checks it,
+    so it takes the place of the version."""
+    place: str = ""
+    """Where this machine reads exactly this version, such as a URL with a commit. Only the kind of
+    origin that has described the file knows what it means."""
+
+    @property
+    def is_pinned(self) -> bool:
+        """Whether bytes of separate requests can be known to belong together."""
+        return bool(self.version or self.sha256 or not self.size)
 
 
 class Origin(Protocol):
@@ -92,10 +115,10 @@ Pause = Callable[[float], object]
 
 
 def read_all(
-    origin: Origin, file: OriginFile, start: int, end: int, pause: Pause
+    origin: Origin, file: OriginFile, start: int, end: int, pause: Pause, asked: Pause | None = None
 ) -> Iterator[bytes]:
-    """:meth:`Origin.read`, continued after interruptions. Raises :class:`OriginError` after
-    :data:`ATTEMPTS_MAX` of them without a byte."""
+    """:meth:`Origin.read` of a pinned file, continued after interruptions. Raises
+    :class:`OriginError` after :data:`ATTEMPTS_MAX` of them without a byte."""
     failures = 0
     while start < end:
         trouble = Interrupted("the connection ended early")
@@ -108,25 +131,60 @@ def read_all(
             trouble = error
         if start < end:
             failures += 1
-            back_off(failures, trouble, pause)
+            back_off(failures, trouble, pause, asked)
 
 
-def describe_all(origin: Origin, pause: Pause) -> Sequence[OriginFile]:
-    """:meth:`Origin.describe`, repeated after interruptions. Raises :class:`OriginError`."""
+def describe_all(
+    origin: Origin, pause: Pause, asked: Pause | None = None, sha256: bytes = b""
+) -> Sequence[OriginFile]:
+    """:meth:`Origin.describe`, repeated after interruptions. ``sha256``: what the publisher expects
+    of a single file. Raises :class:`OriginError`."""
     failures = 0
     while True:
         try:
-            return origin.describe()
+            files = origin.describe()
         except Interrupted as error:
             failures += 1
             if failures == TELL_AFTER:  # nothing else shows yet that somebody waits for the origin
                 _log.warning("%s; trying again", error)
-            back_off(failures, error, pause)
+            back_off(failures, error, pause, asked)
+        else:
+            is_one = [file.path for file in files] == [""]
+            return [replace(files[0], sha256=sha256)] if sha256 and is_one else files
 
 
-def back_off(failures: int, trouble: Interrupted, pause: Pause) -> None:
-    """Pause before the next attempt. Raises :class:`OriginError` if there is none."""
-    if failures >= ATTEMPTS_MAX or (trouble.retry_after_s or 0) > WAIT_MAX_S:
+def back_off(failures: int, trouble: Interrupted, pause: Pause, asked: Pause | None = None) -> None:
+    """Pause before the next attempt: by ``asked`` if the origin has set the time, else by
+    ``pause``. Raises :class:`OriginError` if there is no next attempt."""
+    asked_s = trouble.retry_after_s or 0
+    if asked_s > WAIT_MAX_S:
+        raise OriginError(
+            f"{trouble}, and asks for a pause of {asked_s:.0f} s, limit {WAIT_MAX_S:.0f} s; "
+            f"try again later"
+        ) from trouble
+    if failures >= ATTEMPTS_MAX:
         raise OriginError(f"{trouble}; given up after {failures} attempts") from trouble
-    own_s = min(PAUSE_MIN_S * 2 ** (failures - 1), PAUSE_MAX_S) * random.uniform(0.5, 1)
-    pause(max(own_s, trouble.retry_after_s or 0))
+    own_s = backoff_s(failures - 1, PAUSE_MIN_S, PAUSE_MAX_S) * random.uniform(0.5, 1)
+    if asked_s >= TELL_WAIT_S:
+        _log.warning("%s; waiting %.0f s, as it asks", trouble, asked_s)
+    (asked if asked and asked_s else pause)(max(own_s, asked_s))
+
+
+def without_markers(url: str, files: Sequence[OriginFile]) -> list[OriginFile]:
+    """The objects below a prefix without the empty ones that stand for folders: ``a/``,
+    ``a_$folder$``, and ``a`` beside ``a/b``. Raises :class:`OriginRefused` if none is left."""
+    folders = {file.path[: at.start()] for file in files for at in re.finditer("/", file.path)}
+
+    def is_marker(path: str) -> bool:
+        return not path or path.endswith(("/", "_$folder$")) or path in folders
+
+    found = [file for file in files if file.size or not is_marker(file.path)]
+    if not found:
+        raise OriginRefused(f"{url} has no files")
+    for file in found:
+        if not file.path or file.path.endswith("/") or file.path in folders:
+            raise OriginError(
+                f"{url}: {file.path or '/'!r} is both a folder and an object of {file.size} bytes, "
+                f"which no directory can hold; nothing was read"
+            )
+    return found

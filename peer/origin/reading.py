@@ -9,8 +9,9 @@ from contextlib import suppress
 from typing import Final
 
 from peer.content.pieces import HASH_BYTES, Span
+from peer.origin.claims import RENEWALS, ClaimHolder
 from peer.origin.draft import Draft
-from peer.origin.files import Origin, OriginFile, Pause, read_all
+from peer.origin.files import Interrupted, Origin, OriginChanged, OriginFile, back_off, read_all
 from peer.origin.interfaces import OriginTrackers, PieceTaker
 from peer.throttle import Throttle
 from tracker_raft.client import OriginState, PartClaim
@@ -21,8 +22,6 @@ REPORT_S: Final = 0.25
 REPORT_PIECES_MAX: Final = 64
 REPORT_SHARE: Final = 4
 """Reports take up to one part in so many of a reader's time, also with slow trackers."""
-RENEWALS: Final = 4
-"""In the time of a lease, also without a new piece."""
 
 
 class PieceStream:
@@ -33,32 +32,69 @@ class PieceStream:
     """
 
     def __init__(
-        self, origin: Origin, files: Mapping[str, OriginFile], pause: Pause, *, to_end: bool
+        self,
+        origin: Origin,
+        files: Mapping[str, OriginFile],
+        draft: Draft,
+        holder: ClaimHolder,
+        *,
+        to_end: bool,
     ) -> None:
-        self._origin, self._files, self._pause, self._to_end = origin, files, pause, to_end
-        self._place: tuple[str, int] | None = None
+        self._origin, self._files, self._draft = origin, files, draft
+        self._holder, self._to_end = holder, to_end
+        self._place: tuple[int, int] | None = None
+        """The file and offset of the next byte."""
         self._end = 0
         """Where the running request ends."""
         self._chunks: Iterator[bytes] = iter(())
         self._rest = b""
 
-    def piece(self, path: str, span: Span, end: int, moved: Callable[[int], None]) -> memoryview:
-        """The bytes of ``span`` in the file ``path``. ``end``: the end of the last piece of this
-        file that is wanted. ``moved`` gets the size of each chunk. Raises what :func:`read_all`
-        raises."""
-        if self._place != (path, span.offset) or span.offset >= self._end:
+    def piece(self, span: Span, end: int, moved: Callable[[int], None]) -> memoryview:
+        """The bytes of ``span``. ``end``: the end of the last piece of its file that is wanted.
+        ``moved`` gets the size of each chunk. Raises what :func:`read_all` raises."""
+        file = self._files[self._draft.files[span.file].path]
+        if not file.is_pinned:
+            return self._unpinned(file, span, moved)
+        if self._place != (span.file, span.offset) or span.offset >= self._end:
             self.close()
-            file = self._files[path]
             self._end = file.size if self._to_end else end
-            self._chunks = read_all(self._origin, file, span.offset, self._end, self._pause)
+            pauses = self._holder.pause, self._holder.hold_fleet
+            self._chunks = read_all(self._origin, file, span.offset, self._end, *pauses)
+        return self._next(span.file, span.offset, span.length, moved)
+
+    def _unpinned(self, file: OriginFile, span: Span, moved: Callable[[int], None]) -> memoryview:
+        """Without a version, only the bytes of one reply belong together. So each request begins
+        at the start of the file, and must repeat the pieces that were read before."""
+        size, failures = self._draft.piece_bytes, 0
+        while True:
+            if self._place is None or self._place[0] != span.file or self._place[1] > span.offset:
+                self.close()
+                self._chunks, self._place = self._origin.read(file, 0, file.size), (span.file, 0)
+            try:
+                for offset in range(self._place[1], span.offset, size):
+                    found = hashlib.sha256(self._next(span.file, offset, size, moved)).digest()
+                    known = self._draft.hash_of(span.file, offset // size)
+                    if not any(known):
+                        raise Interrupted("the hashes of earlier pieces have not arrived yet")
+                    if found != known:
+                        raise OriginChanged(f"{file.path or 'the file'} changed while it was read")
+                return self._next(span.file, span.offset, span.length, moved)
+            except Interrupted as trouble:
+                self.close()
+                failures += 1
+                back_off(failures, trouble, self._holder.pause, self._holder.hold_fleet)
+
+    def _next(self, file: int, at: int, length: int, moved: Callable[[int], None]) -> memoryview:
         data = bytearray(self._rest)
-        while len(data) < span.length:
-            chunk = next(self._chunks)
+        while len(data) < length:
+            chunk = next(self._chunks, None)
+            if chunk is None:
+                raise Interrupted("the connection ended early")
             moved(len(chunk))
             data += chunk
-        self._rest = bytes(data[span.length :])
-        self._place = path, span.offset + span.length
-        return memoryview(data)[: span.length]
+        self._rest = bytes(data[length:])
+        self._place = file, at + length
+        return memoryview(data)[:length]
 
     def close(self) -> None:
         """End the request."""
@@ -79,11 +115,11 @@ class PartReader:
         stream: PieceStream,
         download: PieceTaker,
         learn: Callable[[int, bytes], object],
-        pause: Pause,
+        holder: ClaimHolder,
     ) -> None:
         self._trackers, self._peer, self._state = trackers, peer, state
         self._draft, self._stream, self._download = draft, stream, download
-        self._learn, self._pause = learn, pause
+        self._learn, self._holder = learn, holder
         self.bytes_read = 0
         self._throttle = Throttle(None)
         self._rate = 0
@@ -102,6 +138,7 @@ class PartReader:
         first = (claim.part - 1) * self._state.part_pieces
         count = min(self._state.part_pieces, self._state.pieces - first)
         self._claim, self._unreported = claim, b""
+        self._holder.hold(claim)
         self._reported_at_s = time.monotonic()
         begin = 0 if lost else claim.done
         gone = self._download.unavailable()
@@ -128,7 +165,7 @@ class PartReader:
             last = min(end, run.end) - run.first
             entry = draft.files[span.file]
             file_end = min(last * draft.piece_bytes, entry.size)
-            data = self._stream.piece(entry.path, span, file_end, self._moved)
+            data = self._stream.piece(span, file_end, self._moved)
             self._learn(span.piece, hashlib.sha256(data).digest())
             self._download.bring(span, data)
         if not is_reported:
@@ -145,7 +182,8 @@ class PartReader:
         if self._claim.bytes_s != self._rate:
             self._rate = self._claim.bytes_s
             self._throttle = Throttle(self._rate or None)
-        self._throttle.wait(size, self._pause)
+        self._holder.alive()
+        self._throttle.wait(size, self._holder.rest)
         if time.monotonic() - self._reported_at_s >= self._claim.lease_s / RENEWALS:
             self._report()
 
@@ -155,6 +193,7 @@ class PartReader:
             self._state.name, self._peer, self._claim, self._unreported
         )
         self._unreported = b""
+        self._holder.hold(self._claim)
         self._reported_at_s = time.monotonic()
         took_s = self._reported_at_s - begun_s
         self._pause_s = max(REPORT_S, (REPORT_SHARE - 1) * took_s)

@@ -6,18 +6,21 @@ them. The download exchanges pieces with its peers meanwhile, as always.
 
 from __future__ import annotations
 
-import hashlib
 import logging
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
+from functools import partial
 from typing import Final
 
 from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest, content_id
+from peer.origin.checking import check_expected, damaged_file
+from peer.origin.claims import LISTING_S, ClaimHolder
 from peer.origin.draft import Draft, draft_of
 from peer.origin.files import (
+    Interrupted,
     Origin,
     OriginChanged,
     OriginError,
@@ -51,6 +54,12 @@ LOST_ALONE_S: Final = 1.0
 yet."""
 ALONE_S: Final = 5.0
 """A peer that cannot read the origin waits this long for one that can."""
+IN_COMPANY: Final = 6
+"""It waits this many times longer if other peers have pieces: one of them may read slowly."""
+GIVE_UP_S: Final = 240.0
+"""A fetch fails if all its readers have been stalled for this long, and no other peer reads."""
+RESET_S: Final = 10.0
+"""The longest wait for the claim that is needed to tell the trackers of a change."""
 JOIN_S: Final = 10.0
 
 _log = logging.getLogger(__name__)
@@ -79,10 +88,11 @@ class OriginWork:
         """At the origin, without broken requests."""
         self._trackers, self._peer, self._state = trackers, peer, state
         self._open_origin, self._final, self.encoded = open_origin, final, encoded
-        self._lock = threading.Lock()
+        self._lock, self._listing = threading.Lock(), threading.Lock()
         self._closing = threading.Event()
-        self._seen = 0
-        self._readers: set[threading.Thread] = set()
+        self._seen, self._known = 0, state.known
+        self._readers: dict[threading.Thread, ClaimHolder] = {}
+        self._is_describing = False
         self._missing: dict[int, float] = {}
         """Since when no peer had all known pieces of a part."""
         self._lost: list[int] = []
@@ -108,7 +118,11 @@ class OriginWork:
 
     @property
     def works(self) -> bool:
-        return bool(self._readers) or time.monotonic() - self._alive_at_s < ALONE_S
+        if self._readers or self._is_describing:
+            return True
+        # With trouble a little longer than `_give_up_alone`, whose error says more.
+        patience_s = ALONE_S if self._trouble is None else (IN_COMPANY + 1) * ALONE_S
+        return time.monotonic() - self._alive_at_s < patience_s
 
     def opened(self, manifest: Manifest) -> Manifest:
         draft = Draft.of(manifest)
@@ -124,21 +138,17 @@ class OriginWork:
             return self.draft.unknown()
 
     def check(self, store: Store) -> None:
-        """Compare the SHA-256 of the file with the expected one."""
-        expected = self._state.sha256
-        if not expected:
-            return
-        digest, piece = hashlib.sha256(), memoryview(bytearray(store.manifest.piece_bytes))
-        pieces = store.manifest.pieces
-        for span in pieces.spans(0, pieces.count) if pieces.count else ():
-            store.read(span, piece[: span.length])
-            digest.update(piece[: span.length])
-        if digest.digest() != expected:
-            raise OriginError(
-                f"{self._state.url} has SHA-256 {digest.hexdigest()}, expected {expected.hex()}; "
-                f"nothing was published{store.what_is_kept()}. To correct the hash, remove the "
-                f"name (p2p-cluster rm {self._state.name}) and publish it again"
+        """Compare the files with the SHA-256 that the publisher or the origin has given."""
+        if self._state.sha256:
+            check_expected(store, self._state)
+        elif (path := damaged_file(store)) is not None:
+            error = OriginChanged(
+                f"{path or 'the file'} at {self._state.url} has another SHA-256 than the origin "
+                f"lists: it is damaged or has changed; nothing was published"
             )
+            self.close()  # the last pieces are reported
+            self._reset(error, only_complete=True)
+            raise error
 
     # -- following what others read ---------------------------------------------------------------
 
@@ -146,6 +156,8 @@ class OriginWork:
         try:
             while not self._closing.wait(POLL_S) and self._follow():
                 pass
+        except Interrupted:
+            pass  # closed during a pause
         except P2PError as error:
             self._download.fail(error)
         except Exception as error:  # noqa: BLE001  # the fetch must not wait for a dead thread
@@ -163,17 +175,56 @@ class OriginWork:
         now_s = time.monotonic()
         if update.origin.draft != self._state.draft:
             raise OriginChanged(f"{self._state.url} changed while it was read")
+        others_read = not update.is_free and update.origin.known < update.origin.pieces
+        if update.origin.known > self._known or (others_read and not self._readers):
+            self._alive_at_s = now_s
+        self._known = update.origin.known
         if self.draft is None or self._download.store is None:
-            if not update.peers or now_s - self._asked_at_s >= DESCRIBE_S:
+            if others_read and not update.peers:  # they will send it, or wait for a rate limit
+                self._asked_at_s = now_s
+            elif self._trouble is not None:
+                self._give_up_alone(self._trouble, update, now_s)
+            elif not update.peers or now_s - self._asked_at_s >= DESCRIBE_S:
                 self._asked_at_s = now_s
                 self._describe()
             return True
         if update.parts:
             self._learn_parts(self.draft, update)
-        if not update.is_free and update.origin.known < update.origin.pieces:
-            self._alive_at_s = now_s  # others read
         self._read_more(update, now_s)
         return True
+
+    def _give_up_alone(self, trouble: OriginError, update: OriginUpdate, now_s: float) -> None:
+        """Raise why this peer cannot read, unless others go on.
+
+        That includes a peer that sees newer files than the draft has: the others may still reach
+        the old ones, as with a commit, and else they notice the change themselves.
+        """
+        has_changed = isinstance(trouble, OriginChanged)
+        patience_s = 0 if has_changed else ALONE_S
+        if not self._is_alone(update):
+            patience_s = IN_COMPANY * ALONE_S
+        if now_s - self._alive_at_s >= patience_s:
+            if has_changed:
+                self._reset(trouble)
+            raise trouble
+
+    def _is_alone(self, update: OriginUpdate) -> bool:
+        store = self._download.store
+        return update.peers <= (store is not None and bool(store.verified))
+
+    def _reset(self, why: OriginError, *, only_complete: bool = False) -> None:
+        """Have the trackers forget what was read. ``only_complete``: not if another peer has done
+        that already, which the id of the draft does not show."""
+        name, draft, until_s = self._state.name, self._state.draft, time.monotonic() + RESET_S
+        with suppress(P2PError):
+            while time.monotonic() < until_s:
+                state = self._ask().origin
+                if state.draft != draft or (only_complete and state.known < state.pieces):
+                    return
+                if claim := self._trackers.claim_part(name, self._peer, draft=draft, lost=1):
+                    self._give_back(claim, why)
+                    return
+                time.sleep(POLL_S)
 
     def _ask(self) -> OriginUpdate:
         return self._trackers.origin(self._state.name, self._seen, level=Level.SESSION)
@@ -203,14 +254,30 @@ class OriginWork:
 
     def _describe(self) -> None:
         """Make the draft that no peer sends."""
-        with closing(self._open_origin()) as origin:
-            encoded = self._draft_at(origin)
-        self._download.describe(bytearray(encoded))
+        self._is_describing = True
+        try:
+            with closing(self._holder()) as holder:
+                encoded = self._list(holder)
+        except OriginError as error:
+            self._trouble = error
+        else:
+            self._download.describe(bytearray(encoded))
+        finally:
+            self._is_describing, self._alive_at_s = False, time.monotonic()
 
-    def _draft_at(self, origin: Origin) -> bytes:
+    def _holder(self) -> ClaimHolder:
+        return ClaimHolder(self._trackers, self._peer, self._state, self._pause)
+
+    def _pause(self, seconds: float) -> None:
+        if self._closing.wait(seconds):
+            raise Interrupted("this peer stops reading")
+
+    def _list(self, holder: ClaimHolder) -> bytes:
         """The encoded draft of what is there now. Raises :class:`OriginChanged` if it is another
         one, and :class:`OriginError`."""
-        files = describe_all(origin, self._closing.wait)
+        holder.alive(LISTING_S)
+        with closing(self._open_origin()) as origin:
+            files = describe_all(origin, holder.pause, holder.hold_fleet, self._state.sha256)
         encoded = draft_of(files).encode()
         if content_id(encoded) != self._state.draft:
             raise OriginChanged(f"{self._state.url} changed since it was described")
@@ -222,25 +289,27 @@ class OriginWork:
     def _read_more(self, update: OriginUpdate, now_s: float) -> None:
         """Start a reader if there is a part to read, and this peer can."""
         self._find_lost(update, now_s)
+        stalled_s = min((one.stalled_s for one in [*self._readers.values()]), default=0)
+        if min(stalled_s, now_s - self._alive_at_s) > GIVE_UP_S:
+            raise OriginError(f"{self._state.url} has sent nothing for over {GIVE_UP_S:.0f} s")
         if not (update.is_free or self._lost):
             return
         if self._trouble is not None:
-            if now_s - self._alive_at_s >= ALONE_S:
-                raise self._trouble
+            self._give_up_alone(self._trouble, update, now_s)
             return
         # Shared fairly, so that a killed peer holds up little and its uplink is not the limit.
         own_max = max(self._state.readers // max(update.peers, 1), 1)
         if len(self._readers) < (1 if self._state.in_order else own_max):
-            thread = threading.Thread(target=self._read, name="origin-read", daemon=True)
-            self._readers.add(thread)
+            holder = self._holder()
+            read = partial(self._read, holder)
+            thread = threading.Thread(target=read, name="origin-read", daemon=True)
+            self._readers[thread] = holder
             thread.start()
 
     def _find_lost(self, update: OriginUpdate, now_s: float) -> None:
         """Find the parts of which known pieces are missing here and at all connected peers."""
-        store, size = self._download.store, self._state.part_pieces
-        patience_s = LOST_S
-        if update.peers <= (store is not None and bool(store.verified)):
-            patience_s = LOST_ALONE_S
+        size = self._state.part_pieces
+        patience_s = LOST_ALONE_S if self._is_alone(update) else LOST_S
         missing = self._download.unavailable()
         parts = {part for run in missing for part in range(run[0] // size, -(-run[1] // size))}
         self._missing = {part + 1: self._missing.get(part + 1, now_s) for part in sorted(parts)}
@@ -265,13 +334,13 @@ class OriginWork:
         now_s = time.monotonic()
         return claim, now_s - self._missing.get(claim.part, now_s) >= LOST_ALONE_S
 
-    def _read(self) -> None:
+    def _read(self, holder: ClaimHolder) -> None:
         """Read parts until there is none."""
         try:
-            self._find_files()
+            self._find_files(holder)
             claim, lost = self._claim()
             if claim is not None:  # many peers ask for each part, and opening costs some 30 ms
-                self._read_from(claim, lost=lost)
+                self._read_from(claim, holder, lost=lost)
         except OriginError as error:
             self._trouble = error
         except (Conflict, NotFound, Unavailable, OutcomeUnknown) as error:
@@ -282,23 +351,28 @@ class OriginWork:
         except Exception as error:  # noqa: BLE001  # the fetch must not wait for a dead thread
             self._download.fail(BOUNDARY.met("reading an origin", error))
         finally:
+            holder.close()
             self._alive_at_s = time.monotonic()
-            self._readers.discard(threading.current_thread())
+            del self._readers[threading.current_thread()]
 
-    def _find_files(self) -> None:
-        """Make sure that the origin has the files of the draft. Not during a claim: a long listing
-        takes longer. Raises :class:`OriginError`, which the trackers then know."""
-        if self._files is not None:
-            return
-        try:
-            with closing(self._open_origin()) as origin:
-                self._draft_at(origin)
-        except OriginError as error:
-            if (claim := self._claim()[0]) is not None:
-                self._give_back(claim, error)
-            raise
+    def _find_files(self, holder: ClaimHolder) -> None:
+        """Make sure that the origin has the files of the draft. Not during a claim: a peer that
+        cannot reach the origin would hold up a part. Raises :class:`OriginError`, which the
+        trackers then know, unless it is a change."""
+        with self._listing:  # once, for all readers
+            if self._trouble is not None:
+                raise self._trouble
+            if self._files is not None:
+                return
+            try:
+                self._list(holder)
+            except OriginError as error:
+                self._trouble = error
+                if not isinstance(error, OriginChanged) and (claim := self._claim()[0]):
+                    self._give_back(claim, error)
+                raise
 
-    def _read_from(self, first: PartClaim, *, lost: bool) -> None:
+    def _read_from(self, first: PartClaim, holder: ClaimHolder, *, lost: bool) -> None:
         """Read this part, and then others."""
         draft, files = self.draft, self._files
         assert draft is not None and files is not None  # no reader starts before
@@ -307,12 +381,13 @@ class OriginWork:
             self._learn(draft, piece, digest)
 
         claim: PartClaim | None = first
+        holder.hold(first)
         try:
             with closing(self._open_origin()) as origin:
                 to_end = self._state.in_order
-                stream = PieceStream(origin, files, self._closing.wait, to_end=to_end)
+                stream = PieceStream(origin, files, draft, holder, to_end=to_end)
                 parts = self._trackers, self._peer, self._state, draft, stream, self._download
-                reader = PartReader(*parts, learn, self._closing.wait)
+                reader = PartReader(*parts, learn, holder)
                 try:
                     while claim is not None:
                         reader.read(claim, self._closing.is_set, lost=lost)
@@ -321,6 +396,9 @@ class OriginWork:
                     stream.close()
                     with self._lock:
                         self.bytes_read += reader.bytes_read
+        except Interrupted:  # closed during a pause
+            if claim is not None:
+                holder.release(claim)
         except LocalError as error:
             if claim is not None:
                 self._give_back(claim, error)

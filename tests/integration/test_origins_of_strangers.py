@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 from origin_server import Handler, OriginServer
 
-from peer.origin import http as origin_http
+from peer.origin import connections
 from peer.origin.files import OriginError
 from peer.origin.opening import open_origin
 
@@ -25,10 +25,10 @@ def server() -> Iterator[OriginServer]:
 @pytest.fixture
 def public(monkeypatch: pytest.MonkeyPatch) -> None:
     """This machine's address counts as public."""
-    monkeypatch.setattr(origin_http, "_require_public", lambda address: None)
+    monkeypatch.setattr(connections, "_require_public", lambda address: None)
 
 
-@pytest.mark.parametrize("variable", ["no_proxy", "all_proxy", "https_proxy"])
+@pytest.mark.parametrize("variable", ["no_proxy", "HTTP_PROXY", "https_proxy"])
 def test_a_proxy_for_other_hosts_opens_nothing(
     server: OriginServer, monkeypatch: pytest.MonkeyPatch, variable: str
 ) -> None:

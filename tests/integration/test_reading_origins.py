@@ -432,8 +432,16 @@ def test_credentials_stay_with_the_host_that_they_are_for(
     netrc.write_text("machine 127.0.0.1 login me password secret\n")
     netrc.chmod(0o600)
     monkeypatch.setenv("NETRC", str(netrc))
-    world.server.answer_first = moved
-    world.client.bind_origin(NAME, world.server.url)
-    world.fetch(world.peer())
+    with OriginServer(DATA) as other:
+
+        def moved_twice(handler: Handler, _: int) -> bool:
+            to = {"/file.bin": "/here", "/here": other.url}[handler.path]
+            handler.reply(302, {"Location": to, "Content-Length": "0"})
+            return True
+
+        world.server.answer_first = moved_twice
+        world.client.bind_origin(NAME, world.server.url)
+        world.fetch(world.peer())
     sent = {(one["path"], "Authorization" in one) for one in world.server.requests}
-    assert sent == {("/file.bin", True), ("/elsewhere", False)}
+    assert sent == {("/file.bin", True), ("/here", True)}
+    assert {"Authorization" in one for one in other.requests} == {False}
