@@ -7,13 +7,8 @@ from typing import Any
 import click
 
 from peer.cli.checks import checked, rate
-from tracker_raft.cli.common import (
-    check_no_path,
-    cluster_meant,
-    emit_json,
-    json_option,
-    trackers_option,
-)
+from tracker_raft.cli.common import check_no_path, emit_json, json_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.errors import BadRequest, NotFound, UnknownOperation
 from tracker_raft.output.printing import echo
