@@ -233,7 +233,7 @@ class Replica:
     def log_tail(self, limit: int) -> dict[str, Any]:
         """The last entries of the log, as :func:`~tracker_raft.protocol.log_view.tail` shows
         them."""
-        return log_view.tail(self.journal, limit, self.engine.raftCommitIndex)
+        return log_view.tail(self.journal.entries, limit, self.engine.raftCommitIndex)
 
     def add_member(
         self,
