@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import msgpack
 import pytest
@@ -367,6 +368,24 @@ async def test_garbage_behind_a_hello_costs_the_link(tmp_path: Path) -> None:
             ("message", "n2", {"type": {}}),
             ("down", "n2"),
         ]
+
+
+@story
+async def test_only_a_member_may_send_many_values(tmp_path: Path) -> None:
+    """Broken: 4 KiB of a stranger allocate megabytes, or a long append breaks a member's link."""
+    config, _ = configs(tmp_path, "n1", "n2")
+    nested = b"\x81\xa1x" + b"\xdc\x0f\x00" * 1300
+    many = {"type": "x", "values": (0,) * (2 * wire.VALUES_MAX)}
+    async with running(config) as (_, owner):
+        async with stranger(config) as other:
+            with patch.object(msgpack, "unpackb", wraps=msgpack.unpackb) as unpack:
+                other.writer.write(len(nested).to_bytes(4, "big") + nested)
+                assert await other.hung_up()
+            assert not unpack.called
+        async with stranger(config) as member:
+            member.say(hello())
+            member.say(many)
+            await until(lambda: ("message", "n2", many) in owner.told)
 
 
 @story

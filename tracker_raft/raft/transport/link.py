@@ -97,7 +97,7 @@ class TrackerLink(asyncio.BufferedProtocol):
         self.received_s = links.loop.time()
         # A node that this one dialled may answer with a refusal that contains its configuration.
         first_max = HELLO_BYTES_MAX if expected is None else attested.BYTES_MAX
-        self._decoder = wire.FrameDecoder(first_max)
+        self._decoder = wire.FrameDecoder(first_max, wire.VALUES_MAX)
         self._asked_for_list: NodeHello | None = None
         """The hello of a refused node that was asked to show its configuration."""
         self._list_sent = False
@@ -228,6 +228,7 @@ class TrackerLink(asyncio.BufferedProtocol):
             self._timer.cancel()
             self._timer = None
         self._decoder.frame_bytes_max = self.links.config.limits.link_frame_bytes_max
+        self._decoder.values_max = None  # an append of a member may have many entries
         self.links.adopt(self)
 
     @property

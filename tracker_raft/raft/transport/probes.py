@@ -68,7 +68,7 @@ async def _ask(links: ProbeHost, node: str, address: Address, me: NodeHello) -> 
         writer.write(wire.encode(me.to_wire(links.config.cluster), limit))
         for attempt in range(2):
             length = wire.frame_length(await reader.readexactly(wire.HEADER_BYTES), limit)
-            answer = wire.decode_body(await reader.readexactly(length))
+            answer = wire.decode_body(await reader.readexactly(length), wire.VALUES_MAX)
             if answer.get("type") != "refused":
                 break
             links.refused_by(node, answer)
