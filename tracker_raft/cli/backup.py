@@ -11,15 +11,8 @@ import click
 
 from tracker_raft.backup.take import DEADLINE_S, Backup, take_backup
 from tracker_raft.cli.access import Duration
-from tracker_raft.cli.common import (
-    APP,
-    cluster_meant,
-    emit_json,
-    error_text,
-    given_path,
-    json_option,
-    tracker_options,
-)
+from tracker_raft.cli.common import APP, emit_json, error_text, given_path, json_option
+from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.cli.target import new_cluster_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Unsupported
