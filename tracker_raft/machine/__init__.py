@@ -6,7 +6,7 @@ In the order to read it:
 * :mod:`operations`: the operations in the log; :mod:`handlers` run writes and reads on the
   :mod:`tables`
 * the tables by subject: :mod:`names`, :mod:`swarm`, :mod:`placement`, :mod:`access`,
-  :mod:`sessions` (each write runs once) and :mod:`settings`
+  :mod:`sessions` (each write runs once) and :mod:`settings`; :mod:`part`: what they have in common
 * :mod:`snapshot`: snapshots and the state hash
 
 Nothing here uses a clock, randomness, sockets or files.

@@ -40,6 +40,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import Any, Final
 
 import msgpack
@@ -57,8 +58,10 @@ from tracker_raft.machine.kept_reply import (
     units_of,
 )
 from tracker_raft.machine.names.record import NewName, bound
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import TimedPart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.access import Actor, check_actor
 from tracker_raft.protocol.commands import INTEGER_MAX, OpenSession
 from tracker_raft.protocol.entries import Body
@@ -96,7 +99,7 @@ class Session:
         return (self.secret_hash,) if self.secret_hash else ()
 
 
-class SessionTable:
+class SessionTable(TimedPart):
     """All open sessions."""
 
     def __init__(self, limits: MachineLimits, digest: Digest, accounts: AccountTable) -> None:
@@ -206,20 +209,22 @@ class SessionTable:
     def expire(self, now_ms: int) -> None:
         """Close expired sessions. Called once per entry; it also limits the number of unreported
         sessions."""
+        if now_ms == self._now_ms:
+            return
         self._now_ms = now_ms
         self._settle_many()
-        while self.is_due(now_ms):
+        while self.is_due(now_ms, now_ms):
             for number in sorted(self._by_use.peekitem(0)[1]):
                 self.close(number)
 
-    def is_due(self, now_ms: int) -> bool:
+    def is_due(self, time_ms: int, now_ms: int) -> bool:
         """Whether a session expires at ``now_ms`` or earlier."""
         if self._earliest_ms() > now_ms:
             return False
         self.settle()
         return self._earliest_ms() <= now_ms
 
-    def next_expiry_ms(self) -> int | None:
+    def next_expiry_ms(self, time_ms: int) -> int | None:
         self.settle()
         return int(self._earliest_ms()) if self._by_use else None
 
@@ -471,9 +476,26 @@ class SessionTable:
         ``replies``: (session, seq, reply) or (session, seq, index, position, mark, reply), by
         session and seq.
         """
+        sessions, replies = row_checks.each(_check_session), row_checks.each(_check_reply)
         return (
-            Table("sessions", "session", lambda item: (item[3], item[1]), self._sessions_after),
-            Table("replies", "reply", lambda item: (item[1], item[2]), self._replies_after),
+            Table(
+                "sessions",
+                "session",
+                itemgetter(3, 1),
+                self._sessions_after,
+                sessions,
+                self.load_sessions,
+                None,
+            ),
+            Table(
+                "replies",
+                "reply",
+                itemgetter(1, 2),
+                self._replies_after,
+                replies,
+                self.load_replies,
+                None,
+            ),
         )
 
     def _sessions_after(self, key: tuple[int, int] | None) -> Iterator[tuple[Any, Row]]:
@@ -526,3 +548,26 @@ def _answer(reply: Reply | NewName) -> dict[str, Any]:
         word, text = reply
         return {"error": word, "message": text}
     return {"ok": bound(reply)}
+
+
+def _check_session(
+    number: int, low: int, used_ms: int, secret_hash: bytes = b"", *actor: Any
+) -> None:
+    row_checks.numbers(number, low, used_ms)
+    if type(secret_hash) is not bytes:
+        raise ValueError("an invalid hash of a secret")
+    if actor:
+        check_actor(actor)
+
+
+def _check_reply(session: int, seq: int, *tail: Any) -> None:
+    """A reply alone, or after its log position and mark."""
+    *place, reply = tail
+    row_checks.numbers(session, seq, *place)
+    if len(place) not in (0, 3):
+        raise ValueError("a reply without its place")
+    if type(reply) is bytes:
+        if type(msgpack.unpackb(reply, strict_map_key=True)) is not dict:
+            raise ValueError("a reply that is not a map")
+    elif type(reply) is not list or [*map(type, reply)] != [str, str]:
+        raise ValueError("an invalid reply")

@@ -11,11 +11,14 @@ a release before settings. Names are those of the wire, where unseeded contents 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from operator import itemgetter
 from typing import Any, Final
 
 from tracker_raft.errors import Conflict
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import StatePart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.access import IdentityMode
 from tracker_raft.protocol.commands import SetRetention
 
@@ -25,7 +28,7 @@ BACKUP: Final = "backup_made_s"
 _MODES: Final = (IdentityMode.OFF, IdentityMode.OFFERED, IdentityMode.REQUIRED)
 
 
-class ReplicatedSettings:
+class ReplicatedSettings(StatePart):
     """Changed by the operation ``set_retention``."""
 
     def __init__(self, digest: Digest) -> None:
@@ -92,15 +95,16 @@ class ReplicatedSettings:
         """The retention policy, 0 for unset settings."""
         return {key: self._values.get(key, 0) for key in KEYS}
 
-    def policy(self) -> Iterator[tuple[str, int]]:
-        """The rows of the retention policy."""
-        return ((key, value) for key, value in self._values.items() if key in KEYS)
-
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
         """``settings``: (name, number) in the order of names."""
-        return (Table("settings", "setting", lambda item: item[1], self._rows_after),)
+        check = row_checks.each(_check_setting)
+        return (
+            Table(
+                "settings", "setting", itemgetter(1), self._rows_after, check, self.load, _policy
+            ),
+        )
 
     def _rows_after(self, key: str | None) -> Iterator[tuple[str, Row]]:
         for name in sorted(self._values):
@@ -111,3 +115,13 @@ class ReplicatedSettings:
         """Load rows of a snapshot."""
         for key, value in rows:
             self._set(key, value)
+
+
+def _check_setting(key: str, value: int) -> None:
+    if type(key) is not str:
+        raise ValueError("a setting without a name")
+    row_checks.numbers(value)
+
+
+def _policy(rows: Iterable[Row]) -> Iterator[Row]:
+    return (row for row in rows if row[0] in KEYS)

@@ -1,40 +1,65 @@
-"""The tables of the state, for those who run operations on them. Pure."""
+"""The tables of the state, and their order. Pure."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from tracker_raft.config import MachineLimits
 from tracker_raft.machine.access.accounts import AccountTable
 from tracker_raft.machine.access.audit import AuditTrail
 from tracker_raft.machine.access.keys import AccessTable
 from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.access.role_requests import RoleRequestTable
 from tracker_raft.machine.access.rollover import RolloverTable
+from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.origins import OriginTable
 from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.placement.placements import PlacementTable
 from tracker_raft.machine.sessions import SessionTable
 from tracker_raft.machine.settings import ReplicatedSettings
+from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.machine.swarm.sweep import Sweep
 from tracker_raft.machine.swarm.unseeded import UnseededContents
 
 
-@dataclass(frozen=True, slots=True)
 class Tables:
-    """All of them."""
+    """All parts of the state. A new one is made here, and appended to :attr:`parts`."""
 
-    registry: Registry
-    swarm: SwarmTable
-    sessions: SessionTable
-    sweep: Sweep
-    unseeded: UnseededContents
-    settings: ReplicatedSettings
-    access: AccessTable
-    namespaces: NamespaceTable
-    requests: RoleRequestTable
-    accounts: AccountTable
-    placements: PlacementTable
-    origins: OriginTable
-    audit: AuditTrail
-    rollover: RolloverTable
+    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+        self.changes = ChangeHistory(limits, digest)
+        self.settings = ReplicatedSettings(digest)
+        self.unseeded = UnseededContents(digest)
+        self.accounts = AccountTable(limits, digest)
+        self.registry = Registry(
+            limits, digest, self.changes, self.settings, self.unseeded, self.accounts
+        )
+        self.swarm = SwarmTable(limits, digest)
+        self.sweep = Sweep(self.settings, self.unseeded, self.registry, self.swarm, digest)
+        self.sessions = SessionTable(limits, digest, self.accounts)
+        self.access = AccessTable(limits, digest, self.accounts)
+        self.rollover = RolloverTable(self.access, digest)
+        self.audit = AuditTrail(limits, digest)
+        self.namespaces = NamespaceTable(limits, digest)
+        self.requests = RoleRequestTable(limits, digest)
+        sources = self.changes, self.registry, self.swarm, self.namespaces, self.access.shown
+        self.placements = PlacementTable(limits, digest, *sources)
+        self.origins = OriginTable(limits, digest)
+        self.placements.is_bound = self.origins.__contains__
+        self.parts: tuple[StatePart, ...] = (
+            self.changes,  # first: they are written soon, and later ones then need not be tracked
+            self.registry,
+            self.swarm,
+            self.sessions,
+            self.settings,
+            self.unseeded,
+            self.sweep,
+            self.access,
+            self.namespaces,
+            self.requests,
+            self.accounts,
+            self.audit,
+            self.rollover,
+            self.placements,
+            self.origins,
+        )
+        """In the order of a snapshot, which is part of its format, and of expiry."""

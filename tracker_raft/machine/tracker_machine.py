@@ -35,33 +35,23 @@ from tracker_raft.errors import (
     P2PError,
     Unsupported,
 )
-from tracker_raft.machine.access.accounts import AccountTable
-from tracker_raft.machine.access.audit import AuditTrail
-from tracker_raft.machine.access.keys import AccessTable
-from tracker_raft.machine.access.namespaces import NamespaceTable, View
-from tracker_raft.machine.access.role_requests import RoleRequestTable
-from tracker_raft.machine.access.rollover import Rollover, RolloverTable
+from tracker_raft.machine.access.namespaces import View
+from tracker_raft.machine.access.rollover import Rollover
 from tracker_raft.machine.applied import Applied, Outcome
 from tracker_raft.machine.handlers import HANDLERS, Call
 from tracker_raft.machine.kept_reply import UNREADABLE, mark_of
-from tracker_raft.machine.names.history import RUNS_SINCE, ChangeHistory
-from tracker_raft.machine.names.origins import OriginTable
+from tracker_raft.machine.names.history import RUNS_SINCE
 from tracker_raft.machine.names.publishing import are_alike, kind_of, run_together
-from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.operations import OUTSIDE_SESSIONS, parse, unknown, width
-from tracker_raft.machine.placement.placements import PlacementTable
-from tracker_raft.machine.sessions import SessionTable
-from tracker_raft.machine.settings import ReplicatedSettings
+from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.cursor import SnapshotCursor
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.loader import SnapshotLoader
 from tracker_raft.machine.swarm.overview import Overview
-from tracker_raft.machine.swarm.swarm_table import SwarmCapacity, SwarmTable
-from tracker_raft.machine.swarm.sweep import Sweep
-from tracker_raft.machine.swarm.unseeded import UnseededContents
+from tracker_raft.machine.swarm.swarm_table import SwarmCapacity
 from tracker_raft.machine.tables import Tables
-from tracker_raft.protocol.access import AccessRole, Actor
+from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (
     RENEW_MANY,
     FileRecord,
@@ -86,6 +76,7 @@ from tracker_raft.versions import (
 
 _LIMITS: Final = MachineLimits()
 _READ: Final = Kind.READ
+_HEAD: Final = ("applied", "time_ms", "sessions_opened", "horizon_index", "horizon_position")
 
 
 def _places_of(outcomes: Sequence[Outcome], positions: Sequence[int]) -> dict[int, tuple[int, int]]:
@@ -108,54 +99,18 @@ class TrackerMachine:
         self.version = OLDEST
         """The cluster version (:mod:`tracker_raft.versions`)."""
         self._digest = Digest()
-        self.changes = ChangeHistory(limits, self._digest)
+        self._tables = tables = Tables(limits, self._digest)
+        self.changes = tables.changes
         """Changes of files, for watches. Read only."""
+        self.placements = tables.placements
+        """Which agents should have what. Read only."""
+        self._sessions, self._registry = tables.sessions, tables.registry
+        self._timed = [part for part in tables.parts if isinstance(part, TimedPart)]
+        self._expiring = [part for part in self._timed if type(part).expire is not TimedPart.expire]
+        self._by_kind = {table.kind: table for part in tables.parts for table in part.tables()}
         self._limits = limits
         self._changed: Callable[[], None] | None = None
-        self._settings = ReplicatedSettings(self._digest)
-        self._unseeded = UnseededContents(self._digest)
-        self._accounts = AccountTable(limits, self._digest)
-        tables = self._digest, self.changes, self._settings, self._unseeded, self._accounts
-        self._registry = Registry(limits, *tables)
-        self._swarm = SwarmTable(limits, self._digest)
-        self._sweep = Sweep(
-            self._settings, self._unseeded, self._registry, self._swarm, self._digest
-        )
-        self._sessions = SessionTable(limits, self._digest, self._accounts)
-        self._access = AccessTable(limits, self._digest)
-        self._rollover = RolloverTable(self._access, self._digest)
-        self._audit = AuditTrail(limits, self._digest)
-        self._namespaces = NamespaceTable(limits, self._digest)
-        self._requests = RoleRequestTable(limits, self._digest)
-        self.placements = PlacementTable(
-            limits,
-            self._digest,
-            self.changes,
-            self._registry,
-            self._swarm,
-            self._namespaces,
-            self._access.shown,
-        )
-        """Which agents should have what. Read only."""
         self._assigned: Callable[[], None] | None = None
-        self._origins = OriginTable(limits, self._digest)
-        self.placements.is_bound = self._origins.__contains__
-        self._tables = Tables(
-            registry=self._registry,
-            swarm=self._swarm,
-            sessions=self._sessions,
-            sweep=self._sweep,
-            unseeded=self._unseeded,
-            settings=self._settings,
-            access=self._access,
-            namespaces=self._namespaces,
-            requests=self._requests,
-            accounts=self._accounts,
-            placements=self.placements,
-            origins=self._origins,
-            audit=self._audit,
-            rollover=self._rollover,
-        )
 
     # -- writes -----------------------------------------------------------------------------------
 
@@ -178,19 +133,17 @@ class TrackerMachine:
             return Applied((), f"entry {index}: {stop}")
         self.applied = self._sessions.index = index
         repeats = self._sessions.repeats
-        later, self.time_ms = decoded.time_ms > self.time_ms, max(decoded.time_ms, self.time_ms)
-        self._swarm.expire(self.time_ms)
-        self.placements.expire(self.time_ms)
-        if later:
-            self._sessions.expire(self.time_ms)
+        self.time_ms = max(decoded.time_ms, self.time_ms)
+        for part in self._expiring:
+            part.expire(self.time_ms)
         horizon, kept = self.changes.horizon, len(self.changes)
         positions: list[int] | None = None
         end = len(operations)
         if not together and any(operation_name(body) == PublishMany.op for *_, body in operations):
             *positions, end = accumulate((width(body) for *_, body in operations), initial=0)
         outcomes = self._run(operations, positions or range(end), together)
-        self._audit.end_entry(index, self.time_ms)
-        self._sweep.run(self.time_ms, (index, end))
+        self._tables.audit.end_entry(index, self.time_ms)
+        self._tables.sweep.run(self.time_ms, (index, end))
         self.changes.trim()
         if self._changed and (len(self.changes) != kept or self.changes.horizon != horizon):
             self._changed()
@@ -224,7 +177,7 @@ class TrackerMachine:
 
     def _must_run_alone(self, publishes: Sequence[LoggedOperation]) -> bool:
         """Whether any of these changes more than the registry, or may not be allowed."""
-        tables = self._namespaces, self._origins
+        tables = self._tables.namespaces, self._tables.origins
         return any(table and table.concern(publishes) for table in tables)
 
     def _note_publishes(
@@ -233,7 +186,7 @@ class TrackerMachine:
         """Note the publishes of new names that ran together."""
         actor = self._sessions.actor
         pairs = enumerate(zip(operations, outcomes, strict=True), first)
-        self._audit.note_publishes(
+        self._tables.audit.note_publishes(
             (position, actor(one[0]), outcome[0])
             for position, (one, outcome) in pairs
             if isinstance(outcome, tuple)
@@ -259,12 +212,12 @@ class TrackerMachine:
         try:
             operation = parse(body, self.version)
             mark = 0 if self.version < SESSIONS_GUARDED else mark_of(operation)
-            self._access.require_valid(actor)
-            self._namespaces.check(actor, names_written(operation))
+            self._tables.access.require_valid(actor)
+            self._tables.namespaces.check(actor, names_written(operation))
             call = Call(actor, self.time_ms, self.time_ms, position)
             ok = HANDLERS[type(operation)](operation, self._tables, call)
             if actor is not None:
-                self._audit.note_write(position, actor, operation, ok)
+                self._tables.audit.note_write(position, actor, operation, ok)
             reply = {"ok": ok}
             mark = 0 if isinstance(operation, Publish) else mark
         except P2PError as error:
@@ -276,7 +229,7 @@ class TrackerMachine:
         """Run an operation outside of sessions."""
         op = body["op"]
         if op == RENEW_MANY:
-            renewed = self._swarm.renew(body.get("peers"), self.time_ms)
+            renewed = self._tables.swarm.renew(body.get("peers"), self.time_ms)
             self.placements.renew(body["peers"], self.time_ms)
             return renewed
         if op == OpenSession.op:
@@ -290,9 +243,9 @@ class TrackerMachine:
 
     def _admit(self, actor: Actor) -> None:
         """Raise a refusal unless ``actor`` may open a session."""
-        self._access.require_valid(actor)
-        account = self._accounts.of(actor.key)
-        most = self._accounts.quota(account, "sessions", is_operator=actor.is_operator)
+        self._tables.access.require_valid(actor)
+        account = self._tables.accounts.of(actor.key)
+        most = self._tables.accounts.quota(account, "sessions", is_operator=actor.is_operator)
         if most != UNLIMITED and account.sessions >= most:
             raise LimitReached(
                 f"you have {account.sessions} open request sessions, your quota is {most}; none "
@@ -308,7 +261,7 @@ class TrackerMachine:
         self.version = version
         self.changes.in_runs = version >= RUNS_SINCE
         self._sessions.guard(version >= SESSIONS_GUARDED)
-        self._swarm.bounded = version >= SWARMS_BOUNDED
+        self._tables.swarm.bounded = version >= SWARMS_BOUNDED
 
     def on_changes(self, changed: Callable[[], None] | None) -> None:
         """Call ``changed`` after each entry that changed files. It must return quickly and not
@@ -334,30 +287,18 @@ class TrackerMachine:
         It has no leases, request sessions, changes, join tokens or role requests. Clients may still
         have numbers of the old cluster (sessions, log positions), which the new one must not reuse.
         So ``index`` must be beyond all of them
-        (:func:`tracker_raft.raft.startup.bootstrap.next_era`). Of the trackers' keys only the
-        revoked ones are kept: old trackers sign nothing for the new cluster, and its own log theirs
-        when they start.
+        (:func:`tracker_raft.raft.startup.bootstrap.next_era`).
         """
         machine = TrackerMachine(self._limits)
         machine.time_ms, machine.applied = self.time_ms, index
         machine._is_at(self.version)
         machine._sessions.opened = index
         machine.changes.horizon = index, 0
-        for table in self._registry.tables():
-            machine._registry.load(row for _, row in table.after(None) if row is not None)
-        machine._settings.load(self._settings.policy())
-        keys = self._access.keys()
-        machine._access.load_keys(k for k in keys if k.revoked or k.role != AccessRole.TRACKER)
-        for table in self._namespaces.tables():
-            machine._namespaces.load(row for _, row in table.after(None) if row is not None)
-        for table in self._accounts.tables():
-            machine._accounts.load(row for _, row in table.after(None) if row is not None)
-        for table in self._audit.tables():
-            machine._audit.load(row for _, row in table.after(None) if row is not None)
-        origins, _ = self._origins.tables()
-        machine._origins.load_bindings(row for _, row in origins.after(None) if row is not None)
-        machine.placements.load(self.placements.rows())
-        machine._sweep.begin(machine.time_ms)
+        for kind, table in self._by_kind.items():
+            if table.carried is not None:
+                rows = (row for _, row in table.after(None) if row is not None)
+                machine._by_kind[kind].load(table.carried(rows))
+        machine._tables.sweep.begin(machine.time_ms)
         return machine
 
     # -- reads ------------------------------------------------------------------------------------
@@ -379,11 +320,11 @@ class TrackerMachine:
 
     def sees(self, actor: Actor | None, name: str) -> bool:
         """Whether ``actor`` may know of ``name``."""
-        return self._namespaces.sees(actor, name)
+        return self._tables.namespaces.sees(actor, name)
 
     def view(self, actor: Actor | None) -> View | None:
         """:meth:`sees` for one actor; None: it sees all names."""
-        return self._namespaces.view(actor)
+        return self._tables.namespaces.view(actor)
 
     def secret_hash(self, session: int) -> bytes | None:
         """The hash of a session's secret; empty: it has none; None: the session is unknown."""
@@ -392,15 +333,15 @@ class TrackerMachine:
     def refusal(self, actor: Actor | None, names: Sequence[str]) -> Forbidden | None:
         """Why ``actor`` may not write these names, as far as the applied entries tell."""
         try:
-            self._namespaces.check(actor, names)
+            self._tables.namespaces.check(actor, names)
         except Forbidden as error:
             return error
         return None
 
     def quota(self, actor: Actor, kind: str) -> int:
         """One of :data:`~tracker_raft.protocol.quotas.KINDS`; 0: no limit."""
-        account = self._accounts.of(actor.key)
-        return self._accounts.quota(account, kind, is_operator=actor.is_operator)
+        account = self._tables.accounts.of(actor.key)
+        return self._tables.accounts.quota(account, kind, is_operator=actor.is_operator)
 
     def session_key(self, session: int) -> str:
         """The key of the principal who opened a session; empty: there is none."""
@@ -409,99 +350,87 @@ class TrackerMachine:
 
     def role_of(self, token: bytes) -> str | None:
         """The role of those who join with this token; None: it was never added, or has ended."""
-        return self._access.role_of(token, self.time_ms)
+        return self._tables.access.role_of(token, self.time_ms)
 
     def key_left_ms(self, key: str) -> int:
         """Logical time until the newest certificate of this key ends, as far as it is logged."""
-        return self._access.key_left_ms(key, self.time_ms)
+        return self._tables.access.key_left_ms(key, self.time_ms)
 
     def may_fetch(self, actor: Actor | None, content: bytes) -> bool:
         """Whether ``actor`` may have the pieces of ``content``: it sees one of its names, or all
         names there are. A content that lost its last name may have been in a closed namespace."""
-        sees = self._namespaces.view(actor)
-        if sees is None or any(map(sees, self._origins.names_of(content))):
+        sees = self._tables.namespaces.view(actor)
+        if sees is None or any(map(sees, self._tables.origins.names_of(content))):
             return True
         return self._registry.is_seen(content, sees)
 
     def tracker_keys(self) -> list[str]:
         """The keys of all trackers with a valid certificate that was not revoked, in no order."""
-        return self._access.trackers(self.time_ms)
+        return self._tables.access.trackers(self.time_ms)
 
     def newest_actions(self, count: int, now_ms: int) -> list[dict[str, Any]]:
         """The last rows of the audit trail at logical time ``now_ms``, newest first; none in a
         cluster without identity."""
-        return self._audit.newest(count, now_ms)
+        return self._tables.audit.newest(count, now_ms)
 
     def owner_of(self, key: str) -> tuple[str, str] | None:
         """Role and name of the owner of a key; None if it is revoked, or not known any more."""
-        return self._access.owner_of(key, self.time_ms)
+        return self._tables.access.owner_of(key, self.time_ms)
 
     @property
     def identity_mode(self) -> IdentityMode:
         """Off also for a cluster that has had an identity from the start."""
-        return self._settings.identity
+        return self._tables.settings.identity
 
     @property
     def backup_made_s(self) -> int:
         """Unix time of the last backup by the clock that made it; 0: none was noted."""
-        return self._settings.backup_made_s
+        return self._tables.settings.backup_made_s
 
     def has_certificate(self, node: str) -> bool:
         """Whether the tracker ``node`` has a valid certificate."""
-        return self._access.has_certificate(node, self.time_ms)
+        return self._tables.access.has_certificate(node, self.time_ms)
 
     @property
     def rollover(self) -> Rollover | None:
         """The last replacement of the authorities."""
-        return self._rollover.last
+        return self._tables.rollover.last
 
     def may_hold(self, node: str, key: str) -> bool:
         """Whether the tracker linked as ``node`` gets the private keys of the newest authorities:
         :meth:`RolloverTable.may_hold`."""
-        return self._rollover.may_hold(node, key)
+        return self._tables.rollover.may_hold(node, key)
 
     def lacking(self, nodes: Iterable[str]) -> tuple[str, ...]:
         """Those of ``nodes`` that do not have the keys of the newest authorities."""
-        return self._rollover.lacking(nodes)
+        return self._tables.rollover.lacking(nodes)
 
     def clients_issued_before(self, time_ms: int) -> int:
         """How many clients have a valid certificate that was issued before ``time_ms``."""
-        return self._access.issued_before(time_ms, self.time_ms)
+        return self._tables.access.issued_before(time_ms, self.time_ms)
 
     def is_revoked(self, key: str) -> bool:
         """Whether the key with this id was revoked."""
-        return self._access.is_revoked(key)
+        return self._tables.access.is_revoked(key)
 
     def capacity_for(self, wanted: Join) -> SwarmCapacity | None:
         """The tables in which ``wanted`` adds a row; None: it only renews."""
-        return self._swarm.capacity_for(wanted)
+        return self._tables.swarm.capacity_for(wanted)
 
     def lease_left_ms(self, peer: str) -> int | None:
         """Logical time until the lease of ``peer`` ends; None if it has none or it has expired."""
-        expires_ms = self._swarm.expires_ms(peer)
+        expires_ms = self._tables.swarm.expires_ms(peer)
         if expires_ms is None or expires_ms <= self.time_ms:
             return None
         return expires_ms - self.time_ms
 
     def is_due(self, now_ms: int) -> bool:
         """Whether :meth:`next_expiry_ms` is at ``now_ms`` or earlier; cheaper than calling that."""
-        own_ms = (
-            self._sweep.due_ms,
-            self._rollover.due_ms(self.time_ms),
-            self.placements.next_expiry_ms(),
-        )
-        others = self._swarm.next_expiry_ms(), *own_ms
-        due = any(time_ms is not None and time_ms <= now_ms for time_ms in others)
-        return due or self._sessions.is_due(now_ms)
+        return any(part.is_due(self.time_ms, now_ms) for part in self._timed)
 
     def next_expiry_ms(self) -> int | None:
         """The earliest logical time at which something expires or a sweep is due; None: never."""
-        ends = (
-            self._swarm.next_expiry_ms(),
-            self._sessions.next_expiry_ms(),
-            self.placements.next_expiry_ms(),
-        )
-        times = (*ends, self._sweep.due_ms, self._rollover.due_ms(self.time_ms))
+        times = (part.next_expiry_ms(self.time_ms) for part in self._timed)
         return min((time_ms for time_ms in times if time_ms is not None), default=None)
 
     @property
@@ -521,15 +450,15 @@ class TrackerMachine:
         return {
             "files": len(self._registry),
             "versions": self._registry.versions,
-            "contents": self._swarm.contents,
-            "leases": len(self._swarm),
-            "memberships": self._swarm.memberships,
+            "contents": self._tables.swarm.contents,
+            "leases": len(self._tables.swarm),
+            "memberships": self._tables.swarm.memberships,
             "sessions": len(self._sessions),
         }
 
     def overview(self) -> Overview:
         """Reads for people who watch the cluster."""
-        return Overview(self._registry, self._swarm)
+        return Overview(self._registry, self._tables.swarm)
 
     def __repr__(self) -> str:
         return f"<TrackerMachine applied={self.applied} time_ms={self.time_ms} {self.counts()}>"
@@ -562,21 +491,11 @@ class TrackerMachine:
         return blocks()
 
     def _cursor(self, *, tracked: bool) -> SnapshotCursor:
-        head = {
-            "applied": self.applied,
-            "time_ms": self.time_ms,
-            "sessions_opened": self._sessions.opened,
-            "horizon_index": self.changes.horizon[0],
-            "horizon_position": self.changes.horizon[1],
-        }
+        numbers = self.applied, self.time_ms, self._sessions.opened, *self.changes.horizon
+        head = dict(zip(_HEAD, numbers, strict=True))
         if self.version > OLDEST:
             head["cluster_version"] = self.version
-        # Changes first: they are written soon, and later ones then need not be tracked.
-        parts = (self.changes, self._registry, self._swarm, self._sessions)
-        more = (self._settings, self._unseeded, self._sweep, self._access)
-        last = (self._namespaces, self._requests, self._accounts, self._audit, self._rollover)
-        all_parts = (*parts, *more, *last, self.placements, self._origins)
-        tables = [table for part in all_parts for table in part.tables()]
+        tables = [*self._by_kind.values()]
         return SnapshotCursor(head, self.state_hash, tables, self._digest, tracked=tracked)
 
     @classmethod
@@ -608,62 +527,19 @@ class TrackerMachine:
         return restoring.finish()
 
     def _load(self, kind: str, body: Any) -> None:
-        row_checks.check(kind, body)
-        match kind:
-            case "head":
-                self.applied, self.time_ms = body["applied"], body["time_ms"]
-                self._sessions.opened = body["sessions_opened"]
-                self.changes.horizon = body["horizon_index"], body["horizon_position"]
-                self._is_at(body.get("cluster_version", OLDEST))
-            case "files":
-                self._registry.load(body)
-            case "changes":
-                self.changes.load(body)
-            case "leases":
-                self._swarm.load_leases(body)
-            case "members":
-                self._swarm.load_members(body)
-            case "sessions":
-                self._sessions.load_sessions(body)
-            case "settings":
-                self._settings.load(body)
-            case "marks":
-                self._unseeded.load(body)
-            case "sweep":
-                self._sweep.load(body)
-            case "tokens":
-                self._access.load_tokens(body)
-            case "keys":
-                self._access.load_keys(body)
-                for key, *_, revoked in (row[:6] for row in body):
-                    if revoked:
-                        self._accounts.revoke(key)
-            case "namespaces":
-                self._namespaces.load(body)
-            case "role_requests":
-                self._requests.load(body)
-            case "quotas":
-                self._accounts.load(body)
-            case "audit":
-                self._audit.load(body)
-            case "rollover":
-                self._rollover.load(body)
-            case "origins":
-                self._origins.load(body)
-            case "origin_parts":
-                self._origins.load_parts(body)
-            case "agents":
-                self.placements.load_agents(body)
-            case "placements":
-                self.placements.load(body)
-            case "replies":
-                self._sessions.load_replies(body)
-            case "end" if body["state_hash"] != self.state_hash:
-                raise Damaged(
-                    f"snapshot has state hash {body['state_hash']}, its content has "
-                    f"{self.state_hash}"
-                )
-            case "end":
-                pass
-            case _:
-                raise Damaged(f"snapshot has a block of unknown kind {kind!a}")
+        if table := self._by_kind.get(kind):
+            row_checks.check(table, body)
+            table.load(body)
+        elif kind == "head":
+            row_checks.numbers(*(body.get(key) for key in _HEAD))
+            row_checks.indices(body["applied"], body["horizon_index"])
+            self.applied, self.time_ms = body["applied"], body["time_ms"]
+            self._sessions.opened = body["sessions_opened"]
+            self.changes.horizon = body["horizon_index"], body["horizon_position"]
+            self._is_at(body.get("cluster_version", OLDEST))
+        elif kind != "end":
+            raise Damaged(f"snapshot has a block of unknown kind {kind!a}")
+        elif body["state_hash"] != self.state_hash:
+            raise Damaged(
+                f"snapshot has state hash {body['state_hash']}, its content has {self.state_hash}"
+            )

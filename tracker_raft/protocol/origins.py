@@ -69,7 +69,11 @@ def check_new_url(value: object) -> str:
     The error does not repeat the URL.
     """
     url = check_url(value)
-    if "@" in url.partition("://")[2].partition("/")[0] or _SECRETS.search(url):
+    scheme, _, rest = url.partition("://")
+    user, at, _ = rest.partition("/")[0].rpartition("@")
+    # Azure writes abfs://container@account.
+    is_container = scheme in ("abfs", "abfss", "az") and re.fullmatch(r"[a-z0-9$-]+", user)
+    if (at and not is_container) or _SECRETS.search(url):
         raise BadRequest(
             "the url has credentials in it, which all who see the name could read; nothing was "
             "bound. Leave them out: each machine uses its own (docs/origins.md)"

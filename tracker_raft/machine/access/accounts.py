@@ -22,13 +22,16 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
+from operator import itemgetter
 from typing import Any, Final
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import LimitReached
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import StatePart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.protocol.access import Actor
+from tracker_raft.machine.snapshot.table import Row, Table, all_rows
+from tracker_raft.protocol.access import Actor, check_key
 from tracker_raft.protocol.quotas import AS_ALL, KINDS, UNLIMITED, SetQuota
 
 ACCOUNT_BYTES: Final = 8
@@ -57,7 +60,7 @@ class Account:
         """Whether its requests must be compared with the revoked keys."""
 
 
-class AccountTable:
+class AccountTable(StatePart):
     """The use of all accounts, and the quotas. A method that raises has changed nothing."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
@@ -228,7 +231,12 @@ class AccountTable:
 
     def tables(self) -> tuple[Table, ...]:
         """``quotas``: (key, kind, limit), by key and kind."""
-        return (Table("quotas", "quota", lambda item: (item[1], item[2]), self._rows_after),)
+        check = row_checks.each(_check_quota)
+        return (
+            Table(
+                "quotas", "quota", itemgetter(1, 2), self._rows_after, check, self.load, all_rows
+            ),
+        )
 
     def _rows_after(self, place: tuple[str, str] | None) -> Iterator[tuple[Any, Row]]:
         rows = {place: limit for own in self._rows.values() for place, limit in own.items()}
@@ -243,3 +251,11 @@ class AccountTable:
 
 def _account_of(key: str) -> bytes:
     return bytes.fromhex(key[: 2 * ACCOUNT_BYTES])
+
+
+def _check_quota(key: str, kind: str, limit: int) -> None:
+    if key != "":
+        check_key(key)
+    if kind not in KINDS:
+        raise ValueError("a quota of an unknown kind")
+    row_checks.numbers(limit)

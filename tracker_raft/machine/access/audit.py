@@ -16,20 +16,24 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 import msgpack
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import StatePart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.protocol.access import KEY_CHARS_MIN, Actor
-from tracker_raft.protocol.audit import Audit, NoteAction
+from tracker_raft.machine.snapshot.table import Row, Table, all_rows
+from tracker_raft.protocol.access import KEY_CHARS_MIN, Actor, check_actor
+from tracker_raft.protocol.audit import Audit, NoteAction, check_note_id
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import (
     Operation,
     Publish,
 )
+from tracker_raft.protocol.fields import LABEL_BYTES_MAX, NAME_BYTES_MAX, check_text
 
 RUN_MAX: Final = 128
 PAGE_ROWS: Final = 512
@@ -59,7 +63,7 @@ class AuditRun(NamedTuple):
     """(actors, rows); each row has the number of its actor in place of it."""
 
 
-class AuditTrail:
+class AuditTrail(StatePart):
     """The newest rows, in the order of the log."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
@@ -164,7 +168,10 @@ class AuditTrail:
 
     def tables(self) -> tuple[Table, ...]:
         """``audit``: (index, position, time_ms, size, packed) in the order of the log."""
-        return (Table("audit", "audit", lambda item: (item[1], item[2]), self._rows_after),)
+        check = row_checks.each(_check_audit)
+        return (
+            Table("audit", "audit", itemgetter(1, 2), self._rows_after, check, self.load, all_rows),
+        )
 
     def _rows_after(self, key: Place | None) -> Iterator[tuple[Place, Row]]:
         for place, run in self._runs.items():
@@ -203,3 +210,18 @@ def _shown(index: int, ago_ms: int, deed: Deed) -> dict[str, Any]:
         "name": deed.name,
         "detail": deed.detail,
     }
+
+
+def _check_audit(index: int, position: int, time_ms: int, count: int, packed: bytes) -> None:
+    row_checks.numbers(index, position, time_ms, count)
+    row_checks.indices(index)
+    rows = [*unpack(packed)]
+    if not rows or len(rows) != count:
+        raise ValueError(f"{len(rows)} changes instead of {count}")
+    for at, actor, action, name, detail, note_id in rows:
+        row_checks.numbers(at)
+        check_actor(tuple(actor))
+        check_text("action", action, LABEL_BYTES_MAX)
+        check_text("name", name, NAME_BYTES_MAX + LABEL_BYTES_MAX)
+        check_text("detail", detail, NAME_BYTES_MAX)
+        check_note_id(note_id)

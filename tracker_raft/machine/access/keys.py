@@ -19,15 +19,18 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import islice
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from sortedcontainers import SortedDict, SortedList
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Conflict, Forbidden, LimitReached, NotFound, Unavailable
-from tracker_raft.machine.access.accounts import Account
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.access.accounts import Account, AccountTable
+from tracker_raft.machine.part import StatePart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.access import (
     KEY_CHARS_MIN,
     TRACKER_DAYS,
@@ -37,6 +40,9 @@ from tracker_raft.protocol.access import (
     Keys,
     RenewKey,
     UseToken,
+    check_key,
+    check_principal,
+    check_role,
 )
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.protocol.records import FileRecord
@@ -90,11 +96,12 @@ class Key(NamedTuple):
         return self if self.inviter else self[:-1]
 
 
-class AccessTable:
+class AccessTable(StatePart):
     """Both tables. A method that raises has changed nothing but ended rows."""
 
-    def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+    def __init__(self, limits: MachineLimits, digest: Digest, accounts: AccountTable) -> None:
         self._limits = limits
+        self._accounts = accounts
         self._digest = digest
         self._tokens: dict[bytes, Token] = {}
         self._keys: SortedDict[str, Key] = SortedDict()
@@ -404,9 +411,12 @@ class AccessTable:
     def tables(self) -> tuple[Table, ...]:
         """``tokens`` and ``keys``, each with the fields of its class and in the order of the first.
         The last field is left out if it is empty."""
+        tokens, keys = row_checks.each(_check_token), row_checks.each(_check_key)
         return (
-            Table("tokens", "token", lambda item: item[1], self._tokens_after),
-            Table("keys", "key", lambda item: item[1], self._keys_after),
+            Table(
+                "tokens", "token", itemgetter(1), self._tokens_after, tokens, self.load_tokens, None
+            ),
+            Table("keys", "key", itemgetter(1), self._keys_after, keys, self.load_keys, _carried),
         )
 
     def _tokens_after(self, token: bytes | None) -> Iterator[tuple[bytes, Row]]:
@@ -418,18 +428,59 @@ class AccessTable:
         for found in self._keys.irange(key, inclusive=(False, True)):
             yield found, self._keys[found].row
 
-    def keys(self) -> Iterator[Key]:
-        yield from self._keys.values()
-
     def load_tokens(self, rows: Iterable[Iterable[Any]]) -> None:
         for row in rows:
             self._put_token(Token(*row))
 
     def load_keys(self, rows: Iterable[Iterable[Any]]) -> None:
         for row in rows:
-            self._put_key(Key(*row))
+            key = Key(*row)
+            self._put_key(key)
+            if key.revoked:
+                self._accounts.revoke(key.key)
 
 
 def _age_ms(key: Key, now_ms: int) -> int:
     """Time since its last certificate was issued; 0 for a revoked key."""
     return 0 if key.revoked else now_ms + AccessRole(key.role).days * DAY_MS - key.ends_ms
+
+
+def _check_token(
+    token: bytes, role: str, name: str, uses: int, ends_ms: int, maker: str | None = None
+) -> None:
+    row_checks.content(token)
+    check_role(role)
+    if name != "":
+        check_principal(name)
+    row_checks.numbers(uses, ends_ms)
+    if maker is not None:
+        check_key(maker)
+
+
+def _check_key(
+    key: str,
+    role: str,
+    name: str,
+    token: bytes,
+    ends_ms: int,
+    revoked: bool,
+    inviter: str | None = None,
+) -> None:
+    check_key(key)
+    if type(revoked) is not bool:
+        raise ValueError("a key that is neither revoked nor not")
+    if (role, name) != ("", "") or not revoked:
+        check_role(role)
+        check_principal(name)
+    if token != b"":
+        row_checks.content(token)
+    row_checks.numbers(ends_ms)
+    if inviter is not None:
+        check_key(inviter)
+
+
+def _carried(rows: Iterable[Row]) -> Iterator[Row]:
+    """Of the trackers' keys only the revoked ones: old trackers sign nothing for a new cluster, and
+    its own log theirs when they start."""
+    keys = (Key(*row) for row in rows)
+    return (key for key in keys if key.revoked or key.role != AccessRole.TRACKER)

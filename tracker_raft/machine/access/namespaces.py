@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 import msgpack
@@ -22,9 +23,11 @@ from sortedcontainers import SortedDict
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Conflict, Forbidden, LimitReached, NotFound
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import StatePart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.protocol.access import Actor
+from tracker_raft.machine.snapshot.table import Row, Table, all_rows
+from tracker_raft.protocol.access import Actor, check_key
 from tracker_raft.protocol.commands import (
     CloseNamespace,
     DissolveNamespace,
@@ -33,6 +36,7 @@ from tracker_raft.protocol.commands import (
     namespace_of,
 )
 from tracker_raft.protocol.entries import LoggedOperation
+from tracker_raft.protocol.namespaces import check_namespace
 
 View = Callable[[str], bool]
 """Whether somebody may know of a name."""
@@ -67,7 +71,7 @@ def unpack(packed: bytes) -> dict[str, str]:
     return dict(msgpack.unpackb(packed))
 
 
-class NamespaceTable:
+class NamespaceTable(StatePart):
     """All namespaces that somebody created. A method that raises has changed nothing."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
@@ -264,7 +268,10 @@ class NamespaceTable:
 
     def tables(self) -> tuple[Table, ...]:
         """``namespaces``: (name, closed, packed roles) in the order of names."""
-        return (Table("namespaces", "namespace", lambda item: item[1], self._rows_after),)
+        key, check = itemgetter(1), row_checks.each(_check_namespace)
+        return (
+            Table("namespaces", "namespace", key, self._rows_after, check, self.load, all_rows),
+        )
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._spaces.irange(name, inclusive=(False, True)):
@@ -274,3 +281,12 @@ class NamespaceTable:
     def load(self, rows: Iterable[tuple[str, bool, bytes]]) -> None:
         for name, closed, packed in rows:
             self._put(name, Space(unpack(packed), closed))
+
+
+def _check_namespace(name: str, closed: bool, packed: bytes) -> None:
+    check_namespace(name)
+    if type(closed) is not bool:
+        raise ValueError("a namespace that is neither closed nor open")
+    for key, role in unpack(packed).items():
+        check_key(key)
+        NamespaceRole(role)

@@ -22,9 +22,19 @@ from sortedcontainers import SortedDict, SortedList
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Conflict, LimitReached
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import StatePart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.protocol.role_requests import RequestRole, RequestState, RoleRequests
+from tracker_raft.machine.snapshot.table import Row, Table
+from tracker_raft.protocol.access import check_key
+from tracker_raft.protocol.fields import check_text
+from tracker_raft.protocol.namespaces import NamespaceRole, check_namespace
+from tracker_raft.protocol.role_requests import (
+    REQUEST_MESSAGE_BYTES_MAX,
+    RequestRole,
+    RequestState,
+    RoleRequests,
+)
 
 ENDED_MAX: Final = 64
 """Ended requests that one operation removes."""
@@ -49,7 +59,7 @@ class RoleRequest(NamedTuple):
         return f"{self.namespace}/{self.key}"
 
 
-class RoleRequestTable:
+class RoleRequestTable(StatePart):
     """All role requests. A method that raises has changed nothing but ended rows."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
@@ -200,7 +210,8 @@ class RoleRequestTable:
     def tables(self) -> tuple[Table, ...]:
         """``role_requests``: the fields of :class:`RoleRequest`, in the order of places."""
         key = "role_requests", "role_request", lambda item: f"{item[1]}/{item[2]}"
-        return (Table(*key, self._rows_after),)
+        check = row_checks.each(_check_role_request)
+        return (Table(*key, self._rows_after, check, self.load, None),)
 
     def _rows_after(self, place: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._rows.irange(place, inclusive=(False, True)):
@@ -209,3 +220,13 @@ class RoleRequestTable:
     def load(self, rows: Iterable[Iterable[Any]]) -> None:
         for row in rows:
             self._put(RoleRequest(*row))
+
+
+def _check_role_request(
+    namespace: str, key: str, role: str, message: str, ends_ms: int, state: str
+) -> None:
+    check_namespace(namespace)
+    check_key(key)
+    check_text("message", message, REQUEST_MESSAGE_BYTES_MAX)
+    row_checks.numbers(ends_ms)
+    NamespaceRole(role), RequestState(state)

@@ -29,9 +29,11 @@ from typing import Any, Final, NamedTuple
 
 from tracker_raft.errors import BadRequest, Conflict
 from tracker_raft.machine.access.keys import DAY_MS, KEPT_MS, AccessTable
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import TimedPart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.protocol.access import CLIENT_DAYS
+from tracker_raft.machine.snapshot.table import Row, Table
+from tracker_raft.protocol.access import CLIENT_DAYS, check_key
 from tracker_raft.protocol.rollover import AdvanceRollover, BeginRollover, RolloverStep
 
 ACCEPTED_MS: Final = CLIENT_DAYS * DAY_MS + KEPT_MS
@@ -69,7 +71,7 @@ class Rollover(NamedTuple):
         return bool(self.issued_ms) and now_ms >= self.ends_ms
 
 
-class RolloverTable:
+class RolloverTable(TimedPart):
     """The last rollover, if there was one. A method that raises has changed nothing but ended rows
     of ``access``."""
 
@@ -134,10 +136,10 @@ class RolloverTable:
         holders = {self._access.tracker_of(key) for key in keys}
         return tuple(node for node in nodes if node not in holders)
 
-    def due_ms(self, now_ms: int) -> int | None:
+    def next_expiry_ms(self, time_ms: int) -> int | None:
         """When the old authorities end, if that is to come."""
         last = self.last
-        return last.ends_ms if last is not None and last.ends_ms > now_ms else None
+        return last.ends_ms if last is not None and last.ends_ms > time_ms else None
 
     def _put(self, new: Rollover) -> None:
         if self.last is not None:
@@ -149,7 +151,10 @@ class RolloverTable:
 
     def tables(self) -> tuple[Table, ...]:
         """``rollover``: at most one row."""
-        return (Table("rollover", "rollover", lambda item: "", self._rows_after),)
+        check = row_checks.each(_check_rollover)
+        return (
+            Table("rollover", "rollover", lambda _: "", self._rows_after, check, self.load, None),
+        )
 
     def _rows_after(self, key: str | None) -> Iterator[tuple[str, Row]]:
         if key is None and self.last is not None:
@@ -158,3 +163,21 @@ class RolloverTable:
     def load(self, rows: Iterable[Iterable[Any]]) -> None:
         for row in rows:
             self._put(Rollover(*row))
+
+
+def _check_rollover(
+    trackers: bytes,
+    clients: bytes,
+    urgent: bool,
+    members: str,
+    holders: str,
+    issued_ms: int,
+    ends_ms: int,
+) -> None:
+    row_checks.content(trackers)
+    row_checks.content(clients)
+    if type(urgent) is not bool:
+        raise ValueError("a rollover that is neither urgent nor not")
+    for key in [*members.split(), *holders.split()]:
+        check_key(key)
+    row_checks.numbers(issued_ms, ends_ms)

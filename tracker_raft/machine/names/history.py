@@ -30,9 +30,12 @@ import msgpack
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Compacted
 from tracker_raft.machine.names import record as naming
+from tracker_raft.machine.names.checks import check_change
 from tracker_raft.machine.names.record import UNSIGNED, Version
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import StatePart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import WAITING_MAX, Digest, Item
+from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.changes import (
     PUBLISHED,
     REMOVED,
@@ -65,7 +68,7 @@ Those at the end that have these values are left out."""
 _place = itemgetter(0, 1)
 
 
-class ChangeHistory:
+class ChangeHistory(StatePart):
     """The newest changes, in the order of the log."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
@@ -285,7 +288,10 @@ class ChangeHistory:
 
     def tables(self) -> tuple[Table, ...]:
         """``changes``: (index, position, name, rest) in the order of the log."""
-        return (Table("changes", "change", lambda item: (item[1], item[2]), self._rows_after),)
+        check = row_checks.each(check_change)
+        return (
+            Table("changes", "change", itemgetter(1, 2), self._rows_after, check, self.load, None),
+        )
 
     def _rows_after(self, key: Place | None) -> Iterator[tuple[Place, Row]]:
         place = (0, 0) if key is None else (key[0], key[1] + 1)

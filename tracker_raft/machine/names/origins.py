@@ -17,17 +17,21 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from sortedcontainers import SortedDict
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Conflict, LimitReached, NotFound
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import StatePart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.entries import LoggedOperation
-from tracker_raft.protocol.fields import CONTENT_ID_BYTES
+from tracker_raft.protocol.fields import CONTENT_ID_BYTES, check_text
 from tracker_raft.protocol.origins import (
+    REASON_BYTES_MAX,
     BindOrigin,
     ClaimPart,
     DescribeOrigin,
@@ -150,7 +154,7 @@ class _Bound:
         return len(self.parts) + 1 if len(self.parts) < origin.parts else None
 
 
-class OriginTable:
+class OriginTable(StatePart):
     """All bindings. A method that raises has changed nothing."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
@@ -440,9 +444,11 @@ class OriginTable:
     def tables(self) -> tuple[Table, ...]:
         """``origins``: the fields of :class:`OriginRow`, by name. ``origin_parts``: name, number
         and the fields of :class:`PartRow`, in that order."""
+        origins = "origins", "origin", itemgetter(1), self._rows_after
+        parts = "origin_parts", "origin_part", itemgetter(1, 2), self._parts_after
         return (
-            Table("origins", "origin", lambda item: item[1], self._rows_after),
-            Table("origin_parts", "origin_part", lambda item: item[1:3], self._parts_after),
+            Table(*origins, row_checks.each(_check_origin), self.load, _bindings),
+            Table(*parts, row_checks.each(_check_origin_part), self.load_parts, None),
         )
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
@@ -472,6 +478,39 @@ class OriginTable:
         for name, part, *row in rows:
             self._put_part(self._bound[name], part, PartRow(*row))
 
-    def load_bindings(self, rows: Iterable[Sequence[Any]]) -> None:
-        """Load rows of ``origins`` without what was read so far."""
-        self.load(row[:6] for row in rows)
+
+def _check_origin(
+    name: str,
+    url: str,
+    sha256: bytes,
+    readers: int,
+    bytes_s: int,
+    used_ms: int,
+    fence: int,
+    revision: int,
+    reason: str,
+    draft: bytes,
+    *described: Any,
+) -> None:
+    BindOrigin(name, url, sha256, readers, bytes_s)
+    row_checks.numbers(used_ms, fence, revision)
+    check_text("reason", reason, REASON_BYTES_MAX)
+    if draft == b"":
+        if described != (0, 0, 0, 1, False):
+            raise ValueError("an origin that is described without a draft")
+        return
+    if len(described) != 5:
+        raise ValueError(f"an origin with {len(described)} numbers")
+    DescribeOrigin(name, "peer", 1, draft, *described)
+
+
+def _check_origin_part(
+    name: str, part: int, revision: int, hashes: bytes, fence: int, peer: str, ends_ms: int
+) -> None:
+    ReportPart(name, peer or "none", part, fence, 0, hashes)
+    row_checks.numbers(revision, ends_ms)
+
+
+def _bindings(rows: Iterable[Row]) -> Iterator[Row]:
+    """Rows of ``origins`` without what was read so far."""
+    return (row[:6] for row in rows)

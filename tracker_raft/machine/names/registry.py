@@ -34,6 +34,7 @@ from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.names import record as naming
+from tracker_raft.machine.names.checks import check_files
 from tracker_raft.machine.names.content_index import ContentIndex
 from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.name_index import NameIndex
@@ -48,9 +49,10 @@ from tracker_raft.machine.names.record import (
     row_of,
     versions_to_keep,
 )
+from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.settings import ReplicatedSettings
-from tracker_raft.machine.snapshot.cursor import Row, Table
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.machine.wide_dict import WideDict, any_in, get_each, set_each
 from tracker_raft.protocol.changes import TAGGED, UNTAGGED, Place
@@ -90,7 +92,7 @@ HISTORY_BYTES_PAGE_MAX: Final = 256 * 1024
 is 1,000 names with two versions each, fewer with sixteen."""
 
 
-class Registry:
+class Registry(StatePart):
     """All names. A method that raises has changed nothing."""
 
     def __init__(
@@ -531,7 +533,8 @@ class Registry:
 
     def tables(self) -> tuple[Table, ...]:
         """``files``: (name, history) in name order."""
-        return (Table("files", "file", itemgetter(1), self._rows_after, self._many_after),)
+        rows = "files", "file", itemgetter(1), self._rows_after
+        return (Table(*rows, check_files, self.load, all_rows, self._many_after),)
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._names.after(name):

@@ -12,8 +12,9 @@ Rules
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 import msgpack
@@ -21,9 +22,10 @@ from sortedcontainers import SortedDict, SortedList
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import LimitReached
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.protocol.access import Actor
+from tracker_raft.machine.snapshot.table import Row, Table
+from tracker_raft.protocol.access import Actor, check_actor
 from tracker_raft.protocol.agents import (
     HOST_LABEL,
     AgentReport,
@@ -225,9 +227,10 @@ class AgentTable:
 
     # -- snapshot ---------------------------------------------------------------------------------
 
-    def tables(self) -> tuple[Table, ...]:
+    def table(self, load: Callable[[Iterable[Any]], None]) -> Table:
         """``agents``: (peer, ttl_ms, expires_ms, gone, packed) by peer."""
-        return (Table("agents", "agent", lambda item: item[1], self._rows_after),)
+        check = row_checks.each(_check_agent)
+        return Table("agents", "agent", itemgetter(1), self._rows_after, check, load, None)
 
     def _rows_after(self, peer: str | None) -> Iterator[tuple[str, Row]]:
         for agent in self.after(peer or ""):
@@ -253,3 +256,14 @@ def shown(agent: AgentRow, now_ms: int) -> dict[str, Any]:
         "state": (AgentState.GONE if agent.gone else AgentState.LIVE).value,
         "seen_ms": agent.seen_ms(now_ms),
     }
+
+
+def _check_agent(peer: str, ttl_ms: int, expires_ms: int, gone: bool, packed: bytes) -> None:
+    about = About.unpack(packed)
+    store = about.store_bytes, about.store_limit_bytes
+    ReportAgent(peer, about.host, about.labels, *store, ttl_ms, about.reports)
+    if about.actor is not None:
+        check_actor(tuple(about.actor))
+    row_checks.numbers(expires_ms)
+    if type(gone) is not bool:
+        raise ValueError("an agent that is neither gone nor there")

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from hashlib import blake2b
 from itertools import islice
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 import msgpack
@@ -24,6 +25,7 @@ from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable, View, rules
 from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.placement import agents
 from tracker_raft.machine.placement.agents import AgentTable
 from tracker_raft.machine.placement.progress import AgentProgress, DueVersion
@@ -33,10 +35,11 @@ from tracker_raft.machine.placement.rendezvous import (
     MayHave,
     PlacementKey,
 )
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
-from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.access import Actor, check_key
 from tracker_raft.protocol.agents import ReportAgent
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.namespaces import namespace_of
@@ -63,7 +66,7 @@ class PlacementRow(NamedTuple):
     """Of who placed it; empty: the cluster has no identity."""
 
 
-class PlacementTable:
+class PlacementTable(TimedPart):
     """All placements and agents. A method that raises has changed nothing.
 
     ``show`` makes the record of a version as look-ups have it.
@@ -132,7 +135,7 @@ class PlacementTable:
                 if row.ends_ms and row.ends_ms <= now_ms:
                     self._drop(key)
 
-    def next_expiry_ms(self) -> int | None:
+    def next_expiry_ms(self, time_ms: int) -> int | None:
         times = self._agents.next_expiry_ms(), self._next_end_ms
         return min((time_ms for time_ms in times if time_ms is not None), default=None)
 
@@ -367,8 +370,9 @@ class PlacementTable:
 
     def tables(self) -> tuple[Table, ...]:
         """``agents``, and ``placements``: the fields of :class:`PlacementRow`, in their order."""
-        rows = Table("placements", "placement", lambda item: item[1:3], self._rows_after)
-        return (*self._agents.tables(), rows)
+        key, check = itemgetter(1, 2), row_checks.each(_check_placement)
+        rows = Table("placements", "placement", key, self._rows_after, check, self.load, all_rows)
+        return self._agents.table(self.load_agents), rows
 
     def _rows_after(self, key: PlacementKey | None) -> Iterator[tuple[PlacementKey, Row]]:
         for row in self.rows():
@@ -397,3 +401,10 @@ def _version_of(file: dict[str, Any] | None) -> tuple[int, bytes]:
 def _shown(row: PlacementRow, now_ms: int) -> dict[str, Any]:
     left_ms = max(0, row.ends_ms - now_ms)
     return {"name": row.name, "on": row.on, "copies": row.copies, "ttl_ms": left_ms}
+
+
+def _check_placement(name: str, on: str, copies: int, ends_ms: int, key: str) -> None:
+    AddPlacement(name, on, copies)
+    row_checks.numbers(ends_ms)
+    if key != "":
+        check_key(key)

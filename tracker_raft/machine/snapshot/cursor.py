@@ -6,7 +6,9 @@ Rules
 * The duration of a step does not depend on the size of the state, including the first, the last and
   closing.
 
-How it works ------------ The rows of a snapshot are the items of the digest
+How it works
+------------
+The rows of a snapshot are the items of the digest
 (:mod:`~machine.snapshot.digest`), so the digest notifies the cursor of every row added or
 removed. Each table is written in the order of its keys; the last key written is the cursor's
 *position*. A change at or before the position is ignored, because that row is written. At the first
@@ -26,37 +28,15 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from heapq import heappop, heappush
-from typing import Any, Final
+from typing import Final
 
 from tracker_raft.machine.snapshot import blocks as snapshot_format
 from tracker_raft.machine.snapshot.digest import Digest, Item, Value
-
-Row = tuple[Any, ...]
-Key = Any
-"""Text, bytes or a tuple of numbers: comparable within one table."""
+from tracker_raft.machine.snapshot.table import Key, Row, Table
 
 SLICE_ROWS: Final = 2_000
 """Default number of rows in a slice, which takes a few milliseconds."""
-
-
-@dataclass(frozen=True, slots=True)
-class Table:
-    """One table of the state in a snapshot."""
-
-    kind: str
-    """The kind of its blocks in the snapshot."""
-    item: str
-    """The kind of its items in the digest. An item is this kind and the row."""
-    key: Callable[[Item], Key]
-    """The sort key of an item."""
-    after: Callable[[Key | None], Iterable[tuple[Key, Row | None]]]
-    """Pairs of key and row after a key, from the first for None. None in place of a row is a
-    placeholder that counts as work."""
-    many: Callable[[Key | None, int], tuple[Sequence[Key], Sequence[Row]]] | None = None
-    """Keys and rows of up to so many next rows, without placeholders; for a table with many rows
-    that rarely change."""
 
 
 class SnapshotCursor:

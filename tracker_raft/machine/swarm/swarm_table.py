@@ -23,14 +23,17 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from sortedcontainers import SortedDict, SortedList
 
-from tracker_raft.config import MachineLimits
+from tracker_raft.config import ADDRESS_CHARS_MAX, MachineLimits
 from tracker_raft.errors import BadRequest, LimitReached, NotFound
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import TimedPart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest, Item
+from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.machine.wide_dict import WideDict
 from tracker_raft.protocol.commands import (
     CONTENT_ID_BYTES,
@@ -40,6 +43,7 @@ from tracker_raft.protocol.commands import (
     PeerRecord,
     Peers,
 )
+from tracker_raft.protocol.fields import LABEL_BYTES_MAX, check_peer, check_text
 
 _COMPLETE: Final = b"\x00"
 _PARTIAL: Final = b"\x01"
@@ -84,7 +88,7 @@ class SwarmSize(NamedTuple):
     """Peers with a part of it."""
 
 
-class SwarmTable:
+class SwarmTable(TimedPart):
     """All leases and swarms. A method that raises has changed nothing."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
@@ -318,7 +322,7 @@ class SwarmTable:
         lease = self._leases.get(peer)
         return None if lease is None else lease.expires_ms
 
-    def next_expiry_ms(self) -> int | None:
+    def next_expiry_ms(self, time_ms: int) -> int | None:
         return self._expiries[0][0] if self._expiries else None
 
     # -- snapshot ---------------------------------------------------------------------------------
@@ -328,9 +332,20 @@ class SwarmTable:
 
         ``members``: (peer, content, complete) by content, complete ones first, then by peer.
         """
+        leases, members = row_checks.each(_check_lease), row_checks.each(_check_member)
         return (
-            Table("leases", "lease", lambda item: item[1], self._leases_after),
-            Table("members", "member", _item_key, self._members_after),
+            Table(
+                "leases", "lease", itemgetter(1), self._leases_after, leases, self.load_leases, None
+            ),
+            Table(
+                "members",
+                "member",
+                _item_key,
+                self._members_after,
+                members,
+                self.load_members,
+                None,
+            ),
         )
 
     def _leases_after(self, peer: str | None) -> Iterator[tuple[str, Row]]:
@@ -366,3 +381,17 @@ def _parts(key: bytes) -> tuple[bytes, bool, str]:
 def _item_key(item: Item) -> bytes:
     _, peer, content, complete = item
     return _key(content, complete, peer)
+
+
+def _check_lease(peer: str, address: str, zone: str, ttl_ms: int, expires_ms: int) -> None:
+    check_peer(peer)
+    check_text("address", address, ADDRESS_CHARS_MAX)
+    check_text("zone", zone, LABEL_BYTES_MAX)
+    row_checks.numbers(ttl_ms, expires_ms)
+
+
+def _check_member(peer: str, content: bytes, complete: bool) -> None:
+    check_peer(peer)
+    row_checks.content(content)
+    if type(complete) is not bool:
+        raise ValueError("a peer that is neither complete nor not")

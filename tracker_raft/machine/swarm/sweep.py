@@ -19,12 +19,15 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.settings import ReplicatedSettings
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.protocol.changes import Place
+from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text
 
 SLICE_NAMES: Final = 512
 """Names checked in one slice, which takes 2 ms."""
@@ -35,7 +38,7 @@ PASS_GAP_MIN_MS: Final = 1_000
 PASS_GAP_MAX_MS: Final = 60_000
 
 
-class Sweep:
+class Sweep(TimedPart):
     """The running pass, or the time of the next one."""
 
     def __init__(
@@ -120,11 +123,15 @@ class Sweep:
                     record["unsourced_ms"] = now_ms - since_ms
         return files
 
+    def next_expiry_ms(self, time_ms: int) -> int | None:
+        return self.due_ms
+
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
         """``sweep``: one row (name, logical time), or none."""
-        return (Table("sweep", "sweep", lambda item: 0, self._rows_after),)
+        check = row_checks.each(_check_sweep)
+        return (Table("sweep", "sweep", lambda _: 0, self._rows_after, check, self.load, None),)
 
     def _rows_after(self, key: int | None) -> Iterator[tuple[int, Row]]:
         if key is None and self.due_ms is not None:
@@ -140,3 +147,8 @@ def _gap_ms(settings: ReplicatedSettings) -> int:
     times_ms = (settings.unseeded_after_ms, settings.remove_unseeded_after_ms)
     least_ms = min(time_ms for time_ms in times_ms if time_ms)
     return min(max(least_ms // 8, PASS_GAP_MIN_MS), PASS_GAP_MAX_MS)
+
+
+def _check_sweep(after: str, due_ms: int) -> None:
+    check_text("after", after, NAME_BYTES_MAX)
+    row_checks.numbers(due_ms)

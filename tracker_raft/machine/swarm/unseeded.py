@@ -9,17 +9,20 @@ for snapshots.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from operator import itemgetter
 from typing import Final
 
 from sortedcontainers import SortedList
 
-from tracker_raft.machine.snapshot.cursor import Row, Table
+from tracker_raft.machine.part import StatePart
+from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table
 
 ITEM: Final = "mark"
 
 
-class UnseededContents:
+class UnseededContents(StatePart):
     """By content, the logical time at which it was first found without a peer."""
 
     def __init__(self, digest: Digest) -> None:
@@ -57,7 +60,8 @@ class UnseededContents:
 
     def tables(self) -> tuple[Table, ...]:
         """``marks``: (content, logical time) in the order of contents."""
-        return (Table("marks", ITEM, lambda item: item[1], self._rows_after),)
+        check = row_checks.each(_check_mark)
+        return (Table("marks", ITEM, itemgetter(1), self._rows_after, check, self.load, None),)
 
     def _rows_after(self, content: bytes | None) -> Iterator[tuple[bytes, Row]]:
         for found in self._order.irange(content, inclusive=(False, True)):
@@ -66,3 +70,8 @@ class UnseededContents:
     def load(self, rows: Iterable[tuple[bytes, int]]) -> None:
         for content, since_ms in rows:
             self.put(content, since_ms)
+
+
+def _check_mark(content: bytes, since_ms: int) -> None:
+    row_checks.content(content)
+    row_checks.numbers(since_ms)

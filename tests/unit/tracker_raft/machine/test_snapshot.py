@@ -13,6 +13,7 @@ from machine_driver import Driver, content, join, publish
 from tracker_raft import wire
 from tracker_raft.errors import Damaged, Unsupported
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.snapshot import blocks as snapshot_format
 from tracker_raft.protocol.commands import List, Lookup, Peers
 
@@ -235,3 +236,12 @@ def test_the_texts_of_refusals_are_kept_but_are_no_part_of_the_state_hash() -> N
     restored = TrackerMachine.restore(one.machine.snapshot())
     one.machine = restored
     assert one.raw(one.session, 1, 1, {"op": "remove", "name": "a"}) == first
+
+
+def test_every_part_of_the_state_is_in_the_snapshot_once():
+    """Broken: a new table is lost at a restart, or takes the blocks of another."""
+    tables = TrackerMachine()._tables
+    made = [part for part in vars(tables).values() if isinstance(part, StatePart)]
+    assert sorted(map(id, made)) == sorted(map(id, tables.parts))
+    rows = [table for part in tables.parts for table in part.tables()]
+    assert len({table.kind for table in rows}) == len({table.item for table in rows}) == len(rows)

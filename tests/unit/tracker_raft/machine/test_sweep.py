@@ -115,7 +115,7 @@ def test_a_pass_of_several_slices_finds_every_name_once() -> None:
     count = 2 * SLICE_NAMES + 17
     driver = risen(count)
     driver.ok(retain(show_ms=1_000))
-    unseeded = driver.machine._unseeded
+    unseeded = driver.machine._tables.unseeded
     assert len(unseeded) == SLICE_NAMES
     driver.tick(SLICE_GAP_MS - 1)
     assert len(unseeded) == SLICE_NAMES
@@ -133,7 +133,7 @@ def test_a_pass_that_ends_with_a_full_slice_ends(names_in_all: int) -> None:
     driver = risen(names_in_all)
     driver.ok(retain(show_ms=1_000))
     run_ms(driver, 300)
-    assert len(driver.machine._unseeded) == names_in_all
+    assert len(driver.machine._tables.unseeded) == names_in_all
     due_ms = driver.machine.next_expiry_ms()
     assert due_ms is not None and PASS_MS <= due_ms <= 300 + PASS_MS
 
@@ -159,7 +159,7 @@ def test_a_name_that_goes_while_the_pass_stands_on_it_does_not_stop_it() -> None
     driver.ok(retain(show_ms=1_000))
     driver.ok({"op": "remove", "name": f"n{SLICE_NAMES - 1:05}"})
     driver.tick(SLICE_GAP_MS)
-    assert len(driver.machine._unseeded) == SLICE_NAMES + 9
+    assert len(driver.machine._tables.unseeded) == SLICE_NAMES + 9
 
 
 @pytest.mark.parametrize("slices", [1, 2, 3])
@@ -249,7 +249,7 @@ def test_switched_off_nothing_is_removed_and_the_marks_go_in_slices() -> None:
     driver = risen(count)
     driver.ok(retain(show_ms=1_000, remove_ms=1_500))
     run_ms(driver, 1_400)
-    unseeded = driver.machine._unseeded
+    unseeded = driver.machine._tables.unseeded
     assert len(unseeded) == count
     driver.ok(retain(show_ms=0, remove_ms=0))
     assert len(unseeded) == count - SLICE_NAMES
@@ -257,8 +257,8 @@ def test_switched_off_nothing_is_removed_and_the_marks_go_in_slices() -> None:
     other = restored(driver)
     for each in (driver, other):
         run_ms(each, 1_700)
-        assert len(each.machine._unseeded) == 0
-        assert each.machine._sweep.due_ms is None
+        assert len(each.machine._tables.unseeded) == 0
+        assert each.machine._tables.sweep.due_ms is None
         run_ms(each, 5_000, 500)
         assert len(names(each)) == count
     assert other.machine.state_hash == driver.machine.state_hash
@@ -275,12 +275,16 @@ def test_switched_off_it_leaves_the_state_of_a_cluster_that_never_had_it() -> No
         run_ms(each, 1_000)
 
     def rows(each: Driver) -> list[Any]:
-        parts = (each.machine._settings, each.machine._unseeded, each.machine._sweep)
+        parts = (
+            each.machine._tables.settings,
+            each.machine._tables.unseeded,
+            each.machine._tables.sweep,
+        )
         return [row for part in parts for table in part.tables() for row in table.after(None)]
 
     assert rows(driver) == rows(plain) == []
     other, another = restored(driver), restored(plain)
-    assert other.machine._unseeded._order == another.machine._unseeded._order == []
+    assert other.machine._tables.unseeded._order == another.machine._tables.unseeded._order == []
 
 
 def test_switched_on_again_it_counts_from_then() -> None:
@@ -304,7 +308,7 @@ def test_a_new_founding_counts_from_its_beginning() -> None:
     run_ms(driver, 4_900)
     machine = driver.machine.for_new_cluster(driver.machine.applied + 100)
     assert machine.next_expiry_ms() is not None
-    assert len(machine._unseeded) == 0
+    assert len(machine._tables.unseeded) == 0
     assert machine.counts()["files"] == 3
 
 
@@ -317,7 +321,7 @@ def test_a_cluster_that_has_not_risen_refuses_it(body: Body) -> None:
     driver.ok(publish("a", "x"))
     assert driver.refused(body)[0] == "unsupported"
     run_ms(driver, 3_000, 500)
-    assert driver.machine._sweep.due_ms is None
+    assert driver.machine._tables.sweep.due_ms is None
     assert names(driver) == ["a"]
 
 

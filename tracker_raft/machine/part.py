@@ -1,0 +1,31 @@
+"""What the machine needs of each part of its state. Pure."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+
+from tracker_raft.machine.snapshot.table import Table
+
+
+class StatePart(ABC):
+    """One or more tables that change together. Each reports every change to the digest."""
+
+    @abstractmethod
+    def tables(self) -> tuple[Table, ...]:
+        """How its rows are written to a snapshot, checked and loaded, in that snapshot's order."""
+
+
+class TimedPart(StatePart):
+    """A part that changes with logical time. The leader logs an entry when one is due."""
+
+    def expire(self, now_ms: int) -> None:
+        """End what has expired. Called before the operations of each entry."""
+
+    @abstractmethod
+    def next_expiry_ms(self, time_ms: int) -> int | None:
+        """When it next needs an entry, after one at ``time_ms``; None: never."""
+
+    def is_due(self, time_ms: int, now_ms: int) -> bool:
+        """Whether :meth:`next_expiry_ms` is at ``now_ms`` or earlier."""
+        due_ms = self.next_expiry_ms(time_ms)
+        return due_ms is not None and due_ms <= now_ms
