@@ -2,10 +2,11 @@
 
 ::
 
-    STATE_DIR/downloads/<pid>-<number>.json
+    STATE_DIR/downloads/<pid>-<number>@<start>.json
 
 The system reuses process ids, so a file counts only while a process with that id and start time
-runs. Readers remove all others. A file that cannot be written does not affect the download.
+runs. The start in the name counts from the boot, so a step of the clock does not change it. Readers
+remove all other files. A file that cannot be written does not affect the download.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from typing import Any, Self
 import psutil
 
 from peer.progress import Progress
+from tracker_raft.cluster.state import ProcessMark
 
 INTERVAL_S = 0.5
 """Shortest time between two writes of one file."""
@@ -56,7 +58,7 @@ class StatusFile:
     """
 
     def __init__(self, directory: Path | None, name: str, path: str) -> None:
-        own = f"{os.getpid()}-{next(_numbers)}.json"
+        own = f"{os.getpid()}-{next(_numbers)}@{_start_of(os.getpid())}.json"
         self._file = None if directory is None else directory / own
         self._name = name
         self._path = path
@@ -117,7 +119,7 @@ def running(directory: Path) -> list[Running]:
     found = []
     for file in sorted(directory.glob("*.json")):
         status = _read(file)
-        if status is not None and _lives(status):
+        if status is not None and _lives(status, file.stem.partition("@")[2]):
             found.append(status)
         else:
             file.unlink(missing_ok=True)
@@ -133,9 +135,18 @@ def _read(file: Path) -> Running | None:
         return None
 
 
-def _lives(status: Running) -> bool:
+def _start_of(pid: int) -> str:
+    """Empty if there is no such process."""
+    mark = ProcessMark.of(pid)
+    return "" if mark is None else mark.born
+
+
+def _lives(status: Running, start: str) -> bool:
+    """``start`` is empty for a file of an earlier release, which has only the wall clock."""
     try:
+        if start:
+            return start == _start_of(status.pid)
         born_s = psutil.Process(status.pid).create_time()
         return abs(born_s - float(status.born_s)) < BIRTH_TOLERANCE_S
-    except (psutil.Error, ValueError, TypeError):
+    except (psutil.Error, OSError, ValueError, TypeError):
         return False

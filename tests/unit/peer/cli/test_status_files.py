@@ -61,3 +61,13 @@ def test_a_state_directory_that_cannot_be_costs_nothing(tmp_path: Path) -> None:
     with StatusFile(tmp_path / "file/downloads", "a", "b") as status:
         status.update(Progress(1, 2, 3, 4.0))
         status.seeding()
+
+
+def test_a_step_of_the_clock_hides_no_download(tmp_path, monkeypatch):
+    with StatusFile(tmp_path, "alive", "a"):
+        (mine,) = tmp_path.iterdir()
+        mine.with_name(f"{os.getpid()}-9@another-start.json").write_text(mine.read_text())
+        born_s = psutil.Process().create_time()
+        monkeypatch.setattr(psutil.Process, "create_time", lambda _: born_s + 3600)
+        assert [status.name for status in running(tmp_path)] == ["alive"]
+        assert list(tmp_path.iterdir()) == [mine]
