@@ -33,6 +33,7 @@ from peer.protocol.connection import PeerConnection
 from peer.protocol.messages import Hello, Invited
 from peer.swarm.reach import Dials, not_to_be_dialled
 from peer.upload.seeder import Seeder
+from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import P2PError, UnknownOperation
 
 CONNECTING_MAX, CONNECTING_HOST_MAX = 32, 4
@@ -83,21 +84,21 @@ class InvitationListener:
     def _listen(self) -> None:
         if self._closing.wait(SETTLE_S):
             return
-        retry_s = RETRY_MIN_S
+        retries = 0
         while not self._closing.is_set():
             try:
                 for invitation in self._next():
                     self._follow(invitation)
-                retry_s = RETRY_MIN_S
+                retries = 0
                 continue
             except UnknownOperation:
                 wait_s = UNKNOWN_S
             except P2PError as error:
                 _log.debug("cannot ask for invitations: %s", error)
-                wait_s, retry_s = retry_s, min(retry_s * 2, RETRY_MAX_S)
+                wait_s, retries = backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S), retries + 1
             except Exception as error:  # noqa: BLE001  # the next one is still followed
                 BOUNDARY.met("following an invitation", error)
-                wait_s, retry_s = retry_s, min(retry_s * 2, RETRY_MAX_S)
+                wait_s, retries = backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S), retries + 1
             self._closing.wait(wait_s)
 
     def _next(self) -> Iterable[ReceivedInvitation]:

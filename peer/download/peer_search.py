@@ -14,6 +14,7 @@ from peer.download.interfaces import FindPeers
 from peer.download.neighbours import Neighbours
 from peer.download.partial_service import PartialService
 from peer.download.task import Task
+from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import P2PError
 
 ASK_INTERVAL_MIN_S = 0.1
@@ -53,7 +54,7 @@ class PeerSearch:
         self._thread.join(timeout_s)
 
     def _run(self) -> None:
-        task, interval_s = self._task, ASK_INTERVAL_MIN_S
+        task, retries = self._task, 0
         while not task.stopped:
             more = self._ask()
             with task.changed:
@@ -62,9 +63,10 @@ class PeerSearch:
                 self._take_turn()
             with task.changed:
                 task.changed.notify_all()
-                task.changed.wait_for(self._has_work, min(interval_s, self._ask_interval_s))
+                interval_s = backoff_s(retries, ASK_INTERVAL_MIN_S, self._ask_interval_s)
+                task.changed.wait_for(self._has_work, interval_s)
                 # Each answer names a part of a large swarm, and no known peer has sent anything.
-                interval_s = interval_s if more else interval_s * 2
+                retries += not more
             if not task.stopped and (self._can_announce() or self._is_among_others()):
                 self._service.announce()
 
