@@ -50,6 +50,8 @@ if TYPE_CHECKING:
     from peer.progress import Progress as Progress
     from peer.storage.partial import BeingFetched as BeingFetched
     from tracker_raft.settings import Settings as Settings
+
+    Link = Symlink
 else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
@@ -63,6 +65,7 @@ else:
             "progress": "Fetched Progress",
             "storage.partial": "BeingFetched",
         },
+        renamed={"Link": "Symlink"},
     )
 
 # The program that uses the package configures logging.

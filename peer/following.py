@@ -50,7 +50,7 @@ class CancelWhenSuperseded(threading.Event):
         if self._progress is not None:
             self._progress(moment)
         now_s = self._clock()
-        if moment.bytes_done != self._bytes_done or moment.phase == "hashing":
+        if moment.bytes_done != self._bytes_done or moment.phase in ("hashing", "verifying"):
             self._bytes_done, self._ask_at_s = moment.bytes_done, now_s + STALLED_S
         elif now_s >= self._ask_at_s:
             self._ask_at_s = now_s + STALLED_S

@@ -40,6 +40,7 @@ from peer.protocol.tls import PeerTls
 from peer.storage import scan
 from peer.storage.resume import LocalPieces
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.identity.credentials import Credentials
@@ -483,7 +484,8 @@ class Peer:
 
 
 def _until(deadline_s: float | None) -> float | None:
-    return None if deadline_s is None else time.monotonic() + deadline_s
+    """Raises :class:`BadRequest` unless it is a time above 0."""
+    return None if deadline_s is None else time.monotonic() + Deadline(deadline_s).seconds
 
 
 def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:

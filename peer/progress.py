@@ -6,6 +6,7 @@ from collections import deque
 from dataclasses import dataclass
 from pathlib import Path
 
+from tracker_raft import deprecated
 from tracker_raft.protocol.commands import ContentId
 
 RATE_WINDOW_S = 3.0
@@ -26,10 +27,12 @@ class Progress:
     phase: str = "fetching"
     """``fetching``; ``hashing``: existing data is checked, and the byte counts are those of the
     check, or 0 where unknown; ``waiting``: another process fetches the content to the same place;
-    ``copying``: the store of this machine's agent has it, and the bytes are those copied so far.
+    ``copying``: the store of this machine's agent has it, and the bytes are those copied so far;
+    ``verifying``: all has arrived, and is hashed once more as it is on disk.
     """
 
 
+@deprecated.keywords(taken="bytes_by_peer", kept="bytes_resumed")
 @dataclass(frozen=True, slots=True)
 class Fetched:
     """A finished download."""
@@ -59,6 +62,9 @@ class Fetched:
     verified_s: float | None = None
     """For links, which read nothing: when the store last verified their bytes, in Unix time. None:
     this fetch hashed them."""
+
+    taken = deprecated.attribute("taken", "bytes_by_peer")
+    kept = deprecated.attribute("kept", "bytes_resumed")
 
 
 class RateMeter:

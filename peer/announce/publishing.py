@@ -19,6 +19,7 @@ from peer.protocol.replies import checked_record
 from peer.storage import hash_cache
 from peer.storage.scan import HashProgress, Scanned, scan
 from peer.storage.shared_files import SharedFiles
+from tracker_raft import deprecated
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Conflict
 from tracker_raft.protocol.commands import (
@@ -29,6 +30,23 @@ from tracker_raft.protocol.commands import (
     check_new_name,
     split_reference,
 )
+
+
+class _SharedContent(ContentId):
+    """Also equal to its hexadecimal text, which ``Shared.content`` once was."""
+
+    __slots__ = ()
+    __hash__ = ContentId.__hash__
+
+    def __eq__(self, other: object) -> bool:
+        return self._is_text(other) if isinstance(other, str) else super().__eq__(other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self._is_text(other) if isinstance(other, str) else super().__ne__(other)
+
+    def _is_text(self, text: str) -> bool:
+        deprecated.warn("comparing Shared.content with text", "str(shared.content)", 3)
+        return text == self.hex()
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +67,7 @@ class Shared:
     @property
     def content(self) -> ContentId:
         """``str()`` of it is 64 hexadecimal digits."""
-        return ContentId(self.record.content)
+        return _SharedContent(self.record.content)
 
     def close(self) -> None:
         """Stop serving this content and leave its swarm. The peer keeps serving its other contents,

@@ -17,6 +17,7 @@ from peer.announce.invited import InvitationListener
 from peer.announce.lease import PeerLease
 from peer.announce.tracker_location import LOOPBACK, TrackerLocation
 from peer.announce.trackers import InvitationRelay, ServiceTrackers
+from peer.at_exit import close_at_exit
 from peer.limits import PeerLimits
 from peer.protocol.tls import PeerTls
 from peer.storage.open_files import OpenFiles
@@ -96,6 +97,7 @@ class SharingService:
         self._local: RunningService | None = None
         """For other fetches on this machine, if no other machine could connect."""
         self._closed = False
+        close_at_exit(self)
 
     def start(self) -> RunningService:
         """Start listening, unless that is done. Raises :class:`LocalError` if the address cannot be
@@ -199,6 +201,8 @@ class SharingService:
         lease = self.start().lease
         known = self.contents.get(content.id)
         self.contents[content.id] = content
+        if isinstance(known, SharedFiles):
+            known.release()
         if on_withdrawn is not None:
             self._on_withdrawn[content.id] = on_withdrawn
         try:
@@ -212,10 +216,12 @@ class SharingService:
     def withdraw(self, content: bytes, reason: str = "") -> None:
         """Stop serving a content. The caller that shared it gets the ``reason``."""
         on_withdrawn = self._on_withdrawn.pop(content, None)
-        if self.contents.pop(content, None) is None or self._running is None:
+        if (served := self.contents.pop(content, None)) is None or self._running is None:
             return
         # A download may have added it too, and it may have listeners.
         self._running.seeder.remove(content)
+        if isinstance(served, SharedFiles):
+            served.release()
         if self._running.lease is not None:
             self._running.lease.leave(content)
         if reason:

@@ -25,6 +25,7 @@ JSON_INTERVAL_S = 0.5
 """Shortest time between two progress lines with ``--json``."""
 PHASES = {
     "hashing": "hashing existing data",
+    "verifying": "verifying what was written",
     "waiting": "waiting for another process that fetches it to the same place",
     "copying": "copying from the store of this machine's agent",
 }

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from peer.content.manifest import Manifest
-from tracker_raft.errors import LocalError, NotFound, Unavailable
-from tracker_raft.system import syscalls
+from peer.storage.partial import PartialChanged
+from tracker_raft.errors import Damaged, LocalError, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from peer.download.downloader import Download
@@ -42,21 +44,37 @@ class ArrivingFile:
         self.piece_bytes = manifest.piece_bytes
         self._first = manifest.pieces.pieces_of(self._file).first
         self.size = self.entry.size
+        self._last = -1, memoryview(b"")
+        """The piece that was read last, and its verified bytes."""
 
     def read_into(self, view: memoryview, position: int) -> int:
         """Read up to the end of the piece at ``position``, and return the number of bytes; 0 at the
-        end of the file. Raises the error of the download if the piece will not arrive."""
+        end of the file. Raises the error of the download if the piece will not arrive, and
+        :class:`PartialChanged` if it has changed on disk."""
         piece = position // self.piece_bytes
         end = min((piece + 1) * self.piece_bytes, self.size)
         view = view[: max(end - position, 0)]
         if not view:
             return 0
-        self._wait_for(self._first + piece)
-        with self._store.open(self._file) as fd:
-            count = syscalls.read_into(fd, view, position)
-        if count == 0:
-            raise LocalError(f"the fetched data for {self._store.destination} was removed")
-        return count
+        last, data = self._last
+        if last != piece:
+            data = self._verified(self._first + piece)
+            self._last = piece, data
+        start = position - piece * self.piece_bytes
+        view[:] = data[start : start + len(view)]
+        return len(view)
+
+    def _verified(self, piece: int) -> memoryview:
+        """The bytes of a piece, hashed as they are read."""
+        self._wait_for(piece)
+        store = self._store
+        span = next(store.manifest.pieces.spans(piece, 1))
+        data = memoryview(bytearray(span.length))
+        with suppress(Damaged, LocalError, NotFound, OSError):  # gone, too short or unreadable
+            store.read(span, data)
+        if hashlib.sha256(data).digest() != store.manifest.hash_of(span.file, span.piece_of_file):
+            raise PartialChanged(f"the fetched data for {store.destination} was changed or removed")
+        return data
 
     def _wait_for_store(self, until_s: float | None) -> Store:
         download = self._download

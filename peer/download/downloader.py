@@ -31,6 +31,7 @@ from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.counters import DownloadCounts, FetchCounters
 from peer.download.connections import DownloadConnections
+from peer.download.former_arguments import takes_former_arguments
 from peer.download.interfaces import PieceSource, TrackerView
 from peer.download.neighbours import Neighbours
 from peer.download.partial_service import PartialService
@@ -41,12 +42,13 @@ from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress, RateMeter
 from peer.protocol import messages
 from peer.protocol.tls import PeerTls
-from peer.storage.destination import check_destination
+from peer.storage.destination import FreeBytes, check_destination, free_bytes
 from peer.storage.resume import LocalPieces
 from peer.storage.store import Store
 from peer.swarm.brain import Swarm
 from peer.swarm.peer_selection import AnsweringFirst, NearFirst, PeerSelection, UcbSelection
 from peer.throttle import Throttle
+from tracker_raft import deprecated
 from tracker_raft.errors import BadRequest, P2PError, Unavailable
 from tracker_raft.protocol.commands import ContentId, PeerRecord
 
@@ -95,6 +97,8 @@ class DownloadOptions:
     """Called once, before anything is written. A :class:`P2PError` from it ends the download."""
     local: LocalPieces | None = None
     """What need not be fetched."""
+    free: FreeBytes | None = None
+    """Replaces what the file system reports as free."""
 
 
 DEFAULTS = DownloadOptions()
@@ -109,6 +113,7 @@ class Download:
     _failure: P2PError | None = None
     _manifest: Manifest | None = None
 
+    @takes_former_arguments(DownloadOptions)
     def __init__(
         self,
         content: bytes,
@@ -155,9 +160,15 @@ class Download:
             limits.ask_interval_s,
         )
         self._counters = counters or FetchCounters()
-        self._stalled_s = 0.0
+        self._stalled_s = self._reported_at_s = 0.0
         self._checking = False
         self._hopeless_since_s: float | None = None
+
+    @property
+    def served_at(self) -> tuple[str, str]:
+        """Deprecated: use ``own``."""
+        deprecated.warn("Download.served_at", "own")
+        return (self.own.address, self.own.zone) if self.own.address else ("", "")
 
     def run(self) -> Fetched:
         """Download. Afterwards the destination is complete, or an error is raised and it does not
@@ -180,6 +191,7 @@ class Download:
     def _run(self) -> Fetched:
         check_destination(self._destination, update=self._options.update)
         started_s = time.monotonic()
+        seconds = None
         self._service.begin(self._learn, self._connections.take_in)
         if self._source is not None and (encoded := self._source.encoded):
             self.describe(bytearray(encoded))
@@ -197,14 +209,14 @@ class Download:
                 raise AssertionError("a download is done before it is described")
             if self._source is not None:
                 self._source.check(store)
-            store.finish()
+            store.finish(self._verifying)
             seconds = time.monotonic() - started_s
             if self._neighbours is not None:
                 self._neighbours.linger()
         finally:
             if self._neighbours is not None:
                 self._neighbours.close()
-            self._service.end(self.store, failed=self._failure is not None)
+            self._service.end(self.store, failed=seconds is None or self._failure is not None)
             if self.store is not None:
                 self.store.close()
             self._search.join(TICK_S)
@@ -322,6 +334,7 @@ class Download:
                 update=self._options.update,
                 durable=self._options.durable,
                 local=self._options.local,
+                free=self._options.free or free_bytes,
                 stopped=lambda: self.stopped,
             )
         except P2PError as error:
@@ -380,7 +393,7 @@ class Download:
 
     def _supervise(self, meter: RateMeter) -> None:
         """Return when every piece is verified. Raises the error that ended the download."""
-        alive_at_s = reported_at_s = turned_at_s = time.monotonic()
+        alive_at_s = self._reported_at_s = turned_at_s = time.monotonic()
         payload_bytes = 0
         while True:
             with self.changed:
@@ -400,8 +413,8 @@ class Download:
             if turned_at_s - alive_at_s > STALL_S:
                 self._stalled_s += now_s - turned_at_s
             turned_at_s = now_s
-            if done or now_s - reported_at_s >= TICK_S:
-                reported_at_s = now_s
+            if done or now_s - self._reported_at_s >= TICK_S:
+                self._reported_at_s = now_s
                 self._report(moment, meter.update(now_s, moment.bytes_done))
             if done:
                 return
@@ -411,11 +424,26 @@ class Download:
                 self._peers.uses_network = (
                     True  # the process that uses the network delivers nothing
                 )
-            if self._options.until_s is not None and now_s >= self._options.until_s:
-                kept = self.store.what_is_kept() if self.store else ""
-                raise Unavailable(f"deadline exceeded; {self._destination} was not created{kept}")
+            self._check_deadline(now_s)
             if hopeless or now_s - alive_at_s > self._limits.stall_timeout_s:
                 raise NoSource(self._what_is_missing(now_s - alive_at_s))
+
+    def _check_deadline(self, now_s: float) -> None:
+        if self._options.until_s is not None and now_s >= self._options.until_s:
+            kept = self.store.what_is_kept() if self.store else ""
+            raise Unavailable(f"deadline exceeded; {self._destination} was not created{kept}")
+
+    def _verifying(self) -> None:
+        """Keep reporting while the complete partial is hashed, and let that be stopped."""
+        if (now_s := time.monotonic()) - self._reported_at_s < TICK_S:
+            return
+        self._reported_at_s = now_s
+        with self.changed:
+            moment = self._moment()
+        self._report(replace(moment, phase="verifying"), 0.0)
+        if self._failure is not None:
+            raise self._failure
+        self._check_deadline(now_s)
 
     def _works(self) -> bool:
         """Whether this machine is hashing or reserving space, or reads elsewhere, so silence is no

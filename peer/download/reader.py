@@ -7,8 +7,9 @@ closed.
 from __future__ import annotations
 
 import io
+import logging
 import os
-import shutil
+import tempfile
 import threading
 from abc import abstractmethod
 from collections.abc import Callable
@@ -16,7 +17,10 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
+from peer.at_exit import close_at_exit
 from peer.download.arriving import ArrivingFile
+from peer.storage.partial import PartialChanged
+from peer.storage.removal import remove
 from tracker_raft.errors import LocalError, P2PError
 
 if TYPE_CHECKING:
@@ -25,6 +29,8 @@ if TYPE_CHECKING:
     from peer.download.downloader import Download
 
 BUFFER_BYTES = 64 * 1024
+
+_log = logging.getLogger(__name__)
 
 StartDownload = Callable[[Path], "Download"]
 
@@ -97,26 +103,39 @@ class ContentReader(SeekableFile):
     """One file of a content that is being fetched. Readable and seekable; one thread at a time.
 
     A read waits until its pieces are verified, and raises the error of the download if they will
-    not arrive. :meth:`close` stops the download and removes its data.
+    not arrive. Data that has changed on disk is fetched again. :meth:`close` stops the download
+    and removes its data.
     """
 
-    def __init__(
-        self, start: StartDownload, path: str, directory: Path, until_s: float | None = None
-    ) -> None:
-        """``start`` creates the download to a given destination. ``path``: a file of a tree, ``""``
-        for a single file. Raises what :class:`ArrivingFile` raises."""
+    def __init__(self, start: StartDownload, path: str, until_s: float | None = None) -> None:
+        """``start`` creates a download that updates a given destination. ``path``: a file of a
+        tree, ``""`` for a single file. Raises what :class:`ArrivingFile` raises."""
         super().__init__()
-        self._ends.callback(shutil.rmtree, directory, ignore_errors=True)
+        self._start, self._path, self._directory = start, path, _new_directory()
+        self._ends.callback(lambda: remove(self._directory))
         with self._ends.pop_all() as ends:
-            self._download = start(directory / "content")
-            self._thread = threading.Thread(target=self._run, name="peer-open", daemon=True)
-            self._thread.start()
+            self._begin()
             ends.callback(self._stop)
             self._file = ArrivingFile(self._download, path, until_s)
             self.size = self._file.size
             self._ends = ends.pop_all()
+        close_at_exit(self)
+
+    def _begin(self) -> None:
+        self._download = self._start(self._directory / "content")
+        self._thread = threading.Thread(target=self._run, name="peer-open", daemon=True)
+        self._thread.start()
 
     def _read(self, view: memoryview) -> int:
+        try:
+            return self._file.read_into(view, self._position)
+        except PartialChanged as error:
+            _log.warning("%s; fetching again what is damaged", error)
+        self._stop()
+        if not self._directory.is_dir():  # a cleaner of temporary files has removed it
+            self._directory = _new_directory()
+        self._begin()
+        self._file = ArrivingFile(self._download, self._path)
         return self._file.read_into(view, self._position)
 
     def _run(self) -> None:
@@ -129,6 +148,10 @@ class ContentReader(SeekableFile):
 
     def __repr__(self) -> str:
         return f"<ContentReader {self.size} bytes at {self._position}>"
+
+
+def _new_directory() -> Path:
+    return Path(tempfile.mkdtemp(prefix="p2p-open-"))
 
 
 def buffered(file: SeekableFile, on_close: Callable[[], object] | None = None) -> BinaryIO:

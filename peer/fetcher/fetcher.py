@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import tempfile
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 from peer.agent_client.reading import open_through
 from peer.content.manifest import Manifest
@@ -20,13 +21,18 @@ from peer.fetcher.sources import Sources
 from peer.progress import Fetched
 from peer.storage.destination import place_for
 from peer.storage.local_copy import LocalCopy
-from peer.storage.partial import BeingFetched
+from peer.storage.partial import BeingFetched, PartialChanged
 from peer.storage.scan import Scanned
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, FileRecord, parse_content_hex
 
 if TYPE_CHECKING:
     from peer.origin.fetching import Read
+
+REPAIRS_MAX: Final = 2
+"""How often a transfer is resumed because its partial was changed."""
+
+_log = logging.getLogger(__name__)
 
 PublishRead = Callable[[str, "Read", Scanned, Callable[[str], object] | None], None]
 """See :meth:`peer.node.Peer.publish_read`."""
@@ -61,6 +67,7 @@ class Fetcher:
         files to serve, if the request seeds."""
         path, whole = request.destination, not request.options.include
         copy = LocalCopy(path, request.content, request.record, request.stopped, request.progress)
+        repairs = 0
         while True:
             copy.wait_for_others()
             if request.cancelled() and not os.path.lexists(path):
@@ -73,6 +80,10 @@ class Fetcher:
             except BeingFetched:  # another fetch began a moment before
                 if request.stopped():
                     raise
+            except PartialChanged as error:
+                if (repairs := repairs + 1) > REPAIRS_MAX or request.stopped():
+                    raise
+                _log.warning("%s; fetching again what is damaged", error)
             except LocalError:
                 if not whole or request.stopped() or (there := copy.find()) is None:
                     raise
@@ -87,14 +98,13 @@ class Fetcher:
     ) -> BinaryIO:
         content, record = self._resolver.resolve(request)
         # The deadline is for opening: the download lasts as long as the file is open.
-        lasting = replace(request, options=replace(request.options, until_s=None))
+        lasting = replace(request, options=replace(request.options, until_s=None, update=True))
 
         def start(destination: Path) -> Download:
             return self._sources.download(lasting.resolved(content, record, destination))
 
         def direct() -> ContentReader:
-            directory = Path(tempfile.mkdtemp(prefix="p2p-open-"))
-            return ContentReader(start, path, directory, request.options.until_s)
+            return ContentReader(start, path, request.options.until_s)
 
         if (agent := self._sources.agent()) is None:
             return buffered(direct(), on_close)

@@ -2,7 +2,7 @@
 content store survives.
 
 ``P2P_FAILPOINT=NAME`` sends SIGKILL at the first arrival at NAME, ``NAME:7`` at the seventh.
-Without it a failpoint costs one comparison. None stands on the path of each piece.
+Without it a failpoint costs one comparison.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ FETCH: Final = (
     "finish.moved",  # the content has its final name
     "finish.cleared",  # what it replaced is gone
 )
+PIECE: Final = ("piece.verified", "piece.half", "piece.written", "piece.told")
 STORE: Final = (
     "store.removed",  # a content has left the store, its files are there
     "store.unlinked",  # one of its files is gone
@@ -33,13 +34,14 @@ STORE: Final = (
     "store.complete",  # all were
     "store.stored",  # the content is in the store
 )
-NAMES: Final = (*FETCH, *STORE)
+NAMES: Final = (*FETCH, *PIECE, *STORE)
 
 _lock = threading.Lock()
 _name, _, _count = os.environ.get(ENVIRONMENT, "").partition(":")
 _left = int(_count or 1)
 if _name and _name not in NAMES:
     raise ValueError(f"{ENVIRONMENT}={_name}: expected one of {', '.join(NAMES)}")
+AT_PIECES: Final = _name in PIECE
 
 
 def reach(name: str) -> None:

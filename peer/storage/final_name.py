@@ -10,7 +10,7 @@ import os
 from pathlib import Path
 
 from peer.storage.destination import exists, is_directory, is_filled, is_partial
-from peer.storage.removal import remove
+from peer.storage.removal import make_writable, remove
 from tracker_raft.errors import LocalError
 from tracker_raft.system import syscalls
 
@@ -71,6 +71,7 @@ def _fill(part: Path, destination: Path) -> None:
         if not remove(place):
             raise OSError(errno.EBUSY, "cannot be removed", str(place))
     for name in sorted(new):
+        make_writable(destination / name)  # a directory that moves has its ".." rewritten
         if give_name(part / name, destination / name, update=True):
             remove(part / name)
     os.rmdir(part)  # noqa: PTH106

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import threading
 import time
 from collections.abc import Callable
@@ -18,6 +19,7 @@ from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import ContentId, FileRecord
 
 OTHERS_POLL_S = 0.2
+SCANS_MAX = 3
 
 _log = logging.getLogger(__name__)
 
@@ -71,8 +73,13 @@ class LocalCopy:
             if not path.exists():
                 return None
             piece_bytes = record.piece_bytes if record else None
-            found = scan(path, piece_bytes=piece_bytes, progress=self._hashed)
-            return found if content_id(found.manifest.encode()) == self.content else None
+            for _ in range(SCANS_MAX):
+                found = scan(path, piece_bytes=piece_bytes, progress=self._hashed)
+                if content_id(found.manifest.encode()) != self.content:
+                    return None
+                if _is_untouched(found):  # else a file may have changed after it was hashed
+                    return found
+            return None
         except (OSError, P2PError):
             return None  # what cannot be read or shared is no content
 
@@ -81,3 +88,12 @@ class LocalCopy:
             raise LocalError("stopped")
         if self.progress is not None:
             self.progress(Progress(done, total, 0, 0.0, "hashing"))
+
+
+def _is_untouched(found: Scanned) -> bool:
+    try:
+        for source in found.sources:
+            source.check(os.stat(source.path))  # noqa: PTH116  # a Path would double the cost
+    except (OSError, LocalError):
+        return False
+    return True

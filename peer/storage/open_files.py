@@ -8,6 +8,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 from tracker_raft.errors import LocalError
 from tracker_raft.system import syscalls
@@ -58,6 +59,12 @@ class OpenFiles:
         keep = 0 if self._closed else max(self._max - len(self._used), 0)
         while len(self._idle) > keep:
             os.close(self._idle.popitem(last=False)[1])
+
+    def forget(self, matches: Callable[[Any], bool]) -> None:
+        """Close the idle descriptors whose key matches."""
+        with self._lock:
+            for key in [key for key in self._idle if matches(key)]:
+                os.close(self._idle.pop(key))
 
     def close(self) -> None:
         """Close idle descriptors now, and those in use when their use ends."""

@@ -5,7 +5,7 @@ moves with it: after the final rename there is neither a lock nor a partial.
 """
 
 # pathlib costs as much as the system calls of a small file:
-# ruff: noqa: PTH102, PTH108, PTH208, PTH211
+# ruff: noqa: PTH102, PTH108, PTH211
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from peer.content.file_filter import FileSelection
 from peer.content.manifest import Kind, Manifest, parents_of
 from peer.storage import destination
 from peer.storage.open_files import sync_path
-from peer.storage.removal import directories_below, files_below, remove
+from peer.storage.removal import directories_below, files_below, make_writable, remove
 from tracker_raft.errors import LocalError
 
 NO_LOCKS = (errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.EINVAL)
@@ -34,6 +34,10 @@ class BeingFetched(LocalError):
     """Another fetch, in any process, writes the same content to the same place."""
 
     code = "being_fetched"
+
+
+class PartialChanged(LocalError):
+    """Something else has changed or removed fetched data. The next fetch keeps what is right."""
 
 
 class Partial:
@@ -167,28 +171,54 @@ class Partial:
             os.mkdir(self._part, 0o700)
         return os.open(self._part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
 
-    def prepare(self) -> None:
-        """Remove what does not belong there, then create the directories."""
+    def prepare(self) -> dict[int, os.stat_result]:
+        """Remove what does not belong there, then create the directories. Returns the files that
+        stay, by number."""
         manifest, selected = self._manifest, self._selected
         if not self._tree:
             entry = manifest.files[0]
             if os.fstat(self._fd).st_size > entry.size:
                 os.ftruncate(self._fd, entry.size)
             set_executable(self._fd, entry.executable)
-            return
+            return {0: os.fstat(self._fd)}
         paths = [manifest.files[file].path for file in selected.files]
         paths += [link.path for link in selected.links]
         directories = parents_of([*paths, *selected.directories]).union(selected.directories)
-        if os.listdir(self._part):
-            files = {manifest.files[file].path: file for file in selected.files}
-            self._clear(files, directories)
+        files = {manifest.files[file].path: file for file in selected.files}
+        found = self._clear(files, directories)
+        self._was_open = False  # what others could reach is gone
         # A parent sorts before its entries.
         for directory in sorted(directories):
             with contextlib.suppress(FileExistsError):
                 os.mkdir(f"{self._part}/{directory}")
+        return found
 
-    def _clear(self, files: dict[str, int], directories: set[str]) -> None:
-        pending = [""]
+    def check_complete(self) -> dict[int, os.stat_result]:
+        """As :meth:`prepare`, at the end. Raises :class:`PartialChanged` if the partial was
+        replaced, or if a file with pieces is missing or has another size."""
+        if not self.is_locked:
+            raise self.changed("it was removed or replaced")
+        try:
+            found = self.prepare()
+        except FileNotFoundError:
+            raise self.changed("something was removed") from None
+        for file in self._selected.files:
+            entry = self._manifest.files[file]
+            if entry.size and (file not in found or found[file].st_size != entry.size):
+                raise self.changed(f"{entry.path or 'it'} is missing or has another size")
+        return found
+
+    def changed(self, how: str) -> PartialChanged:
+        return PartialChanged(f"{self._part} changed during the fetch: {how}")
+
+    def now_ns(self) -> int:
+        """The time by the clock of its file system, which may be that of a file server."""
+        with contextlib.suppress(OSError):
+            os.utime(self._fd)
+        return os.fstat(self._fd).st_ctime_ns
+
+    def _clear(self, files: dict[str, int], directories: set[str]) -> dict[int, os.stat_result]:
+        kept, pending = {}, [""]
         while pending:
             inside = pending.pop()
             with os.scandir(f"{self._part}/{inside}") as entries:
@@ -196,11 +226,15 @@ class Partial:
                     path = inside + found.name
                     if found.is_dir(follow_symlinks=False):
                         if path in directories and self._is_ours(found):
+                            make_writable(found.path)
                             pending.append(f"{path}/")
                         elif not remove(found.path):
                             raise OSError(errno.EACCES, "cannot be removed", found.path)
-                    elif path not in files or not self._fits(found, files[path]):
+                    elif path in files and self._fits(found, files[path]):
+                        kept[files[path]] = found.stat(follow_symlinks=False)
+                    else:
                         os.unlink(found.path)
+        return kept
 
     def _is_ours(self, found: os.DirEntry[str]) -> bool:
         status = found.stat(follow_symlinks=False)
@@ -217,9 +251,15 @@ class Partial:
             return False  # it may be planted by another user
         if self._was_open and status.st_mode & 0o022:
             return False  # another user may have it open for writing
+        if bool(status.st_mode & 0o100) == entry.executable and status.st_mode & 0o200:
+            return True
+        if not status.st_mode & 0o400:
+            return False
         fd = os.open(found.path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
         try:
-            set_executable(fd, entry.executable)
+            with contextlib.suppress(PermissionError):  # a file system without modes
+                os.fchmod(fd, stat.S_IMODE(status.st_mode) | 0o200)
+                set_executable(fd, entry.executable)
         finally:
             os.close(fd)
         return True
@@ -227,8 +267,16 @@ class Partial:
     def remove(self) -> None:
         """Remove it, if this object holds the lock. Raises nothing."""
         # Only while the lock is held: the next holder must not lose its partial.
-        if self._fd >= 0:
+        if self.is_locked:
             remove(self._part)
+
+    @property
+    def is_locked(self) -> bool:
+        """Whether this object holds the lock on what has the name of the partial now."""
+        try:
+            return self._fd >= 0 and os.path.samestat(os.fstat(self._fd), os.lstat(self._part))
+        except OSError:
+            return False
 
     def unlock(self) -> None:
         if self._fd >= 0:
@@ -275,8 +323,8 @@ def current_umask() -> int:
     """The umask of this process. Read from /proc, because setting it would change it for a
     moment."""
     try:
-        lines = Path("/proc/self/status").read_text("ascii", "replace").splitlines()
-        return int(next(line for line in lines if line.startswith("Umask:")).split()[1], 8)
+        lines = Path("/proc/self/status").read_bytes().splitlines()
+        return int(next(line for line in lines if line.startswith(b"Umask:")).split()[1], 8)
     except (OSError, StopIteration, ValueError):
         umask = os.umask(0o077)
         os.umask(umask)

@@ -2,7 +2,8 @@
 
 The removal is iterative and opens each directory by its descriptor. So neither the stack nor the
 length of paths limits the depth, and a directory that is replaced by a link meanwhile is not
-followed.
+followed. Read-only directories are made writable first. Files keep their modes: they may be links
+to the content store.
 """
 
 # pathlib costs as much as the system calls of a small file:
@@ -35,9 +36,29 @@ def remove(path: str | Path) -> bool:
     return True
 
 
+def make_writable(place: str | Path, dir_fd: int | None = None) -> None:
+    """Let the owner of a directory list and change it, if possible. Anything else stays."""
+    with contextlib.suppress(OSError):
+        mode = os.lstat(place, dir_fd=dir_fd).st_mode
+        if not stat.S_ISDIR(mode) or mode & 0o700 == 0o700:
+            return
+        # Through a descriptor, so that no link is followed. Opening needs the right to read.
+        wanted = stat.S_IMODE(mode) | 0o700
+        if not mode & 0o400:
+            with contextlib.suppress(NotImplementedError, ValueError):  # an old C library
+                os.chmod(place, wanted, dir_fd=dir_fd, follow_symlinks=False)
+            return
+        fd = os.open(place, _DIRECTORY, dir_fd=dir_fd)
+        try:
+            os.fchmod(fd, wanted)
+        finally:
+            os.close(fd)
+
+
 def _clear(top: str) -> None:
     """Empty a directory. Raises :class:`OSError` if it cannot be opened; entries that cannot be
     removed stay."""
+    make_writable(top)
     fd = os.open(top, _DIRECTORY)
     above: list[tuple[str, list[str], os.stat_result]] = []
     """Of each directory above: the name that leads down, those not looked at, which it is."""
@@ -47,10 +68,12 @@ def _clear(top: str) -> None:
             if below:
                 name = below.pop()
                 try:
+                    here = os.fstat(fd)
+                    if os.lstat(name, dir_fd=fd).st_dev == here.st_dev:
+                        make_writable(name, fd)
                     child = os.open(name, _DIRECTORY, dir_fd=fd)
                 except OSError:
                     continue
-                here = os.fstat(fd)
                 if os.fstat(child).st_dev != here.st_dev:  # a mount point
                     os.close(child)
                     continue

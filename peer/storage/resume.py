@@ -22,6 +22,7 @@ import stat
 import threading
 from collections.abc import Callable, Container, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -39,6 +40,8 @@ BATCH_BYTES = 16 * 1024 * 1024
 BATCH_PIECES = 256
 BATCHES_AHEAD = 4
 """Per thread: enough to keep it busy, few enough to stop soon."""
+SMALL_BYTES = 32 * 1024
+"""Smaller pieces are hashed in the caller's thread: threads would only wait for each other."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +97,14 @@ def hash_candidates(
     batches = _batches(candidates)
     with ThreadPoolExecutor(threads, thread_name_prefix="resume") as pool:
         while ahead := list(islice(batches, threads * BATCHES_AHEAD)):
-            for task in [pool.submit(work, batch) for batch in ahead]:
+            tasks = []
+            for batch in ahead:
+                if len(ahead) > 1 and sum(one.length for one in batch) > len(batch) * SMALL_BYTES:
+                    with suppress(RuntimeError):  # no thread, as after the main thread has ended
+                        tasks.append(pool.submit(work, batch))
+                        continue
+                work(batch)
+            for task in tasks:
                 task.result()
     if stopped():
         raise Stopped

@@ -5,13 +5,14 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
+import stat
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Protocol
 
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
-from peer.storage.hash_cache import same_but_change_time, stamps_of
+from peer.storage.hash_cache import stamps_of
 from peer.storage.open_files import OpenFiles, fill
 from peer.storage.scan import Scanned
 from tracker_raft.errors import Busy, Damaged, LocalError
@@ -83,7 +84,8 @@ class SharedFiles:
     @contextmanager
     def open(self, file: int) -> Iterator[int]:
         if self._sources[file].size > self.manifest.piece_bytes:
-            with self._open_files.use((self.id, file), lambda: self._open(file)) as fd:
+            key = self, file, self._sources[file].stamps  # a renewed file may be another one
+            with self._open_files.use(key, lambda: self._open(file)) as fd:
                 yield fd
             return
         fd = self._open(file)  # each fetch reads it once: not worth keeping open
@@ -121,16 +123,17 @@ class SharedFiles:
         return fd
 
     def renew(self, file: int, stopped: Callable[[], bool]) -> bool:
-        """Whether a file of which only the change time differs (a new hard link or mode) still has
-        the shared bytes. It is read again, and its new change time is stored."""
+        """Whether a file with other times or another inode (touched, linked, restored) still has
+        the shared bytes. It is read again, and its new times and inode are stored."""
         source, manifest = self._sources[file], self.manifest
         try:
             fd = os.open(source.path, source.flags)
         except OSError:
             return False
         try:
-            stamps = stamps_of(os.fstat(fd))
-            if source.stamps is None or not same_but_change_time(stamps, source.stamps):
+            status = os.fstat(fd)
+            stamps = stamps_of(status)
+            if not stat.S_ISREG(status.st_mode) or status.st_size != source.size:
                 return False
             run = manifest.pieces.pieces_of(file)
             for span in manifest.pieces.spans(run.first, run.count) if run.count else ():
@@ -145,8 +148,12 @@ class SharedFiles:
             return False
         finally:
             os.close(fd)
-        source.stamps = stamps
+        source.mtime_ns, source.stamps = status.st_mtime_ns, stamps
         return True
+
+    def release(self) -> None:
+        """Close idle descriptors, which would keep the space of removed files."""
+        self._open_files.forget(lambda key: key[0] is self)
 
     def _damage(self, file: int, error: Exception) -> Damaged:
         """Other peers get the name of the file in the content, not its path on this machine."""

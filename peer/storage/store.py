@@ -10,7 +10,8 @@ Rules
   Everything else in the partial is removed.
 * Nothing is written outside the partial: its directories are created here, and links are not
   followed.
-* Only :meth:`Store.finish` creates empty files, links and the final name.
+* Only :meth:`Store.finish` creates empty files, links and the final name. It hashes the partial
+  again first (:mod:`peer.storage.verification`).
 
 By default nothing is synced, as with ``cp``. With ``durable`` every file and directory is synced
 before the final rename, and the parent directory after it, so the content survives a power cut.
@@ -26,7 +27,7 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -50,7 +51,7 @@ from peer.storage.destination import (
 from peer.storage.final_name import give_name
 from peer.storage.holes import ZeroPieces, write_sparse
 from peer.storage.open_files import OpenFiles, fill, sync_path, write_all
-from peer.storage.partial import Partial, create
+from peer.storage.partial import Partial, PartialChanged, create
 from peer.storage.removal import remove
 from peer.storage.resume import (
     LocalPieces,
@@ -62,8 +63,9 @@ from peer.storage.resume import (
     pieces_in_partial,
 )
 from peer.storage.scan import Scanned, SourceFile
+from peer.storage.verification import count_damaged
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
-from tracker_raft.system.syscalls import reserve
+from tracker_raft.system.syscalls import release, reserve
 
 _log = logging.getLogger(__name__)
 
@@ -171,9 +173,11 @@ class Store:
                 piece = data[place : place + span.length]
                 if hashlib.sha256(piece).digest() != hash_of(span.file, span.piece_of_file):
                     break
-                self._write(span, piece)
+                (self._write_in_steps if failpoints.AT_PIECES else self._write)(span, piece)
                 right += 1
                 place += span.length
+        except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+            raise self._partial.changed("a directory was removed or added") from None
         except OSError as error:
             self._unwritable = self._unwritable or error.errno in _NO_SPACE
             with explained(f"write {self.destination}"):
@@ -182,6 +186,14 @@ class Store:
             if right:
                 self._add(spans[0].piece, right)
         return right
+
+    def _write_in_steps(self, span: Span, data: memoryview) -> None:
+        failpoints.reach("piece.verified")
+        self._write(span._replace(length=len(data) // 2), data[: len(data) // 2])
+        failpoints.reach("piece.half")
+        self._write(span, data)
+        failpoints.reach("piece.written")
+        failpoints.reach("piece.told")
 
     def _write(self, span: Span, data: memoryview) -> None:
         entry = self.manifest.files[span.file]
@@ -255,19 +267,33 @@ class Store:
 
     # -- the end ----------------------------------------------------------------------------------
 
-    def finish(self) -> None:
-        """Give the content its final name. Every wanted piece must be present.
+    def finish(self, verifying: Callable[[], object] = lambda: None) -> None:
+        """Verify the content and give it its final name. Every wanted piece must be present.
+        ``verifying`` is called before each piece is hashed, and may raise.
 
-        Raises :class:`LocalError`; the partial then still exists, and the error names it.
+        Raises :class:`PartialChanged` and :class:`LocalError`; the partial then still exists, and
+        the error names it.
         """
         failpoints.reach("finish.begun")
         try:
             with explained(f"write {self.destination}"):
-                self._finish()
+                self._verify(verifying)
+                self._deliver()
+        except PartialChanged:
+            raise
         except LocalError as error:
             raise LocalError(f"{error.message}{self.what_is_kept()}") from error
 
-    def _finish(self) -> None:
+    def _verify(self, verifying: Callable[[], object]) -> None:
+        began_ns = self._partial.now_ns()
+        damaged = count_damaged(self.manifest, self._prefix, self.selected.files, verifying)
+        found = self._partial.check_complete()
+        # Hashing a large content takes minutes, in which what came first may change.
+        touched = [file for file, status in found.items() if status.st_ctime_ns > began_ns]
+        if damaged := damaged or count_damaged(self.manifest, self._prefix, touched, verifying):
+            raise self._partial.changed(f"{damaged} of its pieces no longer match their hashes")
+
+    def _deliver(self) -> None:
         self._partial.add_empty_files_and_links()
         failpoints.reach("finish.links")
         if self._durable:
@@ -290,7 +316,27 @@ class Store:
     def close(self) -> None:
         """Close the files. Before :meth:`finish` the partial is kept for the next fetch, unless it
         has no valid piece or the disk is full. Idempotent; raises nothing."""
+        if self.kept is not None and self._partial.is_locked:
+            self._release_space()
         self._end(keep=self.kept is not None)
+
+    def _release_space(self) -> None:
+        """Give back what was reserved for pieces that have not arrived."""
+        pieces, piece_bytes, have = self.manifest.pieces, self.manifest.piece_bytes, self.verified
+        for file in self.selected.files:
+            run, entry = pieces.pieces_of(file), self.manifest.files[file]
+            if run.count < 2 or not (gaps := have.gaps(run.first, run.end)):
+                continue
+            with suppress(OSError):
+                flags = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+                fd = os.open(self._prefix + entry.path, flags)
+                try:
+                    for start, end in gaps:
+                        offset = (start - run.first) * piece_bytes
+                        if not release(fd, offset, (end - start) * piece_bytes) and end == run.end:
+                            os.ftruncate(fd, offset)
+                finally:
+                    os.close(fd)
 
     def discard(self) -> None:
         """Remove the partial; no effect after :meth:`finish`. Idempotent; raises nothing."""
@@ -394,7 +440,8 @@ class Store:
         entry = self.manifest.files[file]
         fd = create(self._prefix + entry.path, entry.executable, os.O_RDWR)
         try:
-            if file not in self.zeros and os.fstat(fd).st_size != entry.size:
+            status = os.fstat(fd)
+            if file not in self.zeros and min(status.st_size, status.st_blocks * 512) < entry.size:
                 self.reserving = True
                 try:
                     reserve(fd, entry.size)

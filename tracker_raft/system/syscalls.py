@@ -24,6 +24,7 @@ _CREDENTIALS = struct.Struct("3i")
 _LINUX_TCP_OPTIONS = {"TCP_CONGESTION": 13, "TCP_RTO_MIN_US": 45}
 """Options that the kernel may have although Python has no constant for them."""
 _AT_FDCWD = -100
+_PUNCH_HOLE_KEEP_SIZE = 3
 
 
 @cache
@@ -86,6 +87,13 @@ def reserve(fd: int, size: int) -> None:
         else:
             return
     os.ftruncate(fd, size)
+
+
+def release(fd: int, offset: int, length: int) -> bool:
+    """Free the space of these bytes, which then read as zeros. False: that is not possible here."""
+    fallocate = _c_function("fallocate64")
+    place = ctypes.c_longlong(offset), ctypes.c_longlong(length)
+    return fallocate is not None and fallocate(fd, _PUNCH_HOLE_KEEP_SIZE, *place) == 0
 
 
 def rename_with_flags(one: Path, other: Path, flags: int) -> None:
