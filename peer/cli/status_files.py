@@ -24,6 +24,8 @@ import psutil
 
 from peer.progress import Progress
 from tracker_raft.cluster.state import ProcessMark
+from tracker_raft.errors import LocalError
+from tracker_raft.system.own_files import open_own
 
 INTERVAL_S = 0.5
 """Shortest time between two writes of one file."""
@@ -108,9 +110,11 @@ class StatusFile:
         beside = self._file.with_suffix(".new")
         try:
             self._file.parent.mkdir(parents=True, exist_ok=True)
-            beside.write_text(json.dumps(asdict(running)))
+            with open(open_own(beside, os.O_WRONLY | os.O_CREAT), "w", encoding="ascii") as file:
+                file.truncate()
+                json.dump(asdict(running), file)
             beside.replace(self._file)
-        except OSError as error:
+        except (OSError, LocalError) as error:
             _log.info("%s was not written: %s", self._file, error)
 
 

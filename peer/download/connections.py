@@ -16,6 +16,7 @@ from peer.download.connection import DownloadConnection
 from peer.download.outcome import Outcome
 from peer.download.peer_table import Entry, PeerTable
 from peer.download.task import Task
+from peer.former_limits import Former
 from peer.limits import PeerLimits
 from peer.protocol.channel import Channel
 from peer.protocol.connection import Lost, PeerConnection
@@ -53,7 +54,7 @@ class DownloadConnections:
         """Dial the peers that are wanted and may be tried now."""
         peers = self.peers
         candidates, usable = peers.usable(now_s)
-        wanted = _connections_wanted(usable) if self._task.store else 1
+        wanted = _connections_wanted(usable, self._task.swarm.former) if self._task.store else 1
         places = peers.free_places(now_s, any_payload=self._ended_counts.received_bytes > 0)
         places = min(places, THREADS_MAX - len(self._threads))
         for entry in peers.choose(candidates, places, now_s):
@@ -101,7 +102,9 @@ class DownloadConnections:
         if link is None:
             self._note_dial(connection, entry.record.address)
         # Requests sent ahead, so that all connections to a peer together keep its limit.
-        depth = max(brain.REQUESTS_IN_FLIGHT_MAX // _connections_wanted(peers), 1)
+        former = self._task.swarm.former
+        in_flight_max = former.get("requests_in_flight_max", brain.REQUESTS_IN_FLIGHT_MAX)
+        depth = max(in_flight_max // _connections_wanted(peers, former), 1)
         thread = threading.Thread(
             target=self._use, args=(entry, connection, depth), name="fetch-source", daemon=True
         )
@@ -266,5 +269,6 @@ def _counts(connection: DownloadConnection) -> DownloadCounts:
     )
 
 
-def _connections_wanted(peers: int) -> int:
-    return CONNECTIONS_PER_PEER if peers < brain.MANY_PEERS else 1
+def _connections_wanted(peers: int, former: Former) -> int:
+    is_crowd = peers >= former.get("many_peers", brain.MANY_PEERS)
+    return 1 if is_crowd else int(former.get("connections_per_peer", CONNECTIONS_PER_PEER))

@@ -46,7 +46,13 @@ from peer.storage.destination import FreeBytes, check_destination, free_bytes
 from peer.storage.resume import LocalPieces
 from peer.storage.store import Store
 from peer.swarm.brain import Swarm
-from peer.swarm.peer_selection import AnsweringFirst, NearFirst, PeerSelection, UcbSelection
+from peer.swarm.peer_selection import (
+    FAR_PEERS_MIN,
+    AnsweringFirst,
+    NearFirst,
+    PeerSelection,
+    UcbSelection,
+)
 from peer.throttle import Throttle
 from tracker_raft import deprecated
 from tracker_raft.errors import BadRequest, P2PError, Unavailable
@@ -141,13 +147,14 @@ class Download:
         self.content, self.own, self.tls, self.stopped = content, own, tls, False
         self.changed = threading.Condition()
         self.store: Store | None = None
-        self.swarm = Swarm(chance, sequential=options.sequential)
+        self.swarm = Swarm(chance, sequential=options.sequential, former=limits.former)
         self.down, self.waiting = Throttle(limits.down_bytes_s), set[IdleConnection]()
         self._destination, self._options, self._limits = destination, options, limits
         self._manifest_bytes = trackers.manifest_bytes
         self._service = service or PartialService(content)
         self._neighbours, self._progress, self._source = neighbours, progress, source
-        selection = AnsweringFirst(NearFirst(selection or UcbSelection(chance)))
+        far_min = limits.former.get("far_peers_min", FAR_PEERS_MIN)
+        selection = AnsweringFirst(NearFirst(selection or UcbSelection(chance), far_min))
         places = limits.fetch_peers_max
         self._peers = PeerTable(own, self.swarm, selection, places, chance, neighbours)
         self._connections = DownloadConnections(self, self._peers, limits, trackers.are_local)
@@ -335,6 +342,7 @@ class Download:
                 durable=self._options.durable,
                 local=self._options.local,
                 free=self._options.free or free_bytes,
+                open_files_max=self._limits.former.get("open_files_max"),
                 stopped=lambda: self.stopped,
             )
         except P2PError as error:
@@ -460,7 +468,8 @@ class Download:
         if self._hopeless_since_s is None:
             self._hopeless_since_s = now_s
         asked_since = self._search.asked_at_s > self._hopeless_since_s
-        return asked_since and now_s - self._hopeless_since_s >= GRACE_S
+        grace_s: float = self.swarm.former.get("grace_s", GRACE_S)
+        return asked_since and now_s - self._hopeless_since_s >= grace_s
 
     def _moment(self) -> Progress:
         return Progress(

@@ -55,6 +55,7 @@ class PeerSearch:
 
     def _run(self) -> None:
         task, retries = self._task, 0
+        min_s = task.swarm.former.get("ask_interval_min_s", ASK_INTERVAL_MIN_S)
         while not task.stopped:
             more = self._ask()
             with task.changed:
@@ -63,7 +64,7 @@ class PeerSearch:
                 self._take_turn()
             with task.changed:
                 task.changed.notify_all()
-                interval_s = backoff_s(retries, ASK_INTERVAL_MIN_S, self._ask_interval_s)
+                interval_s = backoff_s(retries, min_s, self._ask_interval_s)
                 task.changed.wait_for(self._has_work, interval_s)
                 # Each answer names a part of a large swarm, and no known peer has sent anything.
                 retries += not more

@@ -11,9 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from tracker_raft.errors import LocalError
-from tracker_raft.system import syscalls
+from tracker_raft.system import descriptors, syscalls
 
 OPEN_FILES_MAX = 128
+SHARE_OF_LIMIT = 8
+"""A cache takes at most an eighth of the process's descriptors; others need some too."""
 
 
 class OpenFiles:
@@ -22,8 +24,9 @@ class OpenFiles:
     A descriptor in use is never closed, so the limit may be exceeded by those in use.
     """
 
-    def __init__(self, open_files_max: int = OPEN_FILES_MAX) -> None:
-        self._max = open_files_max
+    def __init__(self, open_files_max: int | None = None) -> None:
+        wanted = OPEN_FILES_MAX if open_files_max is None else open_files_max
+        self._max = min(wanted, descriptors.limit() // SHARE_OF_LIMIT)
         self._lock = threading.Lock()
         self._idle: OrderedDict[Hashable, int] = OrderedDict()
         self._used: dict[Hashable, tuple[int, int]] = {}

@@ -96,6 +96,7 @@ class Store:
         durable: bool = False,
         local: LocalPieces | None = None,
         free: FreeBytes = free_bytes,
+        open_files_max: int | None = None,
         stopped: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create the partial, or resume the one of an earlier fetch.
@@ -117,7 +118,7 @@ class Store:
         self._durable = durable
         self._tree = manifest.kind is Kind.TREE
         self._prefix = f"{self.part}/" if self._tree else str(self.part)
-        self._files = OpenFiles()
+        self._files = OpenFiles(open_files_max)
         self._lock = threading.Lock()
         self._have = Ranges()
         self._finished_ns: int | None = None
