@@ -18,14 +18,8 @@ from peer.cli.options import (
     timeout_option,
 )
 from peer.download.latest_version import check_followed
-from tracker_raft.cli.common import (
-    check_no_path,
-    cluster_meant,
-    emit_json,
-    error_text,
-    json_option,
-    trackers_option,
-)
+from tracker_raft.cli.common import check_no_path, emit_json, error_text, json_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import P2PError
 from tracker_raft.output.printing import echo

@@ -10,7 +10,8 @@ import click
 
 from peer.cli.checks import check_seconds, checked, rate
 from peer.node import Peer
-from tracker_raft.cli.common import cluster_meant, given_path
+from tracker_raft.cli.common import given_path
+from tracker_raft.cli.selection import cluster_meant
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.output.printing import echo
 from tracker_raft.settings import PieceEncryption, pieces_of

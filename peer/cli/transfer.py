@@ -41,8 +41,8 @@ from tracker_raft.cli.common import (
     given_path,
     json_option,
     prefix_argument,
-    trackers_option,
 )
+from tracker_raft.cli.selection import trackers_option
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import BadRequest, Conflict
 from tracker_raft.output.printing import echo, print_table
