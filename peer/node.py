@@ -320,6 +320,7 @@ class Peer:
         Raises :class:`NotFound`, :class:`NotTrusted`, :class:`LocalError`, :class:`NoSource`, and
         what trackers raise.
         """
+        include = (include,) if isinstance(include, str) else include
         if seed and include:
             raise BadRequest("a part of a directory cannot be seeded; fetch all of it")
         until_s = _until(deadline_s)

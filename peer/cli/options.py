@@ -52,7 +52,7 @@ def peer_options(function: _Function) -> _Function:
             "--pieces",
             type=click.Choice([str(one) for one in PieceEncryption]),
             help="Whether connections between peers with a certificate stay encrypted. Default: "
-            "auto, which is 'clear' on one machine and 'tls' between machines.",
+            "auto, which is 'clear' for one user on one machine, and 'tls' otherwise.",
         ),
         click.option(
             "--http",

@@ -11,6 +11,8 @@ from pathlib import Path
 
 from peer.download.downloader import Download, DownloadOptions
 from peer.progress import Progress
+from tracker_raft.client.trust.decision import signers_of
+from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import FileRecord
 
 
@@ -31,6 +33,13 @@ class FetchRequest:
     progress: Callable[[Progress], None] | None = None
     on_start: Callable[[Download], None] | None = None
     on_withdrawn: Callable[[str], object] | None = None
+
+    def __post_init__(self) -> None:
+        """An empty text usually comes from an unset variable, and must not widen the request."""
+        if self.dest == "":
+            raise BadRequest("the destination is empty; the current directory is './'")
+        if "" in signers_of(self.signed_by):
+            raise BadRequest("signed_by is empty, expected a key or a name; nothing was fetched")
 
     @property
     def left_s(self) -> float | None:

@@ -143,9 +143,7 @@ def scan(
     hold, :class:`LocalError` for files that cannot be read or changed meanwhile. Writes only to the
     cache.
     """
-    top = os.path.abspath(
-        path
-    )  # it is read again later, when the working directory may be another one
+    top = _absolute(path)  # it is read again later, when the working directory may be another one
     try:
         found_top = os.stat(top)
         if stat.S_ISREG(found_top.st_mode):
@@ -395,4 +393,10 @@ def read_exactly(fd: int, view: memoryview, offset: int, source: SourceFile) -> 
 
 def share_name(path: str | os.PathLike[str]) -> str:
     """The default name of a shared path: its last segment."""
-    return Path(os.path.abspath(path)).name
+    return Path(_absolute(path)).name
+
+
+def _absolute(path: str | os.PathLike[str]) -> str:
+    if path == "":
+        raise BadRequest("the path is empty; the current directory is '.'. Nothing was shared")
+    return os.path.abspath(path)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import copy
 import dataclasses
-import pickle
 
 import pytest
 from fake_client import FakeClient
@@ -47,7 +47,7 @@ def test_a_download_takes_its_former_arguments(shared, tmp_path):
 def test_the_content_of_a_share_equals_its_bytes_and_its_text(shared):
     content, plain = shared[0].content, bytes(shared[0].record.content)
     assert isinstance(content, ContentId)
-    assert content == plain == pickle.loads(pickle.dumps(content))
+    assert content == plain == copy.deepcopy(content)
     assert content in {plain} and content != bytes(32)
     with pytest.deprecated_call():
         assert content == plain.hex() and plain.hex() == content

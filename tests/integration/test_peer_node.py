@@ -238,3 +238,20 @@ def test_the_functions_of_the_package(
         fetched = package.fetch(shared.content, tmp_path / "copy", trackers=["t:2"])
     assert fetched.path.read_bytes() == b"x"
     assert asked == [["t:1"], ["t:2"]]
+
+
+def test_an_empty_text_widens_nothing(peer, trackers, tmp_path, monkeypatch):
+    (tmp_path / "tree").mkdir()
+    for name in ("a.bin", "b.txt"):
+        (tmp_path / "tree" / name).write_text(name)
+    monkeypatch.chdir(tmp_path)
+    for arguments in (("",), ("", "named")):
+        with pytest.raises(BadRequest, match="empty"):
+            peer.share(*arguments)
+    peer.share("tree")
+    with Peer(client=trackers) as other:
+        for wrong in ({"dest": ""}, {"signed_by": ""}, {"include": ""}, {"include": [""]}):
+            with pytest.raises(BadRequest):
+                other.fetch("tree", **{"dest": "copy", **wrong})
+        copy = other.fetch("tree", "copy", include="*.bin").path
+    assert [path.name for path in copy.iterdir()] == ["a.bin"]

@@ -109,7 +109,7 @@ def before_finish(monkeypatch, change, times=1):
 def test_a_partial_tree_that_changes_is_repaired(peer, source, tmp_path, monkeypatch, how):
     before_finish(monkeypatch, OF_A_TREE[how])
     assert same(peer.fetch("tree", tmp_path / "copy").path, source)
-    assert sorted(os.listdir(tmp_path / "copy")) == ["empty", "small", "sub"]
+    assert sorted(one.name for one in (tmp_path / "copy").iterdir()) == ["empty", "small", "sub"]
     assert not list(tmp_path.glob(".copy*"))
 
 

@@ -12,7 +12,6 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
-from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -368,7 +367,7 @@ def test_what_the_machine_refuses_ends_a_download_at_once(
     content = world.seed(world.random_file(50))
     full = r"no space for .*copy: it has 819200 bytes, 5 are free"
     with monkeypatch.context() as patch, pytest.raises(LocalError, match=full):
-        patch.setattr(downloader, "Store", partial(Store, free=lambda _: 5))
+        patch.setattr(downloader, "free_bytes", lambda _: 5)
         world.fetch(content)
     (world.directory / "copy").touch()
     with pytest.raises(LocalError, match="copy exists; nothing was fetched"):

@@ -31,9 +31,11 @@ PROGRAMS = {
 def swarm(tmp_path_factory):
     place = tmp_path_factory.mktemp("unclosed")
     (place / "a").write_bytes(DATA)
-    with Cluster.up(1, secure=False) as cluster:
-        with peer.share(place / "a", trackers=cluster.endpoints) as shared:
-            yield place, list(cluster.endpoints), shared.content
+    with (
+        Cluster.up(1, secure=False) as cluster,
+        peer.share(place / "a", trackers=cluster.endpoints) as shared,
+    ):
+        yield place, list(cluster.endpoints), shared.content
 
 
 @pytest.mark.parametrize("program", PROGRAMS)

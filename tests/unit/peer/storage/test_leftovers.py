@@ -51,7 +51,7 @@ def test_an_update_removes_a_read_only_tree(home, monkeypatch, mode, mounted):
     store.finish()
     store.close()
     assert listing(copy) == listing(home / "source")
-    assert sorted(os.listdir(home)) == ["copy", "linked", "source"]
+    assert sorted(one.name for one in home.iterdir()) == ["copy", "linked", "source"]
     assert (home / "linked").stat().st_mode & 0o777 == 0o444
 
 
