@@ -189,9 +189,9 @@ def test_one_byte_at_a_time_stays_linear(monkeypatch: pytest.MonkeyPatch) -> Non
         looked_at["prefixes"] += 1
         return frame_length(header, frame_bytes_max)
 
-    def counted_body(body: Any) -> wire.Message:
+    def counted_body(body: Any, values_max: int | None) -> wire.Message:
         looked_at["body_bytes"] += len(body)
-        return decode_body(body)
+        return decode_body(body, values_max)
 
     monkeypatch.setattr(wire, "frame_length", counted_length)
     monkeypatch.setattr(wire, "decode_body", counted_body)
