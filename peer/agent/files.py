@@ -222,15 +222,11 @@ class ContentFile:
 
     def _read_once(self, offset: int) -> memoryview:
         if self._arriving is not None:
-            piece, filled = memoryview(bytearray(self._file.length(offset))), 0
+            piece = memoryview(bytearray(self._file.length(offset)))
             try:
-                while filled < len(piece):
-                    filled += self._arriving.read_into(piece[filled:], offset + filled)
-                self._file.check(offset, piece)
+                return piece[: self._arriving.read_into(piece, offset)]  # it hashes the piece
             except P2PError:
                 self._wait_for_store()  # raises the reason, unless the file is there by now
-            else:
-                return piece
         return self._file.read(self._fd, offset)
 
     def leave(self) -> None:

@@ -124,6 +124,11 @@ def _require_free(place: Path) -> None:
 def _listen(listener: socket.socket, place: Path) -> None:
     """The socket gets its name once it is private and answers."""
     beside = Path(f"{place}.new")
+    for taken in (place, beside):
+        if os.path.lexists(taken) and not taken.is_socket():
+            raise LocalError(
+                f"{taken} exists and is no socket; nothing was started. P2P_AGENT names another one"
+            )
     beside.unlink(missing_ok=True)
     listener.setblocking(False)
     listener.bind(os.fspath(beside))

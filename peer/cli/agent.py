@@ -16,11 +16,12 @@ from peer.cli.options import (
     signed_by_option,
     store_option,
 )
-from tracker_raft.cli.common import cluster_meant, trackers_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo
 from tracker_raft.output.units import size
 from tracker_raft.protocol.agents import HOST_LABEL, parse_labels
+from tracker_raft.system.descriptors import raise_limit
 from tracker_raft.system.stopping import stopped_by_signals
 
 WATCH_S = 10.0
@@ -96,6 +97,7 @@ def agent(
     from peer.content_store import ContentStore
 
     meant = cluster_meant(trackers)  # before anything is created
+    raise_limit()
     contents = ContentStore(store or default_store(), limit_bytes=limit)
     with (
         stopped_by_signals(),

@@ -18,7 +18,8 @@ from peer.cli.display import progress
 from peer.cli.options import default_store, store_option
 from peer.content_store import ContentStore, StoredContent
 from peer.content_store.layout import StoreLayout
-from tracker_raft.cli.common import emit_json, json_option, settings_given
+from tracker_raft.cli.common import emit_json, json_option
+from tracker_raft.cli.selection import settings_given
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, size
@@ -45,7 +46,9 @@ contents_argument = click.argument("contents", metavar="NAME|ID...", nargs=-1, r
     Show and change the store of this host, which 'p2p-cluster agent' fills. The agent may run or
     not.
 
-    A content is named by the name it was fetched by, or by the first 8 or more digits of its id.
+    A content is named by the name it was fetched by, or by the first 8 or more digits of its id. If
+    a name had several versions, 'pin' takes the present one, 'unpin' and 'verify' take all, and
+    'rm' needs an id.
 
     \b
     Examples:

@@ -41,10 +41,6 @@ class PublishedFile:
         """The bytes of the piece that begins at ``offset``."""
         return min(self.piece_bytes, self.entry.size - offset)
 
-    def check(self, offset: int, piece: bytes | memoryview) -> None:
-        if hashlib.sha256(piece).digest() != self._hash(offset):
-            raise DamagedFile(self)
-
     def read(self, fd: int, offset: int) -> memoryview:
         """The piece that begins at ``offset``."""
         piece = memoryview(bytearray(self.length(offset)))
@@ -95,7 +91,8 @@ class PublishedFile:
             fill(fd, piece, offset)
         except (OSError, LocalError) as error:
             raise DamagedFile(self) from error
-        self.check(offset, piece)
+        if hashlib.sha256(piece).digest() != self._hash(offset):
+            raise DamagedFile(self)
 
     def _hash(self, offset: int) -> bytes:
         start = offset // self.piece_bytes * HASH_BYTES

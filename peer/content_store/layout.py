@@ -302,7 +302,9 @@ def allocated_below(directory: Path) -> int:
 def write(place: Path, data: bytes, mtime_ns: int | None = None) -> None:
     """Write a small file in one step. Others may do so at the same time."""
     part = place.with_name(f"{place.name}.{threading.get_native_id()}")
-    part.write_bytes(data)
+    part.unlink(missing_ok=True)  # left by a kill; never write through it
+    with part.open("xb") as file:
+        file.write(data)
     if mtime_ns is not None:
         os.utime(part, ns=(mtime_ns, mtime_ns))
     os.replace(part, place)

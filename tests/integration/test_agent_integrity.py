@@ -9,6 +9,7 @@ import random
 import time
 from contextlib import closing
 from http.client import HTTPConnection, IncompleteRead
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -18,9 +19,11 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import NoSource, Peer
+from peer.agent.ownership import listening
 from peer.agent_client import events
 from peer.agent_client.location import connect
-from tracker_raft.errors import Damaged
+from peer.storage.store import Store
+from tracker_raft.errors import Damaged, LocalError
 
 DATA = random.Random(1).randbytes(1_000_000)
 ROTTEN = 600_000
@@ -139,6 +142,25 @@ def test_without_a_source_damage_is_an_error(host, tmp_path, way):
     assert host.agent.store.contents() == []
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("host", [{"watch_s": 0.1}], indirect=True)
+def test_a_peer_reveals_one_rotten_piece_and_is_served_after_the_repair(host, tmp_path):
+    data = random.Random(2).randbytes(64_000_000)
+    (tmp_path / "b").write_bytes(data)
+    store = host.agent.store
+    with host.giver.share(tmp_path / "b", "b") as shared:
+        host.program.fetch("b", tmp_path / "first")
+    rot(Path(store.find(shared.content).sources[0].path), 9_000_000)
+    with Peer(client=host.trackers, limits=HASTY, agent=False) as taker:
+        with pytest.raises(NoSource, match="sent wrong bytes"):
+            taker.fetch("b", tmp_path / "taken", stall_timeout_s=60)
+        wait_until(store.unfinished, "the store knows")
+        with host.giver.share(tmp_path / "b", "b"):
+            assert host.program.fetch("b", tmp_path / "second").by_agent
+        taken = taker.fetch("b", tmp_path / "taken", stall_timeout_s=60)
+        assert taken.path.read_bytes() == data
+
+
 def test_conditions_keep_versions_apart(host, tmp_path):
     old = ask(host.agent, "/content/a")[2]["ETag"]
     assert ask(host.agent, "/content/a", "Range: bytes=5-", f"If-Range: {old}")[0] == 206
@@ -155,3 +177,33 @@ def test_conditions_keep_versions_apart(host, tmp_path):
             200,
             b"new version",
         )
+
+
+@pytest.mark.parametrize("name", ["s", "s.new"])
+def test_a_file_in_the_way_of_the_socket_is_not_removed(name):
+    with socket_directory() as directory:
+        (directory / name).write_text("precious")
+        with pytest.raises(LocalError, match="is no socket"), listening(str(directory / "s")):
+            pass
+        assert (directory / name).read_text() == "precious"
+
+
+@pytest.mark.parametrize("way", ["http", "open"])
+def test_a_piece_that_is_damaged_on_arrival_is_not_read(host, tmp_path, monkeypatch, way):
+    data, write, damaged = DATA[::-1], Store._write, []
+
+    def damage_the_first(store, span, piece):
+        if span.piece == 0 and not damaged:
+            damaged.append(span)
+            piece = memoryview(b"!" * len(piece))
+        write(store, span, piece)
+
+    monkeypatch.setattr(Store, "_write", damage_the_first)
+    (tmp_path / "b").write_bytes(data)
+    host.giver.share(tmp_path / "b", "b")
+    if way == "http":
+        assert ask(host.agent, "/content/b")[:2] == (200, data)
+    else:
+        with host.program.open("b") as file:
+            assert file.read() == data
+    assert damaged
