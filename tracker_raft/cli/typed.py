@@ -26,6 +26,8 @@ def check_typed(parent: click.Context, command: click.Command, args: list[str]) 
     try:
         values, rest, _ = command.make_parser(ctx).parse_args([*args])
     except click.UsageError:
+        if command.name == "publish" and args and "--origin" not in " ".join(args):
+            _check_publishes_no_path(ctx, args[0])  # with an option of 'share'
         return {}  # click reports it when it parses the line itself
     if (asks := command.get_help_option(ctx)) and values.get(str(asks.name)) is True:
         return {}
@@ -37,19 +39,18 @@ def check_typed(parent: click.Context, command: click.Command, args: list[str]) 
             typed[one] = words
         if "" in words and one.opts[0] not in _MAY_BE_EMPTY:
             one.handle_parse_result(ctx, values, [])  # its own check may have a better message
-            advice = "" if one.required else "; omit it to use the default"
-            raise click.BadParameter(f"it is empty{advice}", ctx, one)
+            raise click.BadParameter("it is empty; is a shell variable unset?", ctx, one)
     if isinstance(command, click.Group) and rest and (inner := command.get_command(ctx, rest[0])):
         return check_typed(ctx, inner, rest[1:])
-    if command.name == "publish":
-        _check_publishes_no_path(ctx, {str(one.name): words[0] for one, words in typed.items()})
+    named = {one.name: words[0] for one, words in typed.items()}
+    if command.name == "publish" and "url" not in named:
+        _check_publishes_no_path(ctx, named.get("name", ""))
     return typed
 
 
-def _check_publishes_no_path(ctx: click.Context, typed: dict[str, str]) -> None:
+def _check_publishes_no_path(ctx: click.Context, name: str) -> None:
     """What other tools call ``publish`` is ``share`` here."""
-    name = typed.get("name", "")
-    if "url" not in typed and (os.path.lexists(name) or name.startswith(("/", "./", "../"))):
+    if os.path.lexists(name) or name.startswith(("/", "./", "../")):
         ctx.fail(
             f"'publish' binds a name to a URL, with --origin. To publish files of this machine: "
             f"{APP} share {shlex.quote(name)}"

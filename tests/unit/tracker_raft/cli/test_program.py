@@ -75,6 +75,7 @@ def test_publish_of_a_path_suggests_share(tmp_path):
     (tmp_path / "my model").touch()
     assert refusal("publish", "my model").endswith("p2p-cluster share 'my model'")
     assert refusal("publish", "./absent").endswith("p2p-cluster share ./absent")
+    assert refusal("publish", "./absent", "--name", "a").endswith("p2p-cluster share ./absent")
     assert "Missing option '--origin'" in refusal("publish", "models/a")
     assert CliRunner().invoke(main, ["publish", "my model", "--help"]).exit_code == 0
     bound = refusal("publish", "my model", "--origin", "http://127.0.0.1:1/a")
