@@ -131,26 +131,27 @@ class TrackerMachine:
         stop = None if together else unknown(decoded)
         if stop is not None:
             return Applied((), f"entry {index}: {stop}")
-        self.applied = self._sessions.index = index
-        repeats = self._sessions.repeats
-        self.time_ms = max(decoded.time_ms, self.time_ms)
+        tables, sessions, changes = self._tables, self._sessions, self.changes
+        self.applied = sessions.index = index
+        repeats = sessions.repeats
+        self.time_ms = time_ms = max(decoded.time_ms, self.time_ms)
         for part in self._expiring:
-            part.expire(self.time_ms)
-        horizon, kept = self.changes.horizon, len(self.changes)
+            part.expire(time_ms)
+        horizon, kept = changes.horizon, len(changes)
         positions: list[int] | None = None
         end = len(operations)
         if not together and any(operation_name(body) == PublishMany.op for *_, body in operations):
             *positions, end = accumulate((width(body) for *_, body in operations), initial=0)
         outcomes = self._run(operations, positions or range(end), together)
-        self._tables.audit.end_entry(index, self.time_ms)
-        self._tables.sweep.run(self.time_ms, (index, end))
-        self.changes.trim()
-        if self._changed and (len(self.changes) != kept or self.changes.horizon != horizon):
+        tables.audit.end_entry(index, time_ms)
+        tables.sweep.run(time_ms, (index, end))
+        changes.trim()
+        if self._changed and (len(changes) != kept or changes.horizon != horizon):
             self._changed()
         if self._assigned and self.placements.has_changed:
             self._assigned()
         again = None
-        if self._sessions.repeats > repeats:
+        if sessions.repeats > repeats:
             again = _places_of(outcomes, positions or range(end))
         return Applied(tuple(outcomes), positions=positions, again=again)
 
@@ -177,8 +178,10 @@ class TrackerMachine:
 
     def _must_run_alone(self, publishes: Sequence[LoggedOperation]) -> bool:
         """Whether any of these changes more than the registry, or may not be allowed."""
-        tables = self._tables.namespaces, self._tables.origins
-        return any(table and table.concern(publishes) for table in tables)
+        namespaces, origins = self._tables.namespaces, self._tables.origins
+        if namespaces and namespaces.concern(publishes):
+            return True
+        return bool(origins) and origins.concern(publishes)
 
     def _note_publishes(
         self, operations: Sequence[LoggedOperation], first: int, outcomes: Sequence[Outcome]
