@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 import tracker_raft
 from peer.cli.group import main
-from tracker_raft import BadRequest, Cluster, PeerPage, TrackerClient
+from tracker_raft import BadRequest, Cluster, FileRecord, PeerPage, TrackerClient
 
 FILE = {"content": bytes(32), "size": 1, "manifest_bytes": 100, "piece_bytes": 1 << 19}
 
@@ -141,3 +141,9 @@ def test_a_name_is_found_among_more_than_one_page(client, run, monkeypatch):
     for name in ("a/1", "a/2", "a/3", "z/weights"):
         client.publish(name, **FILE)
     assert run("rm", "z/wieghts").stderr.endswith("Did you mean 'z/weights'?\n")
+
+
+def test_a_record_takes_and_shows_unsourced_ms():
+    with pytest.warns(DeprecationWarning, match="unseeded_ms"):
+        record = FileRecord("a", 1, **FILE, unsourced_ms=7)
+        assert (record.unsourced_ms, record.unseeded_ms) == (7, 7)

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from tracker_raft import deprecated
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
@@ -34,6 +35,7 @@ TAGS_MAX = 1_000
 SIGNERS_MAX = 2
 
 
+@deprecated.keywords(unsourced_ms="unseeded_ms")
 @dataclass(frozen=True, slots=True)
 class FileRecord:
     """The tracker's record of one version of a file: a few hundred bytes whatever its size."""
@@ -59,6 +61,8 @@ class FileRecord:
     removed, the one which version is the newest now."""
     signers: tuple[tuple[str, str], ...] = ()
     """In a look-up by name: pairs of key id and name of those who signed, as the trackers say."""
+
+    unsourced_ms = deprecated.attribute("unsourced_ms", "unseeded_ms")
 
     def to_wire(self) -> dict[str, Any]:
         message: dict[str, Any] = {
