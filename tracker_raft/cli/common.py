@@ -14,9 +14,8 @@ import json
 import os
 import select
 import sys
-from importlib import import_module
 from pathlib import Path, PurePath
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from click.shell_completion import CompletionItem
@@ -236,17 +235,3 @@ def downloads_dir() -> Path | None:
         )
         return None
     return state / "downloads"
-
-
-if TYPE_CHECKING:
-    from tracker_raft.cli.selection import cluster_meant as cluster_meant
-    from tracker_raft.cli.selection import settings_given as settings_given
-    from tracker_raft.cli.selection import tracker_options as tracker_options
-    from tracker_raft.cli.selection import trackers_option as trackers_option
-else:
-
-    def __getattr__(name):
-        """For modules that still import the selection of a cluster from here."""
-        if name.startswith("_"):
-            raise AttributeError(name)
-        return getattr(import_module("tracker_raft.cli.selection"), name)
