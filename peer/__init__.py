@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from peer.content.manifest import FileEntry as FileEntry
     from peer.content.manifest import Kind as Kind
     from peer.content.manifest import Manifest as Manifest
+    from peer.content.manifest import Symlink as Link  # noqa: F401 deprecated
     from peer.content.manifest import Symlink as Symlink
     from peer.download.downloader import Cancelled as Cancelled
     from peer.download.downloader import Download as Download
@@ -51,7 +52,7 @@ if TYPE_CHECKING:
     from peer.storage.partial import BeingFetched as BeingFetched
     from tracker_raft.settings import Settings as Settings
 
-    Link = Symlink
+
 else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,

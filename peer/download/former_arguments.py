@@ -13,6 +13,10 @@ from tracker_raft import deprecated
 from tracker_raft.protocol.commands import PeerRecord
 
 _Init = TypeVar("_Init", bound=Callable[..., None])
+_FORMER = (
+    "find_peers own_peer manifest_bytes durable include update sequential zone choice seeder "
+    "lease address seed free"
+)
 
 
 def takes_former_arguments(options_type: Callable[..., object]) -> Callable[[_Init], _Init]:
@@ -45,12 +49,16 @@ def takes_former_arguments(options_type: Callable[..., object]) -> Callable[[_In
             )
             return init(self, **given)
 
-        # A call of the former kind has neither of these.
+        # For callers that check a call against the signature, as ``mock.create_autospec`` does.
         signature = inspect.signature(init)
         cast(Any, call).__signature__ = signature.replace(
             parameters=[
                 one.replace(default=...) if one.name in ("trackers", "own") else one
                 for one in signature.parameters.values()
+            ]
+            + [
+                inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=...)
+                for name in _FORMER.split()
             ]
         )
         return cast(_Init, call)

@@ -132,12 +132,12 @@ def test_a_partial_of_a_hundred_gibibytes_is_taken_up_at_once(tmp_path: Path) ->
     hashes = bytes(32 * (size // piece_bytes))
     manifest = Manifest(Kind.FILE, piece_bytes, (FileEntry("", size, False, hashes),))
     store = Store(manifest, bytes(32), tmp_path / "copy", free=lambda _: size)
+    store._have.add(0, 1)  # else nothing would be kept
+    store.close()
     with store.part.open("r+b") as file:
         file.truncate(size)
         file.seek(77 * GIB)
         file.write(b"one piece that has come, and is wrong")
-    store._have.add(0, 1)  # else nothing would be kept
-    store.close()
     before = bytes_read()
     again = Store(manifest, bytes(32), tmp_path / "copy", free=lambda _: size)
     read = bytes_read() - before
