@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import ssl
 import threading
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,10 +13,12 @@ from typing import Any, Self
 class OriginServer:
     """From its creation until :meth:`close`. Set the fields before or while it serves."""
 
-    def __init__(self, data: bytes) -> None:
+    def __init__(self, data: bytes, tls: ssl.SSLContext | None = None) -> None:
         self.data = data
         self.ranges = True
         self.with_length = True
+        self.version: Callable[[], dict[str, str]] = lambda: {"ETag": self.etag}
+        """The headers that show which version is sent."""
         self.sent = 0
         """Bytes of the file, without those of requests for a single byte."""
         self.requests: list[dict[str, str]] = []
@@ -26,6 +29,9 @@ class OriginServer:
         """Each connection ends after this many bytes."""
         self._lock = threading.Lock()
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self._scheme = "http" if tls is None else "https"
+        if tls is not None:
+            self._server.socket = tls.wrap_socket(self._server.socket, server_side=True)
         self._server.daemon_threads = False
         self._server.origin = self  # type: ignore[attr-defined]
         self._thread = threading.Thread(target=self._server.serve_forever, args=(0.01,))
@@ -33,7 +39,7 @@ class OriginServer:
 
     @property
     def url(self) -> str:
-        return f"http://127.0.0.1:{self._server.server_port}/file.bin"
+        return f"{self._scheme}://127.0.0.1:{self._server.server_port}/file.bin"
 
     @property
     def etag(self) -> str:
@@ -68,12 +74,11 @@ class Handler(BaseHTTPRequestHandler):
         number = origin.began({"path": self.path, **dict(self.headers.items())})
         if origin.answer_first(self, number):
             return
-        data, etag = origin.data, origin.etag
+        data, headers = origin.data, origin.version()
         start, end, status = 0, len(data), 200
         if origin.ranges and (wanted := self.headers.get("Range")):
             first, last = wanted.removeprefix("bytes=").split("-")
             start, end, status = int(first), min(int(last) + 1, len(data)), 206
-        headers = {"ETag": etag}
         if start >= len(data) and status == 206:
             self.reply(416, {"Content-Range": f"bytes */{len(data)}"})
             return

@@ -8,66 +8,33 @@ import random
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import pytest
 from machine_client import MachineClient
 from origin_server import Handler, OriginServer
+from origin_world import NAME, World, quick_world
 from waiting import wait_until
 
-from peer import Cancelled, Download, Fetched, Peer
+from peer import Cancelled, Download, Peer
 from peer.agent.bound import AT_ONCE_MAX, BoundNames
 from peer.content_store import ContentStore
-from peer.origin import draft, fetching, files, opening, work
+from peer.origin import draft, fetching, opening, work
 from peer.origin.files import Origin, OriginChanged, OriginError, OriginFile
 from peer.storage.scan import scan
 from tracker_raft.client import PartClaim
-from tracker_raft.config import MIB, MachineLimits
+from tracker_raft.config import MIB
 from tracker_raft.errors import Forbidden, NotFound
 from tracker_raft.protocol.commands import ContentId
 
 DATA = random.Random(7).randbytes(5 * MIB + 123)
-NAME = "models/a"
-
-
-class World:
-    """Peers of one cluster, which share a state machine in this process."""
-
-    def __init__(self, directory: Path, server: OriginServer, ends: ExitStack) -> None:
-        self.directory, self.server, self._ends = directory, server, ends
-        self.client = MachineClient(MachineLimits(origin_claim_ms=60_000))
-
-    def forget_readers_soon(self) -> None:
-        """Not in tests that count bytes: on a busy machine a reader may be late."""
-        self.client = MachineClient(MachineLimits(origin_claim_ms=1_000))
-
-    def peer(self, *allowed: str) -> Peer:
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setenv("P2P_ORIGINS", " ".join(allowed or [self.server.url]))
-            return self._ends.enter_context(Peer(client=self.client, insecure=False))
-
-    def fetch(self, peer: Peer, name: str = "copy", **options: Any) -> Fetched:
-        return peer.fetch(NAME, self.directory / name, **{"seed": True, **options})
-
-    def fetch_all(self, peers: Sequence[Peer], **options: Any) -> list[Fetched]:
-        """At the same time, to ``0``, ``1`` and so on."""
-        with ThreadPoolExecutor(len(peers)) as pool:
-            tasks = [pool.submit(self.fetch, one, str(n), **options) for n, one in enumerate(peers)]
-            return [task.result() for task in tasks]
 
 
 @pytest.fixture
-def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
-    """Small parts, and no long pauses."""
-    monkeypatch.setattr(draft, "PART_BYTES_MIN", MIB)
-    monkeypatch.setattr(files, "PAUSE_MIN_S", 0.01)
-    monkeypatch.setattr(work, "POLL_S", 0.02)
-    monkeypatch.setattr(work, "ALONE_S", 0.5)
-    with ExitStack() as ends:
-        server = ends.enter_context(OriginServer(DATA))
-        yield World(tmp_path, server, ends)
+def world(tmp_path: Path) -> Iterator[World]:
+    with quick_world(tmp_path, DATA) as world:
+        yield world
 
 
 def test_many_peers_read_each_byte_once_and_publish(world: World) -> None:

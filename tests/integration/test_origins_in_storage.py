@@ -1,0 +1,241 @@
+"""S3, Google Cloud Storage, Azure and the Hugging Face Hub under change and damage, with their real
+clients against a server on loopback."""
+
+from __future__ import annotations
+
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+from origin_world import NAME, quick_world
+from storage_server import StorageServer
+from waiting import wait_until
+
+from peer.origin import others, work
+from peer.origin.files import OriginChanged, OriginError, OriginRefused, describe_all, read_all
+from peer.origin.opening import open_origin
+from peer.origin.urls import encoded_url
+from tracker_raft.config import MIB
+from tracker_raft.errors import BadRequest, NotFound
+from tracker_raft.protocol.commands import check_new_url
+
+OLD, NEW = (random.Random(seed).randbytes(3 * MIB + 5) for seed in (1, 2))
+TOPS = {
+    "hf": "hf://org/model/",
+    "s3": "s3://bucket/",
+    "gs": "gs://bucket/",
+    "abfs": "abfs://bucket@account/",
+}
+PACKAGES = {"s3": "s3fs", "gs": "gcsfs", "abfs": "adlfs"}
+BUCKETS = [pytest.param(kind, marks=pytest.mark.full) for kind in PACKAGES]  # slow imports
+
+every_kind = pytest.mark.parametrize("store", ["hf", *BUCKETS], indirect=True)
+buckets = pytest.mark.parametrize("store", BUCKETS, indirect=True)
+hub = pytest.mark.parametrize("store", ["hf"], indirect=True)
+
+
+@pytest.fixture
+def store(request, monkeypatch):
+    with StorageServer(request.param) as store:
+        store.top = TOPS[store.kind]
+        for name, value in {
+            "HF_ENDPOINT": store.url,
+            "HF_TOKEN": "dummy",
+            "AWS_ENDPOINT_URL": store.url,
+            "AWS_ACCESS_KEY_ID": "dummy",
+            "AWS_SECRET_ACCESS_KEY": "dummy",
+            "AWS_DEFAULT_REGION": "us-east-1",
+            "AWS_EC2_METADATA_DISABLED": "true",
+            "STORAGE_EMULATOR_HOST": store.url,
+            "NO_GCE_CHECK": "true",
+            "GCSFS_EXPERIMENTAL_ZB_HNS_SUPPORT": "false",  # that asks a gRPC service
+            "AZURE_STORAGE_CONNECTION_STRING": (
+                f"AccountName=account;AccountKey=ZHVtbXk=;BlobEndpoint={store.url}/account"
+            ),
+        }.items():
+            monkeypatch.setenv(name, value)
+        if store.kind == "hf":
+            yield store
+            return
+        pytest.importorskip(PACKAGES[store.kind])
+        import fsspec
+
+        monkeypatch.setitem(fsspec.config.conf, "gs", {"token": "anon"})
+        kind = fsspec.get_filesystem_class(store.kind)
+        kind.clear_instance_cache()  # they keep the endpoint
+        yield store
+        kind.clear_instance_cache()
+
+
+@pytest.fixture
+def world(tmp_path):
+    with quick_world(tmp_path, b"") as world:
+        yield world
+
+
+def never(seconds):
+    pytest.fail("it was tried again")
+
+
+def content(typed, pause=never):
+    url = check_new_url(encoded_url(typed))
+    with closing(open_origin(url, [url])) as origin:
+        return {
+            file.path: b"".join(read_all(origin, file, 0, file.size, pause))
+            for file in describe_all(origin, pause)
+        }
+
+
+@every_kind
+def test_a_change_of_the_same_size_never_mixes_two_versions(store, world):
+    store.objects = {"set/a": OLD, "set/b": b"old"}
+    store.after_read = lambda: store.objects.update({"set/a": NEW, "set/b": b"new"})
+    world.client.bind_origin(NAME, f"{store.top}set", readers=2)
+    world.fetch_all([world.peer(store.top), world.peer(store.top)])
+    found = {
+        tuple((world.directory / copy / path).read_bytes() for path in "ab") for copy in ("0", "1")
+    }
+    assert found in ({(OLD, b"old")}, {(NEW, b"new")})
+
+
+@buckets
+@pytest.mark.parametrize("now", [{"a": NEW}, {"a": b"short"}, {}], ids=["same", "short", "gone"])
+def test_a_read_notices_what_has_happened_since_the_listing(store, now):
+    store.objects = {"a": OLD}
+    with closing(open_origin(store.top, [store.top])) as origin:
+        (file,) = origin.describe()
+        store.objects = now
+        with pytest.raises(OriginChanged):
+            list(read_all(origin, file, MIB, 2 * MIB, never))
+
+
+@every_kind
+def test_a_reply_that_breaks_off_is_completed(store):
+    store.objects, cuts = {"a": OLD}, iter([1000])
+    store.damage = lambda data: data[: next(cuts, None)]
+    assert content(f"{store.top}a", lambda _: None) == {"": OLD}
+    assert store.sent <= len(OLD) + 1000
+
+
+@every_kind
+def test_keys_are_any_text(store):
+    files = {"é +%20&.bin": b"a", "d/[1]*.bin": b"b", "d/a::b#?c": b"c", "empty": b""}
+    store.objects = {f"my 100% ä/{path}": data for path, data in files.items()}
+    store.objects |= {"my 100% ä2/other": b"x", "as%20printed": b"y"}
+    assert content(f"{store.top}my 100% ä/") == content(f"{store.top}my 100% ä") == files
+    assert content(f"{store.top}my 100% ä/é +%20&.bin") == {"": b"a"}
+    assert content(f"{store.top}as%20printed") == {"": b"y"}
+
+
+@buckets
+def test_markers_of_folders_are_no_files(store):
+    markers = "set", "set/", "set/d", "set/d/", "set/e_$folder$", "set/f/", "none/"
+    store.objects = dict.fromkeys(markers, b"") | {"set/d/a": b"a", "set/empty": b""}
+    assert content(f"{store.top}set") == content(f"{store.top}set/") == {"d/a": b"a", "empty": b""}
+    assert content(f"{store.top}set/empty") == {"": b""}
+    for key in ("none", "none/"):
+        with pytest.raises(OriginError, match=r"no files|not exist"):
+            content(store.top + key)
+
+
+@buckets
+@pytest.mark.parametrize("key", ["team", "team/"])
+def test_rights_for_a_prefix_suffice(store, key):
+    store.objects, store.readable = {"team/a": b"a", "other": b"b"}, "team/"
+    assert content(store.top + key) == {"a": b"a"}
+
+
+@every_kind
+def test_a_denial_or_a_missing_file_is_not_tried_again(store):
+    store.objects = {"a": b"a"}
+    with pytest.raises(OriginRefused):
+        content(f"{store.top}missing")
+    store.readable = "team/"
+    with pytest.raises(OriginRefused):
+        content(f"{store.top}a")
+
+
+def test_a_container_is_no_password(monkeypatch):
+    opened = []
+    monkeypatch.setattr(others, "file_system", opened.append)
+    open_origin(check_new_url("abfs://data@account/a"), ["abfs://data@account/"])
+    assert opened == ["abfs://data@account.dfs.core.windows.net/a"]
+    with pytest.raises(BadRequest, match="credentials"):
+        check_new_url("abfs://data:secret@account/a")
+
+
+# -- the Hub --------------------------------------------------------------------------------------
+
+
+@hub
+def test_the_hub_is_read_at_one_commit_over_one_connection(store):
+    store.objects = first = {"a": OLD, "b": b"b", "d/c": b"c"}
+    commit = store.commit()
+    store.after_read = lambda: setattr(store, "objects", {"a": NEW})
+    assert content("hf://org/model") == first
+    assert (store.connections, store.sent) == (1, len(OLD) + 2)
+    assert {token for _, token in store.requests} == {"Bearer dummy"}
+    assert content(f"hf://datasets/org/model@{commit}/d") == {"c": b"c"}
+    assert content("hf://org/model@refs/pr/1/a") == {"": NEW}
+    with pytest.raises(OriginRefused, match="RevisionNotFound"):
+        content("hf://org/model@nothing")
+    with pytest.raises(OriginError, match="expected hf://"):
+        content("hf://org/model?x")
+
+
+@hub
+def test_a_peer_that_comes_after_a_push_gets_the_commit_of_the_others(store, world, monkeypatch):
+    monkeypatch.setattr(work, "ALONE_S", 60)
+    store.objects, go_on = {"a": OLD}, threading.Event()
+    store.after_read = lambda: store.sent > MIB and go_on.wait(60)
+    world.client.bind_origin(NAME, "hf://org/model/a", readers=2)
+    monkeypatch.setattr(work, "DESCRIBE_S", 0)
+    claim_part, first = world.client.claim_part, world.peer("hf://org/")
+    busy = []
+
+    def one_at_a_time(name, peer, **options):
+        """Leaves a part free, so that the late peer looks at the Hub."""
+        if peer == first.id and options.get("draft"):
+            busy[:] = busy or [threading.current_thread()]
+            if busy != [threading.current_thread()]:
+                return None
+        return claim_part(name, peer, **options)
+
+    monkeypatch.setattr(world.client, "claim_part", one_at_a_time)
+    with ThreadPoolExecutor() as pool:
+        tasks = [pool.submit(world.fetch, first, "0")]
+        wait_until(lambda: store.sent > MIB, "the first one reads")
+        store.objects = {"a": NEW}
+        pushed = store.commit()
+        tasks.append(pool.submit(world.fetch, world.peer("hf://org/"), "1"))
+        try:
+            wait_until(lambda: any(pushed in path for path, _ in store.requests), "it has looked")
+        finally:
+            go_on.set()
+        for task in tasks:
+            task.result()
+    assert (world.directory / "0").read_bytes() == (world.directory / "1").read_bytes() == OLD
+    assert store.sent == len(OLD)
+
+
+@hub
+@pytest.mark.full
+@pytest.mark.parametrize("replies", [1, 1000])
+def test_damage_is_found_by_the_hash_of_the_hub(store, world, replies):
+    world.forget_readers_soon()
+    store.objects, damaged = {"a": OLD, "b": b"b" * 1000}, iter(range(replies))
+    store.damage = lambda data: data if next(damaged, None) is None else bytes(len(data))
+    world.client.bind_origin(NAME, "hf://org/model")
+    if replies == 1:
+        world.fetch(world.peer("hf://org/"))
+        assert {one.name: one.read_bytes() for one in (world.directory / "copy").iterdir()} == (
+            store.objects
+        )
+        return
+    with pytest.raises(OriginError, match="another SHA-256"):
+        world.fetch(world.peer("hf://org/"))
+    assert not (world.directory / "copy").exists()
+    with pytest.raises(NotFound):
+        world.client.lookup(NAME)
