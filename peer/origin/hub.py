@@ -22,7 +22,7 @@ from tracker_raft.config import MIB
 REPLY_BYTES_MAX: Final = 64 * MIB
 PAGES_MAX: Final = 10_000
 _URL: Final = re.compile(
-    r"hf://(?:(models|datasets|spaces|kernels)/)?+(\w[\w.-]*(?:/\w[\w.-]*)?)"
+    r"hf://(?:(models|datasets|spaces|kernels)/)?+(\w[\w.-]*(?:/\w[\w.-]*)?+)"
     r"(?:@(refs/pr/\d+|refs/convert/[\w.-]+|[^/]+))?(?:/(.*))?",
     re.ASCII | re.DOTALL,
 )

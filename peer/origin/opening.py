@@ -11,14 +11,7 @@ import re
 import urllib.parse
 from collections.abc import Sequence
 
-from peer.origin.credentials import hub_credentials, hub_endpoint, own_credentials
 from peer.origin.files import Origin, OriginError
-from peer.origin.http import HttpOrigin
-from peer.origin.hub import HubOrigin
-from peer.origin.local import LocalOrigin
-from peer.origin.others import FsspecOrigin
-from peer.origin.s3 import S3Origin
-from peer.origin.session import Session
 from peer.origin.urls import WEB, encoded_url
 
 _S3 = ("s3://", "s3a://")
@@ -27,6 +20,15 @@ _S3 = ("s3://", "s3a://")
 def open_origin(url: str, allowed: Sequence[str]) -> Origin:
     """``allowed``: beginnings of URLs, from the settings of this machine. Raises
     :class:`OriginError`."""
+    # Imported here: they load urllib3, which most commands and agents never need.
+    from peer.origin.credentials import hub_credentials, hub_endpoint, own_credentials
+    from peer.origin.http import HttpOrigin
+    from peer.origin.hub import HubOrigin
+    from peer.origin.local import LocalOrigin
+    from peer.origin.others import FsspecOrigin
+    from peer.origin.s3 import S3Origin
+    from peer.origin.session import Session
+
     listed = is_listed(url, allowed)
     if url.startswith(WEB):
         return HttpOrigin(url, Session(guarded=not listed), own_credentials(url) if listed else {})

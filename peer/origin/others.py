@@ -38,7 +38,8 @@ _VERSIONS: Final = (
 _FINAL: Final = (FileNotFoundError, PermissionError, IsADirectoryError, NotADirectoryError)
 _DENIED: Final = re.compile("Credential|Authenticat")
 """In the class of an error without a status."""
-_FLAT: Final = ("gs://", "gcs://", "az://", "abfs://", "abfss://")
+_AZURE: Final = ("az://", "abfs://", "abfss://")
+_GOOGLE: Final = ("gs://", "gcs://")
 _BARE_ACCOUNT: Final = re.compile(r"^(?:az|abfss?)://[^/@]+@[^/.]+(?=/|$)")
 _PACKAGES: Final = {"s3": "s3fs", "s3a": "s3fs", "gs": "gcsfs", "gcs": "gcsfs"} | {
     **dict.fromkeys(("az", "abfs", "abfss"), "adlfs"),
@@ -68,7 +69,8 @@ class FsspecOrigin:
         # With rights for a prefix only, the key without the slash is denied.
         with suppress(OriginRefused), failures(self._url, self._files):
             if not url.endswith("/") and (info := self._info(top))["type"] == "file":
-                alone = self._file("", top, info)
+                is_folder = str(info["name"]).endswith("/")
+                alone = None if is_folder else self._file("", top, info)
         if alone is not None and alone.size:
             return [alone]
         with failures(self._url, self._files):
@@ -85,15 +87,18 @@ class FsspecOrigin:
         return without_markers(self._url, below) if below or alone is None else [alone]
 
     def _below(self, top: str) -> Iterator[tuple[str, Mapping[str, Any]]]:
-        """Only object stores are asked to ``find``, which takes them one request. For the others
-        that skips directories which cannot be listed."""
-        found = self._files.find(top, detail=True) if self._url.startswith(_FLAT) else None
-        if isinstance(found, Mapping):  # not with adlfs, if an object has the name of the prefix
-            rows = [info for info in found.values() if info["type"] == "file"]
+        """Only gcsfs is asked to ``find``, which takes it one request. For most others that skips
+        directories which cannot be listed."""
+        if self._url.startswith(_AZURE):
+            from fsspec.asyn import sync
+
+            rows = sync(self._files.loop, _blobs_below, self._files, top)
+        elif self._url.startswith(_GOOGLE):
+            rows = self._files.find(top, detail=True).values()
         else:
             rows = self._files.ls(f"{top}/", detail=True)
         for info in rows:
-            if (place := info["name"]).rstrip("/") == top:
+            if (place := info["name"]) == top or (place == f"{top}/" and info["type"] != "file"):
                 continue
             if info["type"] == "directory":
                 yield from self._below(place.rstrip("/"))
@@ -160,6 +165,20 @@ class FsspecOrigin:
             with suppress(NotImplementedError):
                 version = str(self._files.modified(place) or "")
         return OriginFile(path, int(info["size"]), version.strip('"'), place=place)
+
+
+async def _blobs_below(files: Any, top: str) -> list[dict[str, Any]]:
+    """By Azure's own client. adlfs lists the marker ``a/`` as the file ``a``, and nothing below a
+    prefix that is the name of a blob too."""
+    container, _, key = top.partition("/")
+    rows = []
+    async with files.service_client.get_container_client(container=container) as client:
+        async for blob in client.list_blobs(key and f"{key}/", include=["metadata"]):
+            marks = {name.lower(): value for name, value in (blob.metadata or {}).items()}
+            if "true" not in (marks.get("hdi_isfolder"), marks.get("is_directory")):
+                name = f"{container}/{blob.name}"
+                rows.append({"name": name, "type": "file", "size": blob.size, "etag": blob.etag})
+    return rows
 
 
 def file_system(url: str) -> Any:

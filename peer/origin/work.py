@@ -199,12 +199,9 @@ class OriginWork:
         That includes a peer that sees newer files than the draft has: the others may still reach
         the old ones, as with a commit, and else they notice the change themselves.
         """
-        has_changed = isinstance(trouble, OriginChanged)
-        patience_s = 0 if has_changed else ALONE_S
-        if not self._is_alone(update):
-            patience_s = IN_COMPANY * ALONE_S
+        patience_s = ALONE_S if self._is_alone(update) else IN_COMPANY * ALONE_S
         if now_s - self._alive_at_s >= patience_s:
-            if has_changed:
+            if isinstance(trouble, OriginChanged):
                 self._reset(trouble)
             raise trouble
 
