@@ -147,3 +147,12 @@ def test_a_record_takes_and_shows_unsourced_ms():
     with pytest.warns(DeprecationWarning, match="unseeded_ms"):
         record = FileRecord("a", 1, **FILE, unsourced_ms=7)
         assert (record.unsourced_ms, record.unseeded_ms) == (7, 7)
+    assert FileRecord("a", 1, bytes(32), 1, 100, 1 << 19, "", "", (), 7) == record
+
+
+def test_operations_are_found_in_their_former_module(client):
+    with pytest.warns(DeprecationWarning, match="use tracker_raft.protocol.commands"):
+        from tracker_raft.commands import BY_WORD, NewFile, Watch
+    assert client.publish_many([NewFile("former", **FILE)])[0].created
+    assert BY_WORD["watch"] is Watch
+    assert not hasattr(tracker_raft.commands, "Nothing")

@@ -153,12 +153,8 @@ VALUES: dict[str, Any] = {
 
 
 def public_values() -> list[str]:
-    return sorted(
-        name
-        for package in PACKAGES
-        for name in package.__all__
-        if dataclasses.is_dataclass(getattr(package, name))
-    )
+    exported = {getattr(package, name) for package in PACKAGES for name in package.__all__}
+    return sorted(one.__name__ for one in exported if dataclasses.is_dataclass(one))
 
 
 @pytest.mark.parametrize("name", public_values())
