@@ -41,6 +41,9 @@ together have a limit."""
 SIGNED_SINCE: Final = 3
 """From this version on publications may be signed. Before, signatures are not logged."""
 
+KEYS_RENEWABLE_SINCE: Final = 4
+"""From this version on a key can renew its certificate for 30 days after its end, not just one."""
+
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""

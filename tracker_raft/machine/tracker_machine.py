@@ -67,6 +67,7 @@ from tracker_raft.protocol.entries import ROWS_SINCE, LoggedOperation, operation
 from tracker_raft.protocol.operation import Kind, names_written
 from tracker_raft.protocol.quotas import UNLIMITED
 from tracker_raft.versions import (
+    KEYS_RENEWABLE_SINCE,
     NEWEST,
     OLDEST,
     RAISE_VERSION,
@@ -265,6 +266,7 @@ class TrackerMachine:
         self.changes.in_runs = version >= RUNS_SINCE
         self._sessions.guard(version >= SESSIONS_GUARDED)
         self._tables.swarm.bounded = version >= SWARMS_BOUNDED
+        self._tables.access.keeps_long = version >= KEYS_RENEWABLE_SINCE
 
     def on_changes(self, changed: Callable[[], None] | None) -> None:
         """Call ``changed`` after each entry that changed files. It must return quickly and not

@@ -6,6 +6,8 @@ Rules
   token uses it once, so an interrupted join can be repeated on any tracker.
 * A key is here from its first certificate until :data:`KEPT_MS` after its last one has ended. A
   revoked key is here for longer than any of its certificates can be valid.
+* From cluster version 4 on that time is :data:`RENEWABLE_MS`, so a host that was switched off keeps
+  its key. A full table goes back to :data:`KEPT_MS`, to make room.
 * Revoking a key ends the token that it joined with, whose secret its owner knows, and the tokens
   that it made. Each key has the one that invited it, so an operator can find those who joined with
   them.
@@ -51,6 +53,7 @@ from tracker_raft.protocol.signatures import Signature
 DAY_MS: Final = 86_400_000
 KEPT_MS: Final = DAY_MS
 """Certificates end by the clocks of the machines that check them, which may be late."""
+RENEWABLE_MS: Final = 30 * DAY_MS
 ENDED_MAX: Final = 64
 """Ended keys that one operation removes."""
 
@@ -111,6 +114,8 @@ class AccessTable(StatePart):
         """Keys of trackers that are not revoked."""
         self._ends: SortedList[tuple[int, str]] = SortedList()
         """(ends_ms, key), one for each key."""
+        self.keeps_long = False
+        """The cluster version keeps ended keys for :data:`RENEWABLE_MS`."""
 
     # -- tokens -----------------------------------------------------------------------------------
 
@@ -145,8 +150,8 @@ class AccessTable(StatePart):
             return self._renewed(known, now_ms)
         if not token.uses:
             raise Forbidden(
-                "the join line was used as often as it allows; nothing was done. Get a new one "
-                "from 'p2p-cluster invite', with --uses N for several machines"
+                "the join line was used as often as it allows; nothing was done. Ask an operator "
+                "for a new one from 'p2p-cluster invite', with --uses N for several machines"
             )
         name = token.name or wanted.name
         new = Key(wanted.key, token.role, name, token.token, now_ms, False, token.maker)
@@ -260,7 +265,7 @@ class AccessTable(StatePart):
     def owner_of(self, key: str, now_ms: int) -> tuple[str, str] | None:
         """Role and name of the owner of a key; None if it is revoked, or not known any more."""
         known = self._keys.get(key)
-        if known is None or known.revoked or known.ends_ms + KEPT_MS <= now_ms:
+        if known is None or known.revoked or known.ends_ms + self._kept_ms() <= now_ms:
             return None
         return known.role, known.name
 
@@ -370,10 +375,15 @@ class AccessTable(StatePart):
 
     # -- rows -------------------------------------------------------------------------------------
 
+    def _kept_ms(self) -> int:
+        """For how long a key is kept after the end of its last certificate."""
+        has_room = len(self._keys) < self._limits.keys_max
+        return RENEWABLE_MS if self.keeps_long and has_room else KEPT_MS
+
     def _remove_ended(self, now_ms: int) -> None:
         for token in [one.token for one in self._tokens.values() if one.ends_ms <= now_ms]:
             self._drop_token(token)
-        first_kept = now_ms - KEPT_MS + 1, ""
+        first_kept = now_ms - self._kept_ms() + 1, ""
         for _, key in list(islice(self._ends.irange(None, first_kept), ENDED_MAX)):
             self._drop_key(key)
 

@@ -9,9 +9,10 @@ from machine_driver import Driver, content, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.access.keys import DAY_MS, ENDED_MAX, KEPT_MS
+from tracker_raft.machine.access.keys import DAY_MS, ENDED_MAX, KEPT_MS, RENEWABLE_MS
 from tracker_raft.protocol.access import TRACKER_DAYS
 from tracker_raft.protocol.commands import Keys, Tokens
+from tracker_raft.versions import KEYS_RENEWABLE_SINCE
 
 TOKEN = content("token")
 ANN, BOB, EVE = (content(name).hex() for name in ("ann", "bob", "eve"))
@@ -283,3 +284,44 @@ def test_a_malformed_operation_is_refused_by_all_alike(odd: Any) -> None:
         for field in fields:
             reply = driver.raw(0, 0, 0, {"op": op, **fields, field: odd})
             assert reply["error"] == "bad_request"
+
+
+def at_version_4(driver: Driver, monkeypatch: pytest.MonkeyPatch) -> Driver:
+    for module in ("tracker_machine", "operations"):
+        monkeypatch.setattr(f"tracker_raft.machine.{module}.NEWEST", KEYS_RENEWABLE_SINCE)
+    driver.entry((0, 0, 0, {"op": "raise_version", "version": KEYS_RENEWABLE_SINCE}))
+    assert driver.machine.version == KEYS_RENEWABLE_SINCE
+    return driver
+
+
+def test_a_host_that_was_off_for_weeks_keeps_its_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Broken: hosts are locked out after the holidays, or a revoked one comes back with them."""
+    driver = at_version_4(identified(), monkeypatch)
+    driver.ok(invite(uses=2))
+    use(driver, ANN, "ann")
+    use(driver, EVE, "eve")
+    later(driver, 20 * DAY_MS)
+    driver.ok({"op": "revoke", "key": EVE})  # stolen while it was off
+    later(driver, 7 * DAY_MS + RENEWABLE_MS - 1)
+    driver.ok(invite())
+    assert driver.machine.owner_of(ANN) == ("reader", "ann")
+    assert driver.machine.owner_of(EVE) is None
+    assert renew(driver, EVE)["error"] == use(driver, EVE)["error"] == "forbidden"
+    later(driver, 7 * DAY_MS + RENEWABLE_MS)
+    assert driver.machine.owner_of(ANN) is None
+    later(driver, 200 * DAY_MS)
+    driver.ok(invite())
+    assert (keys(driver), driver.machine.owner_of(EVE)) == ({}, None)
+
+
+def test_keys_that_wait_for_renewal_keep_nobody_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Broken: the keys of last month's short-lived containers fill the table."""
+    driver = at_version_4(identified(MachineLimits(keys_max=2)), monkeypatch)
+    driver.ok(invite(uses=2))
+    use(driver, ANN)
+    use(driver, EVE)
+    driver.ok({"op": "revoke", "key": EVE})
+    later(driver, 7 * DAY_MS + KEPT_MS)
+    driver.ok(invite())
+    assert "ok" in use(driver, BOB)
+    assert keys(driver).keys() == {BOB, EVE}
