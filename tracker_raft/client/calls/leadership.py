@@ -45,9 +45,10 @@ def transfer(requester: Requester, to: str | None, deadline: Deadline) -> str:
     """
     address, _ = find_leader(requester, deadline)
     request = commands.TransferLeadership(to)
-    leader = requester.ask(address, request, deadline, attempt_s=deadline.left_s()).body.get(
-        "leader"
-    )
+    # No other tracker could answer in its place, so a slow leader gets all of the time.
+    left_s = deadline.left_s()
+    reply = requester.ask(address, request, deadline, attempt_s=left_s, silence_s=left_s)
+    leader = reply.body.get("leader")
     if not isinstance(leader, str):
         raise Unavailable(f"{address} did not name the new leader; see the status")
     return leader
