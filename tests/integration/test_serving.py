@@ -332,8 +332,13 @@ def test_what_is_raised_deeper_stays_with_its_connection(
         with monkeypatch.context() as patch:
             patch.setattr(owner, name, fail)  # raises where the name is gone
             evil.send({"id": 1, **message})
+            replying = asyncio.ensure_future(evil.reply())
+            while not replying.done():
+                await asyncio.wait([replying], timeout=0.05)
+                fatal = tracker.fatal
+                assert fatal == []  # a tracker that has stopped may never answer
             try:
-                reply = await asyncio.wait_for(evil.reply(), WAIT_S)
+                reply = replying.result()
                 assert reply.get("error", "internal") == "internal" or name == "lost"
             except (asyncio.IncompleteReadError, ConnectionError):
                 pass  # what was to be answered cannot be: the connection ends

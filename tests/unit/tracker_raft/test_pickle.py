@@ -16,6 +16,7 @@ import pytest
 import peer
 import tracker_raft
 from peer import FileEntry, Kind, Manifest, Symlink
+from peer.content_store.checked_file import DamagedFile, PublishedFile
 from peer.protocol.messages import Answered
 from tracker_raft import Address, ContentId, FileRecord, NewFile, PeerRecord, errors
 from tracker_raft.client.transport.dial import ConnectionLost
@@ -44,6 +45,7 @@ SPECIAL: dict[type[BaseException], BaseException] = {
     errors.Compacted: errors.Compacted("text", oldest=7, retry_after_s=1.5),
     Answered: Answered(errors.Busy("full", retry_after_s=2.0), "sent wrong bytes and "),
     ConnectionLost: ConnectionLost("it ended", sent=True, stale=True),
+    DamagedFile: DamagedFile(PublishedFile(FileEntry("a", 0, False, b""), 1 << 14)),
     NotLinearizable: NotLinearizable(check([], Register())),
 }
 """Of those that are made of more than a text."""
