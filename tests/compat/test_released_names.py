@@ -1,0 +1,33 @@
+"""Every name, argument, flag and variable of a released commit is still there."""
+
+from pathlib import Path
+
+import pytest
+from releases import PROGRAMS_OF, ROOT, Release
+
+SCRIPT = Path(__file__).with_name("surface_script.py")
+
+
+def conflicts(earlier, later):
+    """Where two releases gave one position to different arguments, the later order stands."""
+
+    def position(line):
+        return line.partition("(")[0], line.rpartition(" at ")[2]
+
+    taken = {position(line) for line in later if " at " in line}
+    moved = {line: position(line) for line in earlier - later if " at " in line}
+    reordered = {function for function, _ in taken.intersection(moved.values())}
+    return {line for line, (function, _) in moved.items() if function in reordered}
+
+
+@pytest.mark.parametrize("commit", PROGRAMS_OF)
+def test_nothing_that_was_released_is_gone(commit, tmp_path):
+    def surface(release, *names):
+        return set(release.python(SCRIPT, *names).splitlines())
+
+    released = surface(Release.of(commit, tmp_path))
+    assert {"peer.fetch(trackers=)", "p2p-cluster up --detach", "P2P_TRACKERS"} <= released
+    if commit != PROGRAMS_OF[-1]:
+        released -= conflicts(released, surface(Release.of(PROGRAMS_OF[-1], tmp_path)))
+    names = [line.split()[1] for line in released if line.startswith("export ")]
+    assert sorted(released - surface(Release(ROOT, tmp_path), *names)) == []
