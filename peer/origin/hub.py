@@ -16,7 +16,7 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 from peer.origin.files import OriginError, OriginFile, OriginRefused
 from peer.origin.http import HttpOrigin
 from peer.origin.session import Session, chunks_of
-from peer.origin.urls import in_either_spelling
+from peer.origin.urls import WEB, in_either_spelling
 from tracker_raft.config import MIB
 
 REPLY_BYTES_MAX: Final = 64 * MIB
@@ -62,6 +62,8 @@ class HubOrigin:
         session: Session,
         credentials: Mapping[str, str] | None = None,
     ) -> None:
+        if not endpoint.startswith(WEB):
+            raise OriginError("HF_ENDPOINT must begin with https:// or http://; nothing was read")
         self._url, self._at = url, HubPath.parse(url)
         self._endpoint, self._session, self._credentials = endpoint, session, credentials
         self._api = f"{endpoint}/api/{self._at.kind}/{self._at.repository}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import string
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final
 from urllib.parse import quote, unquote
 
@@ -23,6 +24,9 @@ def encoded_url(typed: str) -> str:
     safe = string.punctuation if typed.startswith(WEB) else string.punctuation.replace("%", "")
     scheme, between, rest = typed.partition("://")
     host, slash, path = rest.partition("/")
+    if typed.startswith(WEB):
+        with suppress(UnicodeError):  # then it is refused as it is
+            host = host.encode("idna").decode()
     return scheme + between + host + slash + quote(path, safe, errors="surrogateescape")
 
 

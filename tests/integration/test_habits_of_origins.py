@@ -261,6 +261,11 @@ def test_what_will_not_pass_fails_at_once(world, answer, text):
     assert "secret" not in str(refused.value)
 
 
+def test_a_malformed_url_is_refused():
+    with pytest.raises(OriginError, match="malformed"):
+        describe("http://[::1/a")
+
+
 # -- credentials ----------------------------------------------------------------------------------
 
 

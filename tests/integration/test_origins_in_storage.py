@@ -239,3 +239,27 @@ def test_damage_is_found_by_the_hash_of_the_hub(store, world, replies):
     assert not (world.directory / "copy").exists()
     with pytest.raises(NotFound):
         world.client.lookup(NAME)
+
+
+@hub
+def test_a_password_in_the_endpoint_is_sent_and_never_shown(store, monkeypatch):
+    monkeypatch.setenv("HF_ENDPOINT", store.url.replace("://", "://dummy:dumm%79@"))
+    with pytest.raises(OriginRefused) as refused:
+        content("hf://org/model@nothing")
+    assert "dumm" not in str(refused.value)
+    assert [token for _, token in store.requests] == ["Basic ZHVtbXk6ZHVtbXk="]
+    monkeypatch.setenv("HF_ENDPOINT", store.url.removeprefix("http://"))
+    with pytest.raises(OriginError, match="HF_ENDPOINT must begin"):
+        content("hf://org/model")
+
+
+@pytest.mark.parametrize(
+    ("typed", "stored"),
+    [
+        ("s3://bucket/a%20b", "s3://bucket/a%20b"),
+        ("s3://bucket/5% ä", "s3://bucket/5%25%20%C3%A4"),
+        ("https://bücher.example/a%2Fb c?d=e", "https://xn--bcher-kva.example/a%2Fb%20c?d=e"),
+    ],
+)
+def test_a_url_is_stored_in_ascii(typed, stored):
+    assert encoded_url(typed) == stored
