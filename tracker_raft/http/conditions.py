@@ -11,8 +11,6 @@ from collections.abc import Mapping
 from enum import Enum, auto
 from typing import Final
 
-HEADERS: Final = ("if-match", "if-none-match", "if-range")
-
 _TAG: Final = re.compile(r'(?:W/)?"[^"]*"')
 
 

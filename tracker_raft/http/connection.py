@@ -14,13 +14,12 @@ from contextlib import aclosing, suppress
 from dataclasses import replace
 from enum import Enum, auto
 from http import HTTPStatus
-from typing import Final, Protocol
+from typing import Final, Protocol, cast
 
 import h11
 
 from tracker_raft.errors import BadRequest, Busy, P2PError
-from tracker_raft.http import conditions
-from tracker_raft.http.messages import Request, Response, said
+from tracker_raft.http.messages import Part, Request, Response, said
 from tracker_raft.http.streams import HELLO, EventStream
 from tracker_raft.identity.principal import Principal
 from tracker_raft.net.admission import Place
@@ -63,6 +62,9 @@ class HttpHost(Protocol):
     loop: asyncio.AbstractEventLoop
     view: memoryview
     """Received data. Shared by all connections, which copy it before the next read."""
+    head_bytes_max: int
+    body_bytes_max: int
+    """Of a POST request; 0: there are none."""
 
     def take_turn(self, connection: HttpConnection) -> None:
         """Call :meth:`HttpConnection.handle` soon."""
@@ -76,12 +78,11 @@ class HttpHost(Protocol):
     def lost(self, connection: HttpConnection) -> None: ...
 
 
-def _conditions(request: h11.Request) -> dict[str, str]:
+def _headers(request: h11.Request) -> dict[str, str]:
     found: dict[str, str] = {}
     for key, value in request.headers:
-        if (name := key.decode("ascii")) in conditions.HEADERS:
-            text = value.decode("ascii", "replace")
-            found[name] = f"{found[name]}, {text}" if name in found else text
+        name, text = key.decode("ascii"), value.decode("ascii", "replace")
+        found[name] = f"{found[name]}, {text}" if name in found else text
     return found
 
 
@@ -100,10 +101,11 @@ class HttpConnection(asyncio.BufferedProtocol):
         """When it is closed, unless something happens before."""
         self._host = host
         self._stage = Stage.REQUEST
-        self._parser = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
+        self._parser = h11.Connection(h11.SERVER, max_incomplete_event_size=host.head_bytes_max)
         self._received = 0
         """Bytes in this stage."""
         self._request: h11.Request | None = None
+        self._body = bytearray()
         self._asked_s = -math.inf
         self._stream: EventStream | None = None
         self._sender: asyncio.Task[None] | None = None
@@ -139,8 +141,10 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._received += nbytes
         if self._stage is Stage.REQUEST:
             transport.pause_reading()
-            if self._received > HEAD_BYTES_MAX:
-                self._refuse(431, f"a request has at most {HEAD_BYTES_MAX} bytes")
+            limit = self._host.head_bytes_max + self._host.body_bytes_max
+            if self._received > limit:
+                status = 431 if self._request is None else 413
+                self._refuse(status, f"a request has at most {limit} bytes")
             else:
                 self._parser.receive_data(bytes(self._host.view[:nbytes]))
                 self._host.take_turn(self)
@@ -198,20 +202,17 @@ class HttpConnection(asyncio.BufferedProtocol):
         if transport is None or self._stage is not Stage.REQUEST:
             return
         try:
-            event = self._parser.next_event()
-            if isinstance(event, h11.Request):
-                self._request = event
-                if event.method not in (b"GET", b"HEAD"):
-                    text = "only GET and HEAD are served; nothing was done"
-                    self._refuse(405, text, Allow="GET, HEAD")
-                    return
-                event = self._parser.next_event()
-            if event is h11.NEED_DATA:
-                transport.resume_reading()
-            elif isinstance(event, h11.EndOfMessage):
-                self._ask()
-            else:
-                self._refuse(413, "a request has no body here")
+            while self._stage is Stage.REQUEST:
+                match self._parser.next_event():
+                    case h11.Request() as request:
+                        self._take_head(transport, request)
+                    case h11.Data(data=data):
+                        self._take_body(data)
+                    case h11.EndOfMessage():
+                        self._ask()
+                    case _:
+                        transport.resume_reading()
+                        return
         except h11.RemoteProtocolError as error:
             self._refuse(error.error_status_hint, f"no HTTP request: {str(error)[:200]!a}")
         except BadRequest as error:
@@ -219,14 +220,37 @@ class HttpConnection(asyncio.BufferedProtocol):
         except Busy as error:
             self._refuse(503, error.message)
 
+    def _take_head(self, transport: asyncio.Transport, request: h11.Request) -> None:
+        self._request = request
+        allowed = ("GET", "HEAD", "POST") if self._host.body_bytes_max else ("GET", "HEAD")
+        if request.method.decode("ascii") not in allowed:
+            text = f"only {', '.join(allowed[:-1])} and {allowed[-1]} are served; nothing was done"
+            self._refuse(405, text, Allow=", ".join(allowed))
+        elif request.method == b"POST" and self._parser.they_are_waiting_for_100_continue:
+            go_on = h11.InformationalResponse(status_code=100, reason="Continue", headers=[])
+            transport.write(self._parser.send(go_on))
+
+    def _take_body(self, data: bytes) -> None:
+        assert self._request is not None
+        self._body += data
+        if self._request.method != b"POST":
+            self._refuse(413, "a request has no body here")
+        elif len(self._body) > self._host.body_bytes_max:
+            self._refuse(413, f"a body has at most {self._host.body_bytes_max} bytes")
+
     def _ask(self) -> None:
         assert self._request is not None
-        named = {name: value.decode("ascii", "replace") for name, value in self._request.headers}
-        host, origin = named.get(b"host", ""), named.get(b"origin", "")
+        named = _headers(self._request)
+        host, origin = named.get("host", ""), named.get("origin", "")
         target = self._request.target.decode("ascii", "replace")
-        site, part = named.get(b"sec-fetch-site", ""), named.get(b"range", "")
-        request = Request.parse(target, host, origin, site=site, range=part)
-        request = replace(request, conditions=_conditions(self._request))
+        site, part = named.get("sec-fetch-site", ""), named.get("range", "")
+        request = replace(
+            Request.parse(target, host, origin, site=site, range=part),
+            method=self._request.method.decode("ascii"),
+            headers=named,
+            body=bytes(self._body),
+            source=self.place.source,
+        )
         if not self.has_asked():
             self._host.greet(self)
         self._asked_s = self._host.loop.time()
@@ -306,7 +330,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         transport = self._open_transport()
         if transport is None:
             return
-        self._stage, self._request = Stage.REQUEST, None
+        self._stage, self._request, self._body = Stage.REQUEST, None, bytearray()
         self._parser.start_next_cycle()
         waiting, _ = self._parser.trailing_data
         self._received = len(waiting)
@@ -318,7 +342,7 @@ class HttpConnection(asyncio.BufferedProtocol):
 
     # -- parts -----------------------------------------------------------------------------------
 
-    async def send_parts(self, parts: AsyncGenerator[bytes, None]) -> None:
+    async def send_parts(self, parts: AsyncGenerator[Part, None]) -> None:
         """Send the parts of the last response, each when the client has read the one before. Ends
         when the connection does. Raises what ``parts`` raises; the response is then incomplete."""
         transport, clock = self._open_transport(), self._host.loop.time
@@ -330,7 +354,8 @@ class HttpConnection(asyncio.BufferedProtocol):
             try:
                 await self._read_by(clock() + PART_S)
                 async for part in parts:
-                    transport.write(self._parser.send(h11.Data(data=part)) or b"")
+                    self._write_part(transport, part)
+                    del part  # it may keep a larger buffer alive while a slow client reads
                     await self._read_by(clock() + PART_S)
             except asyncio.CancelledError:
                 if self._transport is None:
@@ -342,6 +367,11 @@ class HttpConnection(asyncio.BufferedProtocol):
         transport.pause_reading()
         transport.write(self._parser.send(h11.EndOfMessage()) or b"")
         self._sent(transport)
+
+    def _write_part(self, transport: asyncio.Transport, part: Part) -> None:
+        """Without a copy, unless the part is sent as a chunk."""
+        frames = self._parser.send_with_data_passthrough(h11.Data(data=cast("bytes", part))) or []
+        transport.write(frames[0] if len(frames) == 1 else b"".join(frames))
 
     async def _read_by(self, due_s: float) -> None:
         """Wait until the client has read what was sent."""

@@ -19,6 +19,8 @@ JSON: Final = "application/json"
 HTML: Final = "text/html; charset=utf-8"
 EVENTS: Final = "text/event-stream"
 
+Part = bytes | memoryview
+
 SAFE: Final = (
     ("Cache-Control", "no-store"),
     ("X-Content-Type-Options", "nosniff"),
@@ -34,7 +36,7 @@ _POLICY: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One GET request."""
+    """One request."""
 
     path: str
     query: Mapping[str, list[str]] = field(default_factory=dict)
@@ -46,8 +48,14 @@ class Request:
     """Whether that is another site, as a browser reports it (``Sec-Fetch-Site``)."""
     range: str = ""
     """The part of the document that is wanted; see :func:`part_of`."""
-    conditions: Mapping[str, str] = field(default_factory=dict)
-    """The headers for :func:`tracker_raft.http.conditions.evaluate`."""
+    method: str = "GET"
+    target: str = ""
+    """The path and the query as they were sent, still percent-encoded."""
+    headers: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """By lower-case name; repeated ones are joined with commas. They may hold a token."""
+    body: bytes = field(default=b"", repr=False)
+    source: str = ""
+    """The client's address, for :func:`tracker_raft.net.local_users.is_own_user`."""
 
     @classmethod
     def parse(
@@ -62,7 +70,7 @@ class Request:
             found = parse_qs(query, keep_blank_values=True, max_num_fields=32)
         except ValueError:
             raise BadRequest("more than 32 fields in the query") from None
-        return cls(unquote(path), found, host_of(host), origin, site, range)
+        return cls(unquote(path), found, host_of(host), origin, site, range, target=target)
 
 
 def _nothing() -> None: ...
@@ -78,7 +86,7 @@ class Response:
     kind: str = TEXT
     headers: tuple[tuple[str, str], ...] = ()
     stream: EventStream | None = None
-    parts: AsyncGenerator[bytes, None] | None = None
+    parts: AsyncGenerator[Part, None] | None = None
     length: int | None = None
     end: Callable[[], object] = _nothing
     """Called once it was sent, or could not be."""
@@ -104,7 +112,7 @@ def said(status: int, text: str, **headers: str) -> Response:
     return Response(status, text.encode("utf-8", "replace") + b"\n", headers=named)
 
 
-_RANGE: Final = re.compile(r"bytes=(\d*)-(\d*)")
+_RANGE: Final = re.compile(r"bytes=([0-9]{0,40})-([0-9]{0,40})", re.IGNORECASE)
 
 
 def part_of(wanted: str, size: int) -> tuple[int, int] | None:

@@ -20,7 +20,7 @@ from typing import Final
 
 from tracker_raft.boundary import Boundary
 from tracker_raft.errors import BadRequest, Forbidden, P2PError
-from tracker_raft.http.connection import HttpConnection
+from tracker_raft.http.connection import HEAD_BYTES_MAX, HttpConnection
 from tracker_raft.http.messages import Request, Response, said
 from tracker_raft.net.acceptor import Acceptor
 from tracker_raft.net.admission import Admission, AdmissionLimits, Place, is_local
@@ -49,9 +49,15 @@ class PortLimits:
     pending_max: int = PENDING_MAX
     """Connections without a whole request."""
     turn_every_s: float = TURN_EVERY_S
+    head_bytes_max: int = HEAD_BYTES_MAX
+    body_bytes_max: int = 0
+    """Of a POST request; 0: POST is refused."""
 
 
 USUAL: Final = PortLimits()
+DATA: Final = PortLimits(1024, 1024, 0.0, head_bytes_max=16 * 1024, body_bytes_max=64 * 1024)
+"""For a port that serves files. Its readers come by the hundred, and ask for small parts."""
+BACKLOG_MIN: Final = 128
 
 
 Handler = Callable[[Request, HttpConnection], Awaitable[Response]]
@@ -72,7 +78,6 @@ class HttpPort:
     ) -> None:
         """``is_busy``: whether this process has something more urgent to do for a moment."""
         self._is_busy = is_busy
-        self._turn_every_s = limits.turn_every_s
         self.loop = asyncio.get_running_loop()
         self.view = memoryview(bytearray(RECEIVE_BYTES))
         self.connections: set[HttpConnection] = set()
@@ -86,15 +91,29 @@ class HttpPort:
         self._turn_due_s = 0.0
         self._look: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        places = AdmissionLimits(limits.connections_max, limits.pending_max, LOCAL_PLACES, HELLO_S)
-        self.admission = Admission(places, is_kept=is_local)
+        self.admission = Admission(_places(limits), is_kept=is_local)
         self._acceptor = Acceptor(
             self.admission, self._connect, what="HTTP port", says=_refusal, tls=tls, clear=clear
         )
+        self.set_limits(limits)
+
+    def set_limits(self, limits: PortLimits) -> None:
+        """Apply ``limits`` from now on."""
+        self.admission.limits = _places(limits)
+        self._turn_every_s = limits.turn_every_s
+        self.head_bytes_max, self.body_bytes_max = limits.head_bytes_max, limits.body_bytes_max
+        self._fit_backlog()
+
+    def _fit_backlog(self) -> None:
+        """A client that finds the kernel's queue full tries again only after a second."""
+        if (pending_max := self.admission.limits.pending_max) > BACKLOG_MIN:
+            for listener in self._acceptor.sockets:
+                listener.listen(pending_max)
 
     def serve(self, listening: list[socket.socket]) -> None:
         """Serve connections of these sockets from now on."""
         self._acceptor.serve(listening)
+        self._fit_backlog()
         self._look = self.loop.call_later(LOOK_S, self._close_late)
 
     def close(self) -> None:
@@ -171,6 +190,10 @@ class HttpPort:
                 late = BadRequest("the request was not whole in time")
                 self._boundary.guard("an HTTP connection", connection.give_up, late)
         self._look = self.loop.call_later(LOOK_S, self._close_late)
+
+
+def _places(limits: PortLimits) -> AdmissionLimits:
+    return AdmissionLimits(limits.connections_max, limits.pending_max, LOCAL_PLACES, HELLO_S)
 
 
 def _refusal(error: P2PError) -> bytes:

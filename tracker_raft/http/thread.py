@@ -78,7 +78,7 @@ class HttpThread:
             self._bind = Address(self._bind.host, listening[0].getsockname()[1])
         else:
             listening = [self._bind]
-        port = HttpPort(
+        port = self._port = HttpPort(
             self._handle,
             self._boundary,
             tls=self._tls,
@@ -93,6 +93,11 @@ class HttpThread:
         finally:
             port.close()
             await asyncio.sleep(0)
+
+    def set_limits(self, limits: PortLimits) -> None:
+        """Apply ``limits`` from the next connection on. Any thread."""
+        if self._loop is not None and self._thread.is_alive():
+            self._loop.call_soon_threadsafe(self._port.set_limits, limits)
 
     def close(self) -> None:
         """Close the port. Idempotent."""

@@ -1,0 +1,175 @@
+"""Makes HTTP responses of blocking work: handlers run in threads, and files stream in parts."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from typing import Final, Protocol, TypeVar
+
+from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError, Refused
+from tracker_raft.http.conditions import Outcome, evaluate
+from tracker_raft.http.connection import HttpConnection
+from tracker_raft.http.messages import Part, Request, Response, part_of, said
+from tracker_raft.http.port import DATA, Handler
+
+T = TypeVar("T")
+
+READERS_MAX: Final = DATA.connections_max
+"""Threads that read files, or wait for their pieces. They are started as they are needed."""
+PART_BYTES: Final = 1024 * 1024
+BYTES: Final = "application/octet-stream"
+_STATUS: Final = ((NotFound, 404), (Forbidden, 403), (BadRequest, 400), (Refused, 409))
+
+Headers = Sequence[tuple[str, str]]
+
+
+class OpenedFile(Protocol):
+    """A file for one response. Subclasses inherit methods that do nothing."""
+
+    size: int
+
+    def read(self, position: int, count: int) -> Part:
+        """Wait for up to ``count`` verified bytes, at least one. A :class:`P2PError` breaks the
+        response off."""
+        raise LocalError("only the size of this file is known")
+
+    def confirm(self) -> None:
+        """Called before the last part of a response is sent. It may wait, and raise as
+        :meth:`read` does."""
+
+    def leave(self, complete: bool) -> None:
+        """The response has ended; ``complete``: with its last byte. Make a waiting read end soon.
+        Called in the event loop, so it waits for nothing."""
+
+    def close(self) -> None:
+        """Called last. A read may still be running in another thread."""
+
+
+class Unread(OpenedFile):
+    """Stands for a file in the response to a HEAD request."""
+
+    def __init__(self, size: int) -> None:
+        self.size = size
+
+
+def refusal(error: P2PError) -> Response:
+    found = (status for kind, status in _STATUS if isinstance(error, kind))
+    return said(next(found, 503), error.message)
+
+
+def unmet(request: Request, tag: str, headers: Headers = ()) -> Response | None:
+    """The response if the conditions of ``request`` rule out the document with this ETag."""
+    headers = (("ETag", tag), *headers)
+    match evaluate(request.headers, tag):
+        case Outcome.FAILED:
+            return Response(412, b"it has another ETag than If-Match names\n", headers=headers)
+        case Outcome.NOT_MODIFIED:
+            return Response(304, headers=headers)
+        case _:
+            return None
+
+
+class Responder:
+    """The threads behind the HTTP ports of one agent."""
+
+    def __init__(self) -> None:
+        self._threads = ThreadPoolExecutor(READERS_MAX, thread_name_prefix="agent-read")
+
+    def close(self) -> None:
+        """After the ports and all fetches have ended."""
+        self._threads.shutdown()
+
+    def handler(self, answer: Callable[[Request], Response]) -> Handler:
+        """``answer`` runs in a thread. A :class:`P2PError` from it becomes a :func:`refusal`."""
+
+        async def handle(request: Request, connection: HttpConnection) -> Response:
+            try:
+                return await self._start(partial(answer, request))
+            except P2PError as error:
+                return refusal(error)
+
+        return handle
+
+    def file(
+        self,
+        request: Request,
+        opened: OpenedFile,
+        *,
+        tag: str,
+        kind: str = BYTES,
+        headers: Headers = (),
+    ) -> Response:
+        """The file, the range of it that ``request`` names, or the reason for neither. ``tag``: its
+        strong ETag, with the quotes. ``opened`` is closed in every case."""
+        part, response = None, unmet(request, tag, headers)
+        try:
+            if evaluate(request.headers, tag) is Outcome.PROCEED:
+                part = part_of(request.range, opened.size)
+        except BadRequest as error:
+            response = said(416, error.message, Content_Range=f"bytes */{opened.size}")
+        if response is not None:
+            opened.leave(complete=False)
+            opened.close()
+            return response
+        start, end = part or (0, opened.size)
+        headers = [("Accept-Ranges", "bytes"), ("ETag", tag), *headers]
+        if part is not None:
+            headers.append(("Content-Range", f"bytes {start}-{end - 1}/{opened.size}"))
+        body = _Body(opened, start, end)
+        return Response(
+            200 if part is None else 206,
+            kind=kind,
+            headers=tuple(headers),
+            parts=self._parts(body),
+            length=end - start,
+            end=partial(self._release, body),
+        )
+
+    def _start(self, work: Callable[[], T]) -> asyncio.Future[T]:
+        try:
+            return asyncio.get_running_loop().run_in_executor(self._threads, work)
+        except RuntimeError as error:
+            raise LocalError("the agent is stopping, or this host has no thread left") from error
+
+    async def _parts(self, body: _Body) -> AsyncGenerator[Part, None]:
+        """Each part is read and hashed while the one before is sent."""
+        coming = [] if body.is_read else [self._start(body.read)]
+        try:
+            while coming:
+                await coming[0]
+                if not body.is_read:
+                    coming.append(self._start(body.read))
+                yield coming.pop(0).result()  # no name keeps it while a slow client reads
+        finally:
+            for unwanted in coming:
+                if not unwanted.cancel() and not unwanted.cancelled():
+                    unwanted.exception()  # or asyncio logs it
+
+    def _release(self, body: _Body) -> None:
+        """All threads may be waiting for pieces, so they are freed first."""
+        body.file.leave(complete=body.is_read)
+        with suppress(RuntimeError):  # the agent is stopping
+            self._threads.submit(body.file.close)
+
+
+class _Body:
+    """What is left to read for one response."""
+
+    def __init__(self, file: OpenedFile, start: int, end: int) -> None:
+        self.file, self._position, self._end = file, start, end
+
+    @property
+    def is_read(self) -> bool:
+        return self._position == self._end
+
+    def read(self) -> Part:
+        part = self.file.read(self._position, min(PART_BYTES, self._end - self._position))
+        if not part:
+            raise LocalError(f"the file ends at {self._position}, before its size")
+        if self._position + len(part) == self._end:
+            self.file.confirm()
+        self._position += len(part)
+        return part
