@@ -22,9 +22,9 @@ from typing import Final
 SOFTWARE: Final = "0.3.0"
 """This release."""
 OLDEST: Final = 1
-NEWEST: Final = 3
+NEWEST: Final = 4
 """This software reads logs and snapshots of cluster versions OLDEST to NEWEST."""
-SOFTWARE_SINCE: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.2.0"}
+SOFTWARE_SINCE: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.3.0"}
 """The first release that supports each version."""
 
 RAISE_VERSION: Final = "raise_version"
@@ -43,6 +43,9 @@ SIGNED_SINCE: Final = 3
 
 KEYS_RENEWABLE_SINCE: Final = 4
 """From this version on a key can renew its certificate for 30 days after its end, not just one."""
+
+COPIES_SINCE: Final = 4
+"""From this version on the agents of a placement with a number of copies are part of the state."""
 
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
