@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -17,10 +18,18 @@ from waiting import wait_until
 from tracker_raft import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust import joining
-from tracker_raft.client.trust.joining import join_cluster
+from tracker_raft.client.trust.joining import Joined, ensure_joined, join_cluster
 from tracker_raft.cluster.launch import NODE_COMMAND
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.errors import BadRequest, Conflict, Forbidden, LocalError, NotFound, P2PError
+from tracker_raft.errors import (
+    BadRequest,
+    Conflict,
+    Damaged,
+    Forbidden,
+    LocalError,
+    NotFound,
+    P2PError,
+)
 from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import Issuer
@@ -249,6 +258,94 @@ def test_a_client_renews_its_certificate_while_it_is_used(host: Host, tmp_path: 
         client.list()
     assert Credentials(ann.directory).expires == ann.expires
     assert ann.trackers() == trackers
+
+
+def aged(host: Host, own: Credentials, days: float) -> None:
+    """Give ``own`` a certificate that was issued this long ago."""
+    issuer = Issuer.load(host.data_dir / credentials.DIRECTORY).clients
+    request = authority.request_for(credentials.read(own.directory / credentials.KEY))
+    owner = own.principal
+    own.renewed(issuer.issue(request, owner.role, owner.name, NOW - timedelta(days=days)))
+
+
+def works(directory: Path) -> bool:
+    own = Credentials(directory)
+    with TrackerClient(own.trackers(), identity=own) as client:
+        return list(client.files()) == []
+
+
+def test_joins_at_once_leave_one_identity(host: Host, tmp_path: Path) -> None:
+    """Broken: hosts with a shared home boot together, and key and certificate do not fit."""
+    line, place = host.line(uses=1), tmp_path / "identity"
+    with ThreadPoolExecutor(8) as pool:
+        results = list(pool.map(lambda _: ensure_joined(line, place, "ann"), range(8)))
+    assert sorted(how.name for _, how in results) == ["ALREADY"] * 7 + ["NEW"]
+    assert len({own.principal for own, _ in results}) == 1
+    assert works(place)
+
+
+def test_a_join_after_weeks_renews_the_same_key(host: Host, tmp_path: Path) -> None:
+    """Broken: a service never starts again, because its line is used up; or it loses its roles."""
+    line = host.line(AccessRole.PUBLISHER)
+    before = join_cluster(line, tmp_path / "ann", "ann")
+    aged(host, before, 20)
+    assert works(before.directory), "any command renews it"
+    aged(host, before, 20)
+    after, how = ensure_joined(line, before.directory, "another-name")
+    assert (how, after.principal, after.has_expired()) == (Joined.RENEWED, before.principal, False)
+
+
+def test_a_join_never_revives_a_revoked_key(host: Host, tmp_path: Path) -> None:
+    """Broken: a stolen laptop waits until its certificate has ended, and is let in again."""
+    line = host.line(uses=5)
+    eve = join_cluster(line, tmp_path / "eve", "eve")
+    host.operator.revoke(eve.principal.key)
+    aged(host, eve, 10)
+    with pytest.raises(Forbidden, match="join line is not valid"):
+        ensure_joined(line, eve.directory, "eve")
+    assert Credentials(eve.directory).certificate == eve.certificate
+    again, how = ensure_joined(host.line(), eve.directory, "eve")
+    assert (how, again.principal.key == eve.principal.key) == (Joined.REPLACED, False)
+
+
+def test_a_join_reports_a_key_that_does_not_fit(host: Host, tmp_path: Path) -> None:
+    """Broken: 'already joined', although no command works."""
+    line = host.line()
+    place = join_cluster(line, tmp_path / "ann", "ann").directory
+    credentials.write(place / credentials.KEY, authority.new_key())
+    with pytest.raises(Damaged, match="join --replace"):
+        ensure_joined(line, place, "ann")
+
+
+def test_an_identity_from_a_secret_is_renewed_elsewhere(
+    host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: pods cannot use a Secret, or only for the week that its certificate lasts."""
+    monkeypatch.setenv("P2P_STATE_DIR", str(tmp_path / "state"))
+    secret = tmp_path / "secret"
+    aged(host, join_cluster(host.line(), secret / "..2026", "pods"), 100)
+    (secret / "..data").symlink_to("..2026")
+    for file in (secret / "..2026").iterdir():
+        (secret / file.name).symlink_to(f"..data/{file.name}")
+
+    def contents() -> dict[Path, object]:
+        return {
+            one: one.is_symlink() or one.is_dir() or one.read_bytes() for one in secret.rglob("*")
+        }
+
+    before = contents()
+    assert Credentials(secret).has_expired() and works(secret)
+    assert Credentials(secret).left_s() > 6.9 * DAY_S
+    assert contents() == before
+    assert not list((tmp_path / "state").rglob("*key.pem"))
+
+    (secret / "..2026" / credentials.KEY).chmod(0o644)
+    with pytest.raises(LocalError, match="defaultMode: 0440"):
+        works(secret)
+    (secret / credentials.KEY).unlink()
+    (secret / credentials.KEY).symlink_to(host.data_dir / credentials.DIRECTORY / credentials.KEY)
+    with pytest.raises(LocalError, match="leaves its directory"):
+        works(secret)
 
 
 def test_a_line_that_does_not_exist_cannot_be_ended(host: Host) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
@@ -17,11 +18,10 @@ from tracker_raft.client import AuthorityState, KeyState, OpenJoinLine, TrackerC
 from tracker_raft.client.calls.access import JOIN_LINE_S
 from tracker_raft.client.calls.authorities import ROTATE_S
 from tracker_raft.client.calls.users import invited_by, joined_like, keys_of
-from tracker_raft.client.trust.joining import join_cluster
+from tracker_raft.client.trust.joining import Joined, ensure_joined, join_cluster
 from tracker_raft.config import NODE_ID, MachineLimits
-from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import LINE_CHARS_MAX, JoinLine, secret_in
+from tracker_raft.errors import BadRequest, Conflict, LocalError
+from tracker_raft.identity.join_line import TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import SECONDS, duration
@@ -126,7 +126,7 @@ def invite(
 
     This stores a key and a certificate in the user's configuration directory. All commands then
     find the cluster by themselves. To add a tracker, use 'node --join'. Joining the same cluster
-    again changes nothing, so a script may repeat it.
+    again only renews an expired certificate, so a service may run it at every start.
 
     \b
     Examples:
@@ -143,7 +143,7 @@ def invite(
 )
 def join(line: str, name: str | None, replace: bool) -> None:
     if line == "-":
-        line = sys.stdin.readline(LINE_CHARS_MAX + 1)
+        line = _typed_line()
     arguments.hide(secret_in(line))
     place = joined_identity()
     if place is None:
@@ -155,24 +155,38 @@ def join(line: str, name: str | None, replace: bool) -> None:
             raise BadRequest(f"--name {name!r}: expected {NODE_ID.pattern}")
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
-    before = None if replace else Credentials.found(place)
-    if before is not None and not before.is_of(meant.authority):
-        raise click.UsageError(
-            f"{place} has the certificate of {before.principal} in another cluster; nothing was "
-            f"done. --replace replaces it"
-        )
-    if before is not None and before.left_s() > 0:
-        remember_cluster(None)
-        owner = before.principal
-        echo(
-            f"already joined as {owner.name}, to {MAY[owner.role]}; the line was not used. "
-            f"--replace uses it, for another role or after a revocation"
-        )
-        return
-    joined = join_cluster(meant, place, name)
+    if replace:
+        joined, how = join_cluster(meant, place, name), Joined.NEW
+    else:
+        try:
+            joined, how = ensure_joined(meant, place, name)
+        except Conflict as error:
+            raise click.UsageError(error.message) from None
     remember_cluster(None)
-    owner = joined.principal
-    echo(f"joined as {owner.name}, to {MAY[owner.role]}; the certificate is in {place}")
+    who = f"{joined.principal.name}, to {MAY[joined.principal.role]}"
+    if how is Joined.ALREADY:
+        echo(
+            f"already joined as {who}; the line was not used. --replace uses it, for another role "
+            f"or after a revocation"
+        )
+    elif how is Joined.RENEWED:
+        echo(f"renewed the certificate of {who}; the line was not used")
+    else:
+        echo(f"joined as {who}; the certificate is in {place}")
+    if how is Joined.REPLACED:
+        echo("the old key was revoked or forgotten, so its roles in namespaces are gone", err=True)
+
+
+def _typed_line() -> str:
+    """Read stdin until a join line is complete: a terminal sends no end of file."""
+    text = ""
+    while len(text) <= TEXT_CHARS_MAX and (row := sys.stdin.readline(TEXT_CHARS_MAX + 1)):
+        text += row
+        with suppress(BadRequest):
+            return str(JoinLine.parse(text))
+        if sys.stdin.isatty() and text.strip() and not row.strip():
+            break  # an empty row after a wrong line
+    return text
 
 
 @click.command(

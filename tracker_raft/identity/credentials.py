@@ -14,6 +14,9 @@
 While the cluster replaces its authorities (:mod:`tracker_raft.identity.rollover`), the new
 certificate of an authority comes first in its file, and those behind it are accepted too.
 
+The directory may be read-only (:mod:`tracker_raft.identity.mounted`). It is replaced only
+under its lock (:mod:`tracker_raft.identity.locking`).
+
 Rules
 -----
 * TLS 1.3 only. Both sides verify each other; :meth:`Credentials.server` can also admit connections
@@ -41,11 +44,13 @@ from pathlib import Path
 from typing import NamedTuple, Self
 
 from tracker_raft.config import Address
-from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
+from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, P2PError
+from tracker_raft.identity import mounted
+from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import Principal
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.system.durable import sync_directory
-from tracker_raft.system.own_files import make_directories, open_own, require_own_directory
+from tracker_raft.system.own_files import make_directories, open_own
 
 DIRECTORY = "identity"
 """Name of the directory: in the data directory of a tracker, or beside a user's settings file."""
@@ -76,6 +81,29 @@ class _Use(NamedTuple):
     anonymous: bool = False
 
 
+class _Certificate(NamedTuple):
+    """A certificate, and the directory that has it and the other public files."""
+
+    place: Path
+    pem: bytes
+    principal: Principal
+    expires: datetime.datetime
+
+
+def _certificate_in(place: Path) -> _Certificate:
+    """The text before a certificate has its owner and its end."""
+    path = place / CERTIFICATE
+    try:
+        pem = read(path)
+        owner, until, *_ = pem.decode("utf-8").splitlines()
+        expires = datetime.datetime.fromisoformat(until)
+        return _Certificate(place, pem, Principal.parse(owner), expires)
+    except FileNotFoundError:
+        raise NotFound(f"{place} has no {CERTIFICATE}: join a cluster first") from None
+    except (ValueError, BadRequest) as error:
+        raise Damaged(f"{path} is no certificate of ours: {error}; nothing was done") from None
+
+
 class Credentials:
     """What a process proves who it is with. Thread-safe."""
 
@@ -83,7 +111,7 @@ class Credentials:
         """Load the directory. Raises :class:`NotFound` if it has no certificate,
         :class:`LocalError` for files of other users, :class:`Damaged` for invalid ones."""
         self.directory = directory
-        require_own_directory(directory)
+        mounted.require_trusted(directory)
         self._lock = threading.Lock()
         self._contexts: dict[_Use, ssl.SSLContext] = {}
         self._current: set[ssl.SSLContext] = set()
@@ -99,17 +127,24 @@ class Credentials:
         return cls(directory) if are_in(directory) else None
 
     def _describe(self) -> None:
-        """Read the certificate. The text before it has its owner and its end."""
-        path = self.directory / CERTIFICATE
-        try:
-            self.certificate = read(path)
-            owner, until, *_ = self.certificate.decode("utf-8").splitlines()
-            self.principal = Principal.parse(owner)
-            self.expires = datetime.datetime.fromisoformat(until)
-        except FileNotFoundError:
-            raise NotFound(f"{self.directory} has no {CERTIFICATE}: join a cluster first") from None
-        except (ValueError, BadRequest) as error:
-            raise Damaged(f"{path} is no certificate of ours: {error}; nothing was done") from None
+        """Read the newest certificate."""
+        newest = _certificate_in(self.directory)
+        self.is_mounted = mounted.is_mounted(self.directory / CERTIFICATE)
+        """The directory cannot be changed, so renewed certificates are stored elsewhere."""
+        for place in mounted.renewals_of(newest.principal.key) if self.is_mounted else ():
+            with suppress(P2PError, OSError):
+                newest = max(newest, _certificate_in(place), key=lambda one: one.expires)
+        self._public, self.certificate, self.principal, self.expires = newest
+
+    def _writable(self) -> Path:
+        """The directory for new certificates and addresses. Raises :class:`LocalError`."""
+        if not self.is_mounted:
+            return self.directory
+        place = mounted.writable_renewals(self.principal.key)
+        for name in (*Trust, FORMER, ADDRESSES) if place != self._public else ():
+            with suppress(FileNotFoundError):
+                write(place / name, read(self._public / name))
+        return place
 
     def left_s(self) -> float:
         """Time until the certificate ends by this machine's clock; below 0: it has ended."""
@@ -121,24 +156,24 @@ class Credentials:
     def trackers(self) -> tuple[Address, ...]:
         """The addresses that came with the certificate; empty if none did."""
         try:
-            lines = read(self.directory / ADDRESSES).decode("ascii").split()
+            lines = read(self._public / ADDRESSES).decode("ascii").split()
             return tuple(map(Address.parse, lines))
         except FileNotFoundError:
             return ()
         except (BadRequest, UnicodeDecodeError) as error:
-            raise Damaged(f"{self.directory / ADDRESSES}: {error}; nothing was done") from None
+            raise Damaged(f"{self._public / ADDRESSES}: {error}; nothing was done") from None
 
     def keep_trackers(self, addresses: Iterable[str]) -> None:
         """Store where the trackers are now, for the commands that start later. No addresses: keep
         the old ones. Raises :class:`BadRequest` for a malformed one, and :class:`LocalError`."""
         if found := dict.fromkeys(map(Address.parse, addresses)):
-            write(self.directory / ADDRESSES, "".join(f"{one}\n" for one in found).encode())
+            write(self._writable() / ADDRESSES, "".join(f"{one}\n" for one in found).encode())
 
     @property
     def authority(self) -> bytes:
         """SHA-256 of the certificate of the trackers' authority, which identifies the cluster.
         Raises :class:`Damaged`."""
-        return hashlib.sha256(self._read_authorities(Trust.TRACKERS)[0]).digest()
+        return hashlib.sha256(self.authorities(Trust.TRACKERS)[0]).digest()
 
     @property
     def trusted(self) -> bytes:
@@ -148,7 +183,7 @@ class Credentials:
             return self._trusted
         found = hashlib.sha256()
         for trust in Trust:
-            for certificate in self._read_authorities(trust):
+            for certificate in self.authorities(trust):
                 found.update(hashlib.sha256(certificate).digest())
             found.update(b";")
         self._trusted = found.digest()
@@ -159,9 +194,9 @@ class Credentials:
         """Each :attr:`authority` that the cluster has or had, the present one first. Raises
         :class:`Damaged`."""
         if not self._clusters:
-            accepted = self._read_authorities(Trust.TRACKERS)
+            accepted = self.authorities(Trust.TRACKERS)
             hashes = [hashlib.sha256(certificate).digest() for certificate in accepted]
-            former = map(bytes.fromhex, _former(self.directory))
+            former = map(bytes.fromhex, _former(self._public))
             self._clusters = tuple(dict.fromkeys([*hashes, *former]))
         return self._clusters
 
@@ -169,8 +204,9 @@ class Credentials:
         """Whether ``authority`` is or was that of this cluster. Raises :class:`Damaged`."""
         return authority in self.clusters
 
-    def _read_authorities(self, trust: Trust) -> tuple[bytes, ...]:
-        path = self.directory / trust
+    def authorities(self, trust: Trust) -> tuple[bytes, ...]:
+        """The certificates (DER) of the authorities that count. Raises :class:`Damaged`."""
+        path = self._public / trust
         try:
             return certificates_in(read(path))
         except (FileNotFoundError, ValueError) as error:
@@ -202,15 +238,14 @@ class Credentials:
 
     def _new_context(self, use: _Use) -> ssl.SSLContext:
         if use.server:
-            context = _restrict(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
-            context.num_tickets = 0  # so that nothing follows the handshake
-            context.verify_mode = ssl.CERT_OPTIONAL if use.anonymous else ssl.CERT_REQUIRED
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            for_server(context, ssl.CERT_OPTIONAL if use.anonymous else ssl.CERT_REQUIRED)
         else:
             context = client_context()
         context.set_alpn_protocols(use.offers)
         for trust in use.trusts:
             if trust not in self._authorities:
-                self._authorities[trust] = self._read_authorities(trust)
+                self._authorities[trust] = self.authorities(trust)
         self._load(context, use)
         return context
 
@@ -220,7 +255,7 @@ class Credentials:
             for trust in use.trusts:
                 trust_in(context, self._authorities[trust])
             read(self.directory / KEY)  # the checks of the file
-            context.load_cert_chain(self.directory / CERTIFICATE, self.directory / KEY)
+            context.load_cert_chain(self._public / CERTIFICATE, self.directory / KEY)
         except ssl.SSLError as error:
             raise Damaged(f"{self.directory}: {error}; nothing was changed") from None
         except FileNotFoundError as error:
@@ -229,8 +264,9 @@ class Credentials:
     def renewed(self, certificate: bytes, authorities: Mapping[Trust, bytes] | None = None) -> None:
         """Store a new certificate of the same key, and those of the ``authorities`` that are
         accepted from now on. New connections use them."""
-        accept(self.directory, authorities or {})
-        write(self.directory / CERTIFICATE, certificate)
+        place = self._writable()
+        accept(place, authorities or {})
+        write(place / CERTIFICATE, certificate)
         self.reload()
 
     def reload(self, *, close: bool = True) -> None:
@@ -240,7 +276,7 @@ class Credentials:
         self._trusted, self._clusters = b"", ()
         with self._lock:
             before = self._authorities
-            self._authorities = {trust: self._read_authorities(trust) for trust in before}
+            self._authorities = {trust: self.authorities(trust) for trust in before}
             if any(set(before[trust]).difference(self._authorities[trust]) for trust in before):
                 self._contexts = {}  # a context can only learn of further ones
                 if close:
@@ -256,6 +292,13 @@ def trust_in(context: ssl.SSLContext, authorities: Iterable[bytes]) -> None:
     """Let ``context`` accept certificates by these (DER)."""
     # As PEM: from DER, Python reports errors of earlier connections of the same thread.
     context.load_verify_locations(cadata="".join(map(ssl.DER_cert_to_PEM_cert, authorities)))
+
+
+def for_server(context: ssl.SSLContext, verify: ssl.VerifyMode) -> None:
+    """Set up a new context to accept connections."""
+    _restrict(context)
+    context.num_tickets = 0  # so that nothing follows the handshake
+    context.verify_mode = verify
 
 
 def client_context() -> ssl.SSLContext:
@@ -319,14 +362,16 @@ def _former(directory: Path) -> list[str]:
 
 
 def read(path: Path) -> bytes:
-    """A file that only this user may write, and a private key that not everybody may read. Raises
+    """A file of this user or of root, and a private key that not everybody may read. Raises
     ``OSError`` and :class:`LocalError`."""
-    with os.fdopen(open_own(path, os.O_RDONLY), "rb") as file:
+    with os.fdopen(mounted.open_trusted(path), "rb") as file:
         mode = stat.S_IMODE(os.fstat(file.fileno()).st_mode)
         if path.name.endswith(KEY) and mode & 0o007:
+            secret = "mount a Secret with 'defaultMode: 0440', and set 'fsGroup'"
+            advice = secret if path.is_symlink() else f"'chmod 600 {path}' first"
             raise LocalError(
                 f"private key {path} is open to all users of this machine (mode {mode:04o}); "
-                f"nothing was done: 'chmod 600 {path}' first"
+                f"nothing was done: {advice}"
             )
         return file.read()
 
@@ -351,12 +396,16 @@ def are_in(directory: Path) -> bool:
     """Whether ``directory`` has credentials. Raises :class:`Damaged` if their certificate is
     missing: without it, the caller would go on without TLS."""
     old = _replaced(directory)
-    if not directory.exists() and old.exists():  # by an interrupted `install`
-        with suppress(OSError):
-            old.rename(directory)
     if (directory / CERTIFICATE).exists():
         return True
-    if (directory / KEY).exists():
+    if old.exists():  # `install` is at work, or was interrupted
+        with suppress(OSError, LocalError), locked(directory):
+            if not directory.exists():
+                old.rename(directory)
+    has_key = (directory / KEY).exists()  # first: `install` may bring both at any moment
+    if (directory / CERTIFICATE).exists():
+        return True
+    if has_key:
         raise Damaged(
             f"{directory} has a private key, but no {CERTIFICATE}; nothing was done. Restore it, "
             f"or remove the directory to go on without an identity"
@@ -382,6 +431,11 @@ def install(directory: Path, files: Mapping[str, bytes]) -> None:
 
     Raises :class:`LocalError`.
     """
+    with locked(directory):
+        _install(directory, files)
+
+
+def _install(directory: Path, files: Mapping[str, bytes]) -> None:
     new, old = staging(directory), _replaced(directory)
     for name, content in files.items():
         write(new / name, content)

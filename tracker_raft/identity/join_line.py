@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 import binascii
 import hashlib
+import re
 from dataclasses import dataclass, field
 from typing import Self
 
@@ -20,6 +21,12 @@ from tracker_raft.protocol.access import LINE_CHARS_MAX as LINE_CHARS_MAX
 SCHEME = "p2p+join://"
 SECRET_BYTES = 20
 ADDRESSES_MAX = 16
+TEXT_CHARS_MAX = 4 * LINE_CHARS_MAX
+"""A line with what was pasted around it."""
+_BREAKS = re.compile(r"\\\r?\n|[\s\ufeff\u200b\u00ad]")
+"""What shells, editors and mail programs put into a long line."""
+_QUOTES = "\"'`<>\u2018\u2019\u201c\u201d"
+_SECRET_CHARS = 27
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,11 +49,13 @@ class JoinLine:
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Parse a line; white space around it is ignored. Raises :class:`BadRequest`, which never
-        shows the secret."""
-        line = text.strip()
+        """Parse a line, which may be quoted or wrapped. Further lines of text around it are
+        ignored. Raises :class:`BadRequest`, which never shows the secret."""
+        line = text if len(text) > TEXT_CHARS_MAX else _unwrapped(text)
         if len(line) > LINE_CHARS_MAX:
             raise BadRequest(f"join line of {len(line)} characters, limit {LINE_CHARS_MAX}")
+        if (count := text.count(SCHEME)) > 1:
+            raise BadRequest(f"{count} join lines, expected one; nothing was sent")
         parts = line.removeprefix(SCHEME).split("/")
         if not line.startswith(SCHEME) or len(parts) != 3:
             raise BadRequest(
@@ -61,8 +70,22 @@ class JoinLine:
         return cls(tuple(map(Address.parse, places)), authority, secret)
 
 
+def _unwrapped(text: str) -> str:
+    """The join line in ``text``, without breaks and quotes. It ends with the row that completes its
+    secret."""
+    rows = text.splitlines(keepends=True)
+    first = next((at for at, row in enumerate(rows) if SCHEME in row), 0)
+    line = ""
+    for row in rows[first:]:
+        line += _BREAKS.sub("", row)
+        if line.count("/") >= 4 and len(line.split("/")[4]) >= _SECRET_CHARS:
+            break
+    return line.strip(_QUOTES)
+
+
 def secret_in(text: str) -> str:
-    """The secret in a text that may be a join line, even an invalid one; empty if it is none."""
+    """The secret in a text that may be a join line, even an invalid one, as it is written there;
+    empty if it is none."""
     return text.strip().rstrip("/").rpartition("/")[2] if SCHEME in text else ""
 
 

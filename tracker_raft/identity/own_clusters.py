@@ -27,6 +27,7 @@ from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import LocalError
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials, Trust
+from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.system.own_files import make_directories, require_own_directory
 from tracker_raft.system.user_dirs import APP, user_state
@@ -67,8 +68,10 @@ def operator_of(data_dir: Path) -> Credentials | None:
 def renew_here(own: Credentials) -> bool:
     """Give the operator of a cluster on this machine a new certificate, without its trackers.
     False: ``own`` belongs to somebody else. Raises as :func:`operator_of`."""
+    if own.principal.role is not AccessRole.OPERATOR or own.is_mounted:
+        return False
     tracker = tracker_of(own.directory.parent)
-    if tracker is None or own.principal.role is not AccessRole.OPERATOR:
+    if tracker is None:
         return False
     _certified(own.directory, tracker, own)
     return True
@@ -91,7 +94,9 @@ def _certified(place: Path, tracker: Path, own: Credentials | None) -> Credentia
 
     issuer = Issuer.load(tracker)
     if own is None:
-        issuer.admit(place, own_name(), AccessRole.OPERATOR)
+        with locked(place):
+            if not credentials.are_in(place):  # another command may have been faster
+                issuer.admit(place, own_name(), AccessRole.OPERATOR)
         return Credentials(place)
     request = authority.request_for(credentials.read(place / credentials.KEY))
     renewed = issuer.issue(request, AccessRole.OPERATOR, own.principal.name)

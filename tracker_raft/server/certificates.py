@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 NO_IDENTITY = "this cluster has no identity, so it issues no certificates; nothing was done"
 INVALID = (
     "the join line is not valid: it has expired, was revoked, or is mistyped; nothing was done. "
-    "Get a new one from 'p2p-cluster invite'"
+    "Ask an operator for a new one from 'p2p-cluster invite'"
 )
 
 
@@ -130,13 +130,14 @@ class Certificates:
             raise Forbidden(INVALID)
         if wanted.tracker and role != AccessRole.TRACKER:
             raise Forbidden(
-                f"the join line is for a {role}, not for a tracker; it was not used. Get one from "
-                f"'p2p-cluster invite --as tracker'"
+                f"the join line is for a {role}, not for a tracker; it was not used. Ask an "
+                f"operator for one from 'p2p-cluster invite --as tracker'"
             )
         if role == AccessRole.TRACKER and not wanted.tracker:
             raise Forbidden(
                 "the join line is for a tracker; it was not used. Start one with 'p2p-cluster node "
-                "--join LINE'. To fetch and publish files, get a line from 'p2p-cluster invite'"
+                "--join LINE'. To fetch and publish files, ask an operator for a line from "
+                "'p2p-cluster invite'"
             )
         # A cluster that gets its identity has members without a certificate.
         has_one = self._replica.machine.has_certificate(wanted.name)

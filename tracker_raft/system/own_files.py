@@ -65,8 +65,9 @@ def require_own_directory(path: Path) -> None:
         )
 
 
-def open_own(path: Path, flags: int) -> int:
+def open_own(path: Path, flags: int, *, or_root: bool = False) -> int:
     """Open a regular file of this user; a new one gets mode 0600. Does not follow links.
+    ``or_root``: a file of root is accepted too.
 
     Raises ``OSError``, and :class:`LocalError` for another user's file.
     """
@@ -76,9 +77,10 @@ def open_own(path: Path, flags: int) -> int:
         found = os.fstat(handle)
         if not stat.S_ISREG(found.st_mode):
             raise LocalError(f"{path} is not a regular file; nothing was done")
-        if found.st_uid != os.geteuid() or found.st_nlink > 1:
+        is_foreign = found.st_uid != os.geteuid() and not (or_root and found.st_uid == 0)
+        if is_foreign or found.st_nlink > 1:
             whose = f"belongs to user {user_name(found.st_uid)}"
-            why = whose if found.st_uid != os.geteuid() else "has more than one hard link"
+            why = whose if is_foreign else "has more than one hard link"
             raise LocalError(f"{path} {why}; it was not used and nothing was done")
         if flags & os.O_CREAT and stat.S_IMODE(found.st_mode) & 0o077:
             os.fchmod(handle, FILE_MODE)

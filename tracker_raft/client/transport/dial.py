@@ -20,8 +20,9 @@ from tracker_raft.net import blocking_tls, dialling, sockets
 JOIN = "'p2p-cluster join LINE' gets a certificate, and an operator's 'invite' prints LINE"
 HANDSHAKE_SILENCES = 4.0
 """A tracker that gets many new connections at once begins one handshake every few milliseconds."""
-RENEWABLE_S = 86_400.0
-"""For so long after its end, the trackers know the key of a certificate and renew it."""
+RENEWABLE_S = 30 * 86_400.0
+"""For so long after its end, the trackers may know the key of a certificate and renew it. A mounted
+certificate may be older, because other processes have renewed the same key."""
 WITHOUT = "'--identity none' connects without TLS"
 
 
@@ -122,7 +123,7 @@ class TlsClient:
             raise ConnectionLost(
                 f"was sent nothing: the certificate of this client ended on {until}; {JOIN}",
                 forbidden=True,
-                outdated=self._credentials.left_s() > -RENEWABLE_S,
+                outdated=self._credentials.is_mounted or self._credentials.left_s() > -RENEWABLE_S,
             )
 
     def handshake(self, sock: socket.socket, deadline: Deadline) -> socket.socket:

@@ -8,6 +8,8 @@ Steps
    verifies nothing. Nothing is sent that an impostor could use.
 3. Compare the hash of the trackers' authority with the line.
 4. Connect again, now accepting only trackers of that authority, and send the secret.
+
+All of it happens under the lock of the directory, so joins at the same time leave one identity.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ import ssl
 import time
 from collections.abc import Mapping
 from contextlib import suppress
+from enum import Enum, auto
 from pathlib import Path
 from typing import Any
 
@@ -27,11 +30,21 @@ from tracker_raft.client.transport.connection import TrackerConnection
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, PinnedTls, broken, dial
 from tracker_raft.client.transport.requester import Requester
+from tracker_raft.client.trust.renewing import RENEW_S, renew_by_key
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.errors import Forbidden, LocalError, NoTracker, from_wire
+from tracker_raft.errors import (
+    Conflict,
+    Damaged,
+    Forbidden,
+    LocalError,
+    NoTracker,
+    P2PError,
+    from_wire,
+)
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import offer
 from tracker_raft.net import blocking_tls
@@ -39,6 +52,64 @@ from tracker_raft.protocol import commands
 
 JOIN_S = 20.0
 PAUSE_S = 0.2
+
+
+class Joined(Enum):
+    """What :func:`ensure_joined` did."""
+
+    NEW = auto()
+    ALREADY = auto()
+    RENEWED = auto()
+    """The key is the same, and the line was not used."""
+    REPLACED = auto()
+    """The cluster refused the old key, so the line admitted a new one."""
+
+
+def ensure_joined(
+    line: JoinLine, directory: Path, name: str, deadline_s: float = JOIN_S
+) -> tuple[Credentials, Joined]:
+    """Have a valid certificate of the line's cluster in ``directory``. Safe at every boot.
+
+    A valid one needs no tracker. An expired one is renewed. A key that the cluster refuses is never
+    enrolled again: it may have been revoked, and would get its roles in namespaces back. Raises as
+    :func:`join_cluster`, :class:`Conflict` for credentials of another cluster, :class:`Damaged`.
+    """
+    before = _usable(directory)
+    if before is not None and before.is_of(line.authority) and not before.has_expired():
+        return before, Joined.ALREADY
+    with locked(directory):
+        before = _usable(directory)  # another process may have been faster
+        if before is None:
+            return join_cluster(line, directory, name, deadline_s=deadline_s), Joined.NEW
+        if not before.is_of(line.authority):
+            # The cluster may have replaced its authorities while this host was off.
+            with suppress(P2PError):
+                renew_by_key(before, line.trackers, Deadline(RENEW_S), ClientConfig())
+            if not before.is_of(line.authority):
+                raise Conflict(
+                    f"{directory} has the certificate of {before.principal} in another cluster; "
+                    f"nothing was done. --replace replaces it"
+                )
+            return before, Joined.RENEWED
+        if not before.has_expired():
+            return before, Joined.ALREADY
+        trackers = tuple(dict.fromkeys([*line.trackers, *before.trackers()]))
+        try:
+            renew_by_key(before, trackers, Deadline(deadline_s), ClientConfig())
+        except Forbidden:
+            return join_cluster(line, directory, name, deadline_s=deadline_s), Joined.REPLACED
+        return before, Joined.RENEWED
+
+
+def _usable(directory: Path) -> Credentials | None:
+    """The credentials in ``directory``, if there are any. Raises :class:`Damaged`."""
+    try:
+        found = Credentials.found(directory)
+        if found is not None:
+            found.client(Trust.TRACKERS)
+    except Damaged as error:
+        raise Damaged(f"{error.message}. 'join --replace' makes a new identity") from None
+    return found
 
 
 def join_cluster(
@@ -55,10 +126,17 @@ def join_cluster(
     other kind or is not valid any more, or if its trackers belong to another cluster.
     :class:`NoTracker` if none answers; then the same call may be repeated.
     """
+    with locked(directory):
+        return _enroll(line, directory, name, tracker, Deadline(deadline_s))
+
+
+def _enroll(
+    line: JoinLine, directory: Path, name: str, tracker: bool, deadline: Deadline
+) -> Credentials:
     # Imported here: it is slow, and only joining needs it.
     from tracker_raft.identity.authority import new_key, request_for
 
-    deadline, config = Deadline(deadline_s), ClientConfig()
+    config = ClientConfig()
     kept = credentials.staging(directory) / credentials.KEY
     if kept.exists():
         key = credentials.read(kept)
@@ -94,7 +172,7 @@ def join_as_tracker(
         shutil.rmtree(directory)
     raise LocalError(
         f"the join line is for {owner.role} {owner.name}, expected tracker {node}; nothing was "
-        f"started. Get one from 'invite --as tracker'"
+        f"started. Ask an operator for one from 'invite --as tracker'"
     )
 
 
@@ -132,9 +210,8 @@ def _authority(line: JoinLine, deadline: Deadline, config: ClientConfig) -> byte
         if others:
             raise Forbidden(
                 f"{', '.join(others)}: another authority than that of the join line; the secret "
-                f"was not sent. If the cluster has replaced its authorities since, get a new line "
-                f"from 'p2p-cluster invite'. Else it is another cluster, or somebody between "
-                f"pretends to be it"
+                f"was not sent. If the cluster has replaced its authorities since, ask an operator "
+                f"for a new line. Else it is another cluster, or somebody between pretends to be it"
             )
         if deadline.left_s() <= PAUSE_S:
             raise NoTracker(f"no tracker of the join line answers: {'; '.join(said)}")

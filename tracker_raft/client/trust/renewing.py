@@ -11,14 +11,15 @@ from __future__ import annotations
 import logging
 import random
 import threading
-from collections.abc import Mapping
+import time
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from tracker_raft.client.calls.decode import bytes_of, read_reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import PinnedTls
 from tracker_raft.client.transport.requester import Requester
-from tracker_raft.config import ClientConfig
+from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import P2PError
 from tracker_raft.identity import credentials, own_clusters
 from tracker_raft.identity.credentials import Credentials, Trust
@@ -69,7 +70,7 @@ class CertificateRenewal:
             if self._is_due():
                 self._own.reload()  # another process may have renewed it
             if self._is_due():
-                self._renew(self._requester, Deadline(RENEW_S))
+                _renew(self._own, self._requester, Deadline(RENEW_S))
         except (P2PError, OSError) as error:
             ends = self._own.expires
             log.warning("the certificate ends at %s and was not renewed: %s", ends, error)
@@ -95,36 +96,45 @@ class CertificateRenewal:
             if self._own.certificate == before:
                 self._own.reload()  # another process may have renewed it
             if self._own.certificate == before and not own_clusters.renew_here(self._own):
-                self._renew_unproven(deadline.within(RENEW_S))
+                trackers = self._requester.rotation.addresses
+                limit = deadline.within(RENEW_S)
+                renew_by_key(self._own, trackers, limit, self._config, self._clock)
         except (P2PError, OSError) as error:
             log.info("the certificate is refused, and was not renewed: %s", error)
         finally:
             self._busy.release()
         return self._own.certificate != before
 
-    def _renew_unproven(self, deadline: Deadline) -> None:
-        """Renew over a connection without a certificate."""
-        authorities = credentials.read(self._own.directory / Trust.TRACKERS)
-        pinned = PinnedTls(*credentials.certificates_in(authorities))
-        trackers = self._requester.rotation.addresses
-        requester = Requester(trackers, self._config, random.Random(), self._clock, pinned)
-        try:
-            self._renew(requester, deadline)
-        finally:
-            requester.close()
 
-    def _renew(self, requester: Requester, deadline: Deadline) -> None:
-        if self._own.principal.role is AccessRole.TRACKER:
-            return
-        # Imported here: it is slow, and rarely needed.
-        from tracker_raft.identity.authority import request_for
+def renew_by_key(
+    own: Credentials,
+    trackers: Sequence[Address],
+    deadline: Deadline,
+    config: ClientConfig,
+    clock: Clock = time.monotonic,
+) -> None:
+    """Renew over a connection without a certificate. Raises :class:`Forbidden` if the key is
+    revoked or unknown, or if the trackers belong to another cluster."""
+    pinned = PinnedTls(*own.authorities(Trust.TRACKERS))
+    requester = Requester(trackers, config, random.Random(), clock, pinned)
+    try:
+        _renew(own, requester, deadline)
+    finally:
+        requester.close()
 
-        request = request_for(credentials.read(self._own.directory / credentials.KEY))
-        operation = commands.RenewCertificate(request)
-        reply = requester.call(operation, deadline)
-        certificate, authorities, trackers = read_reply(operation, reply, _read)
-        self._own.renewed(certificate, authorities)
-        self._own.keep_trackers(trackers)
+
+def _renew(own: Credentials, requester: Requester, deadline: Deadline) -> None:
+    if own.principal.role is AccessRole.TRACKER:
+        return
+    # Imported here: it is slow, and rarely needed.
+    from tracker_raft.identity.authority import request_for
+
+    request = request_for(credentials.read(own.directory / credentials.KEY))
+    operation = commands.RenewCertificate(request)
+    reply = requester.call(operation, deadline)
+    certificate, authorities, trackers = read_reply(operation, reply, _read)
+    own.renewed(certificate, authorities)
+    own.keep_trackers(trackers)
 
 
 def _read(body: Mapping[str, Any]) -> tuple[bytes, dict[Trust, bytes], list[str]]:

@@ -1,0 +1,67 @@
+"""A lock for replacing a directory of credentials, across processes and hosts.
+
+It is ``flock`` on a file beside the directory, because the directory itself is renamed. NFS passes
+such locks to its server, so hosts that share a home directory exclude each other.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import logging
+import os
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from tracker_raft.errors import LocalError
+from tracker_raft.system.own_files import make_directories, open_own
+
+log = logging.getLogger(__name__)
+
+WAIT_S = 60.0
+"""Longer than a join, which holds the lock while it waits for trackers."""
+PAUSE_S = 0.02
+_held: set[tuple[int, Path]] = set()
+"""Threads, and the locks that they hold."""
+
+
+@contextmanager
+def locked(directory: Path, wait_s: float = WAIT_S) -> Iterator[None]:
+    """Hold the lock of ``directory``. Reentrant. Raises :class:`LocalError`."""
+    path = directory.absolute().with_name(f".{directory.name}.lock")
+    holder = threading.get_ident(), path
+    if holder in _held:
+        yield
+        return
+    try:
+        make_directories(path.parent)
+        handle = open_own(path, os.O_RDWR | os.O_CREAT)
+    except OSError as error:
+        raise LocalError(f"cannot write {directory}: {error.strerror or error}") from error
+    try:
+        _acquire(handle, directory, wait_s)
+        _held.add(holder)
+        yield
+    finally:
+        _held.discard(holder)
+        os.close(handle)
+
+
+def _acquire(handle: int, directory: Path, wait_s: float) -> None:
+    until_s = time.monotonic() + wait_s
+    while True:
+        try:
+            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return
+        except BlockingIOError:
+            if time.monotonic() >= until_s:
+                raise LocalError(
+                    f"another process has been changing {directory} for {wait_s:.0f} s; nothing "
+                    f"was done"
+                ) from None
+        except OSError as error:
+            log.warning("%s cannot be locked (%s): join on one host at a time", directory, error)
+            return
+        time.sleep(PAUSE_S)
