@@ -82,6 +82,9 @@ class Settings:
     agent: str | None = None
     """The socket of the agent that fetches for this user; ``none``: fetch without. None: that of
     the user's agent on this machine, if one runs."""
+    bind_is_shared: bool = dataclasses.field(default=False, compare=False)
+    """``bind`` comes from the environment or the file, which other processes of this host read too.
+    If its port is in use, the peer takes one of the next ones."""
 
     @classmethod
     def load(cls, file: Path | None = None, environment: Mapping[str, str] = os.environ) -> Self:
@@ -92,10 +95,12 @@ class Settings:
             text = environment.get(variable, "").strip()
             if text:
                 found[name] = _read(variable, read, text)
-        return cls(**found)
+        return cls(**found, bind_is_shared="bind" in found)
 
     def but(self, **given: Any) -> Self:
         """A copy with the ``given`` values; None keeps the present one."""
+        if given.get("bind") is not None:
+            given["bind_is_shared"] = False
         return dataclasses.replace(self, **{k: v for k, v in given.items() if v is not None})
 
     def credentials(self) -> Credentials | None:

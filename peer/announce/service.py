@@ -6,6 +6,8 @@ All of them start with the first content that is shared or fetched.
 from __future__ import annotations
 
 import contextlib
+import errno
+import ipaddress
 import logging
 import re
 import threading
@@ -29,12 +31,15 @@ from tracker_raft.errors import BadRequest, LocalError, P2PError
 from tracker_raft.settings import Settings
 
 _WILDCARDS = ("0.0.0.0", "::")  # compared with, not bound to
+_PORT = re.compile(r":\d+$")
 
 Withdrawn = Callable[[str], object]
 """Called in another thread, with the reason, when a content is withdrawn."""
 
 ASK_S = 1.0
 PEERS_ASKED = 200
+SHARED_PORTS = 10
+"""Ports for the processes of a host that all have the same ``listen`` setting."""
 
 _log = logging.getLogger(__name__)
 
@@ -79,6 +84,8 @@ class SharingService:
                     f"other peers cannot connect to {self._bind}: give the address to advertise"
                 )
         advertised(advertise, Address("127.0.0.1", 1))
+        has_port = advertise is not None and _PORT.search(advertise)
+        self._ports = SHARED_PORTS if settings.bind_is_shared and not has_port else 1
         self._location = location
         self._trackers = trackers
         self._peer = peer
@@ -107,15 +114,7 @@ class SharingService:
             if self._closed:
                 raise LocalError("this peer is closed")
             if self._running is None:
-                seeder = Seeder(
-                    self._peer,
-                    self.contents,
-                    self._place(),
-                    insecure=self._serves_others,
-                    limits=self._limits,
-                    tls=self._tls,
-                    zone=self._zone,
-                )
+                seeder = self._new_seeder(self._place())
                 address = advertised(self._advertise, seeder.address)
                 lease = PeerLease(
                     self._trackers,
@@ -131,6 +130,33 @@ class SharingService:
                 self._running = RunningService(seeder, address, lease, watch)
                 self._invited = self._listen_for_invitations(seeder, address)
             return self._running
+
+    def _new_seeder(self, first: Address) -> Seeder:
+        """On the port of ``first``, or on one of the next ones that this peer may use."""
+        place, last = first, min(first.port + self._ports - 1, 65535)
+        while True:
+            try:
+                seeder = Seeder(
+                    self._peer,
+                    self.contents,
+                    place,
+                    insecure=self._serves_others,
+                    limits=self._limits,
+                    tls=self._tls,
+                    zone=self._zone,
+                )
+            except LocalError as error:
+                if getattr(error.__cause__, "errno", 0) != errno.EADDRINUSE or last == first.port:
+                    raise
+                if place.port == last:
+                    raise LocalError(
+                        f"cannot listen on {first}: ports up to {last} are in use"
+                    ) from error
+                place = Address(place.host, place.port + 1)
+            else:
+                if place != first:
+                    _log.warning("%s is in use, so this peer listens on %s", first, place)
+                return seeder
 
     def _listen_for_invitations(
         self, seeder: Seeder, address: Address
@@ -290,8 +316,12 @@ class SharingService:
 
 
 def parse_bind(text: str) -> Address:
-    """Parse ``host:port``; port 0 picks a free one."""
+    """Parse ``host:port``; port 0 picks a free one. The port is required, so an IPv6 address is
+    unambiguous without brackets, as templates such as ``$(POD_IP):7100`` write it."""
     host, _, port = text.rpartition(":")
+    with contextlib.suppress(ValueError):
+        host = f"[{ipaddress.IPv6Address(host)}]"
+        text = f"{host}:{port}"
     try:
         if port == "0":
             return Address(Address.parse(f"{host}:1").host, 0)
@@ -305,7 +335,7 @@ def advertised(advertise: str | None, listening: Address) -> Address:
     if advertise is None:
         return listening
     try:
-        if re.search(r":\d+$", advertise):
+        if _PORT.search(advertise):
             return Address.parse(advertise)
         return Address.parse(f"{advertise}:{listening.port}")
     except BadRequest as error:
