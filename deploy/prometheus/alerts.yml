@@ -3,6 +3,14 @@
 groups:
   - name: p2p-tracker
     rules:
+      # The members that trackers know of, or the targets if there are more of those.
+      - record: job:p2p_trackers:count
+        expr: |
+          max by (job) (
+            count by (job, instance) (p2p_tracker_member_linked{job="p2p-tracker"}) + 1
+            or count by (job) (up{job="p2p-tracker"})
+          )
+
       - alert: P2PNoLeader
         expr: |
           max by (job) (p2p_tracker_has_leader{job="p2p-tracker"}) == 0
@@ -15,8 +23,8 @@ groups:
       - alert: P2PNoSpareTracker
         expr: |
           sum by (job) (up{job="p2p-tracker"})
-            <= floor(count by (job) (up{job="p2p-tracker"}) / 2) + 1
-          and count by (job) (up{job="p2p-tracker"}) > 2
+            <= floor(job:p2p_trackers:count / 2) + 1
+          and job:p2p_trackers:count > 2
         for: 3m
         labels: {severity: warning}
         annotations:
@@ -28,6 +36,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Tracker {{ $labels.instance }} does not answer"
+
+      # A target that service discovery drops has no `up` any more, so P2PTrackerDown is silent.
+      - alert: P2PTrackerNotScraped
+        expr: |
+          job:p2p_trackers:count > count by (job) (up{job="p2p-tracker"})
+          or absent(up{job="p2p-tracker"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A tracker is missing from the targets of Prometheus"
 
       - alert: P2PTrackerRestarts
         expr: changes(process_start_time_seconds{job="p2p-tracker"}[1h]) >= 3

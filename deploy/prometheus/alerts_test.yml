@@ -50,6 +50,28 @@ tests:
           - exp_labels: {job: p2p-tracker, instance: n1, severity: warning}
             exp_annotations: {summary: "Tracker n1 does not answer"}
 
+  - name: service discovery drops one tracker of three, and later all
+    interval: 1m
+    input_series:
+      - {series: 'up{job="p2p-tracker", instance="n1"}', values: '1+0x29 stale'}
+      - {series: 'up{job="p2p-tracker", instance="n2"}', values: '1+0x29 stale'}
+      - {series: 'up{job="p2p-tracker", instance="n3"}', values: '1+0x9 stale'}
+      - {series: 'p2p_tracker_member_linked{job="p2p-tracker", instance="n1", member="n2"}', values: '1+0x29 stale'}
+      - {series: 'p2p_tracker_member_linked{job="p2p-tracker", instance="n1", member="n3"}', values: '1+0x9 0+0x19 stale'}
+    alert_rule_test:
+      - {alertname: P2PTrackerNotScraped, eval_time: 9m, exp_alerts: []}
+      - alertname: P2PTrackerNotScraped
+        eval_time: 16m
+        exp_alerts: &missing
+          - exp_labels: {job: p2p-tracker, severity: warning}
+            exp_annotations: {summary: "A tracker is missing from the targets of Prometheus"}
+      - alertname: P2PNoSpareTracker
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {job: p2p-tracker, severity: warning}
+            exp_annotations: {summary: "If one more tracker fails, nothing can be published"}
+      - {alertname: P2PTrackerNotScraped, eval_time: 50m, exp_alerts: *missing}
+
   - name: one tracker of five is down
     interval: 1m
     input_series:

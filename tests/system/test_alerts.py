@@ -20,7 +20,7 @@ ALERTS = (PROMETHEUS / "alerts.yml").read_text()
 ALERT_TESTS = sorted(PROMETHEUS.glob("alerts*_test.yml"))
 DASHBOARD = (ROOT / "deploy" / "grafana" / "dashboard.json").read_text()
 GROUPS = yaml.safe_load(ALERTS)["groups"]
-RULES = {rule["alert"]: rule for group in GROUPS for rule in group["rules"]}
+RULES = {rule["alert"]: rule for group in GROUPS for rule in group["rules"] if "alert" in rule}
 
 
 def test_only_metrics_that_exist_are_used() -> None:
