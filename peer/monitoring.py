@@ -138,7 +138,8 @@ class PeerMonitoring:
         return None if own is None else own.server(Trust.CLIENTS, Trust.TRACKERS)
 
     async def _respond(self, request: Request, connection: HttpConnection) -> Response:
-        if not is_own_host(request.host, (self._host,)):
+        # A client with a certificate is no foreign web page, whatever name it uses.
+        if connection.principal is None and not is_own_host(request.host, (self._host,)):
             return said(421, f"this is not {request.host[:80]!a}; use the address of the peer")
         match request.path:
             case "/livez":

@@ -322,6 +322,10 @@ class HttpConfig:
     """Nobody chose the address, so another port will do if that one is in use."""
     is_open: bool = False
     """Everybody who reaches the port may see everything."""
+    certificate: Path | None = None
+    """The operator's certificate for HTTPS, with its chain (PEM)."""
+    key: Path | None = None
+    """Its private key; None: it is in the same file."""
 
     @classmethod
     def default(cls, client_port: int) -> HttpConfig:

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
+import subprocess
+import sys
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import http_client
 import pytest
+from https_tracker import NAME, own_certificate, secure_tracker, spki_of
 from waiting import wait_until
 
 from peer import share
@@ -32,8 +37,9 @@ class Page:
     """What one sees of it."""
 
     def __init__(self, browser: webdriver.Chrome, address: str) -> None:
+        """``address``: of a tracker, or a whole URL."""
         self._browser = browser
-        browser.get(f"http://{address}/")
+        browser.get(address if "://" in address else f"http://{address}/")
 
     def text(self, selector: str) -> str:
         """The text of all matching elements."""
@@ -55,9 +61,15 @@ class Page:
 
 @pytest.fixture
 def browser(tmp_path: Path) -> Iterator[webdriver.Chrome]:
+    with chromium(tmp_path) as made:
+        yield made
+
+
+@contextmanager
+def chromium(tmp_path: Path, *more: str) -> Iterator[webdriver.Chrome]:
     options = webdriver.ChromeOptions()
     options.binary_location = CHROMIUM
-    for argument in ARGUMENTS:
+    for argument in (*ARGUMENTS, *more):
         options.add_argument(f"--{argument}")
     options.add_argument(f"--user-data-dir={tmp_path / 'profile'}")
     if os.geteuid() == 0:
@@ -103,6 +115,42 @@ def test_the_page_shows_failures_and_outlives_its_tracker(
         page.wait_for("its view", "h1", f"{source} does not answer".__eq__)
     serious = [line for line in browser.get_log("browser") if "ERR_" not in line["message"]]
     assert serious == [], "the script failed, or its policy forbade something"
+
+
+BY_NAME = f"host-resolver-rules=MAP {NAME} 127.0.0.1"
+
+
+def link_of(data_dir: Path) -> str:
+    command = [sys.executable, "-m", "tracker_raft", "page", "--json", "--data-dir", data_dir]
+    found = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
+    return found["url"].replace("127.0.0.1", NAME)
+
+
+def test_a_link_shows_the_page_over_https(tmp_path: Path) -> None:
+    """Broken: a browser on another host fails in the handshake, or cannot get past its warning."""
+    with secure_tracker(tmp_path) as tracker, chromium(tmp_path, BY_NAME) as browser:
+        link = link_of(tracker.data_dir)
+        page = Page(browser, link)
+        page.wait_for(
+            "the warning", "#error-code", lambda text: "AUTHORITY_INVALID" in text.upper()
+        )
+        browser.find_element("id", "details-button").click()
+        browser.find_element("id", "proceed-link").click()
+        page.wait_for("the leader", ".card.leader h3", lambda text: "n1" in text)
+        page = Page(browser, link.partition("link/")[0])
+        page.wait_for("the refusal", "body", lambda text: "p2p-cluster page" in text)
+
+
+def test_a_browser_that_trusts_the_operators_certificate_does_not_warn(tmp_path: Path) -> None:
+    """Broken: --http-cert is ignored."""
+    certificate, key = own_certificate(tmp_path)
+    trusted = f"ignore-certificate-errors-spki-list={spki_of(certificate)}"
+    with (
+        secure_tracker(tmp_path, "--http-cert", certificate, "--http-key", key) as tracker,
+        chromium(tmp_path, BY_NAME, trusted) as browser,
+    ):
+        page = Page(browser, link_of(tracker.data_dir))
+        page.wait_for("the leader", ".card.leader h3", lambda text: "n1" in text)
 
 
 REPEATED = """

@@ -21,6 +21,7 @@ ROWS: Final = (
     (Task.LOCAL, "tracker_raft.cli.nodes", "down restart kill pause resume logs"),
     (Task.INSPECT, "tracker_raft.cli.status", "status"),
     (Task.INSPECT, "tracker_raft.cli.top", "top"),
+    (Task.INSPECT, "tracker_raft.cli.page", "page"),
     (Task.INSPECT, "tracker_raft.cli.doctor", "doctor"),
     (Task.INSPECT, "tracker_raft.cli.audit", "audit"),
     (Task.INSPECT, "tracker_raft.cli.log", "log"),

@@ -160,6 +160,21 @@ ORPHAN_GRACE_S = 5.0
     help="Show everything there to everybody who reaches that address.",
 )
 @click.option(
+    "--http-cert",
+    envvar="P2P_NODE_HTTP_CERT",
+    type=given_path,
+    metavar="FILE",
+    help="Your own certificate for HTTPS there, with its chain (PEM). It is read again when it "
+    "changes. Default: browsers get a self-signed one, and warn of it.",
+)
+@click.option(
+    "--http-key",
+    envvar="P2P_NODE_HTTP_KEY",
+    type=given_path,
+    metavar="FILE",
+    help="The private key of --http-cert. Default: it is in the same file.",
+)
+@click.option(
     "--election-timeout",
     "election_timeout_ms",
     type=float,
@@ -200,6 +215,8 @@ def node(
     secure: bool,
     http: str | None,
     http_open: bool,
+    http_cert: Path | None,
+    http_key: Path | None,
     election_timeout_ms: float,
     log_level: str,
     log_format: str,
@@ -213,7 +230,7 @@ def node(
         config = replace(
             config,
             timing=RaftTiming(election_timeout_s=election_timeout_ms / 1000),
-            http=http_config(http, http_open, config.client_bind.port),
+            http=http_config(http, http_open, config.client_bind.port, http_cert, http_key),
         )
         trackers: Sequence[Address] = ()
         if join is not None:
@@ -324,13 +341,20 @@ def node_config(
     )
 
 
-def http_config(address: str | None, is_open: bool, client_port: int) -> HttpConfig | None:
+def http_config(
+    address: str | None,
+    is_open: bool,
+    client_port: int,
+    certificate: Path | None = None,
+    key: Path | None = None,
+) -> HttpConfig | None:
     """The HTTP port for the options; None: there is none. Raises :class:`BadRequest`."""
     if address == "off":
         return None
-    if not address:
-        return replace(HttpConfig.default(client_port), is_open=is_open)
-    return HttpConfig(Address.parse(address), is_open=is_open)
+    if key is not None and certificate is None:
+        raise BadRequest("--http-key needs --http-cert")
+    found = HttpConfig(Address.parse(address)) if address else HttpConfig.default(client_port)
+    return replace(found, is_open=is_open, certificate=certificate, key=key)
 
 
 def end_with_parent(pipe: int) -> None:

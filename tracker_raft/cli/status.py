@@ -13,6 +13,7 @@ import click
 
 from tracker_raft.cli.access import authority_text
 from tracker_raft.cli.common import APP, emit_json, json_option
+from tracker_raft.cli.page import http_ports, node_in
 from tracker_raft.cli.selection import (
     cluster_meant,
     elsewhere,
@@ -25,7 +26,7 @@ from tracker_raft.client.calls.authorities import authority_state
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.status import NodeReport, leader_of
-from tracker_raft.config import Address, WireLimits, is_loopback
+from tracker_raft.config import WireLimits, is_loopback
 from tracker_raft.errors import NoLeader
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration
@@ -80,7 +81,9 @@ def status(trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
         emit_json({**cluster_status.to_json(reports), **silences})
     else:
         _show(reports, silences.get("silent", {}))
-        if page := live_page(reports, is_here=not elsewhere(trackers, data_dir)):
+        if page := live_page(
+            reports, is_here=not elsewhere(trackers, data_dir), own=node_in(data_dir)
+        ):
             echo(page)
         if not elsewhere(trackers, data_dir) and not any(report.pid for report in reports):
             echo(starts_again(attach(data_dir).data_dir, len(reports)))
@@ -215,13 +218,16 @@ def _rises(reports: list[NodeReport], version: int) -> str:
     return f", rises to {NEWEST} when all nodes run {SOFTWARE_SINCE[NEWEST]} or later{waits}"
 
 
-def live_page(reports: Sequence[NodeReport], *, is_here: bool) -> str:
+def live_page(reports: Sequence[NodeReport], *, is_here: bool, own: str = "") -> str:
     """Where a browser shows the live page; empty: nowhere that is known. ``is_here``: the trackers
-    run on this machine."""
-    found = [Address.parse(http) for report in reports if (http := report.get("http"))]
-    reached = [address for address in found if is_here or not is_loopback(address.host)]
-    pages = " or ".join(f"http://{address}" for address in reached)
-    return f"live page: {pages}" if pages else ""
+    run on this machine. ``own``: this one does."""
+    pages = []
+    for report, address in http_ports(reports, is_here=is_here, own=own):
+        needs_tls = not is_loopback(address.host) and report.get("certificate_ends") is not None
+        pages.append(f"{'https' if needs_tls else 'http'}://{address}")
+    needs_link = any(page.startswith("https:") for page in pages)
+    link = f"; '{APP} page' prints a link for a browser" if needs_link else ""
+    return f"live page: {' or '.join(pages)}{link}" if pages else ""
 
 
 def print_nodes(reports: list[NodeReport], columns: tuple[str, ...]) -> None:

@@ -13,24 +13,28 @@ from __future__ import annotations
 
 import datetime
 import hashlib
+import ipaddress
+import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Self
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from tracker_raft.errors import BadRequest, Damaged
-from tracker_raft.identity.principal import AccessRole, Principal
+from tracker_raft.identity.principal import PEER_NAME, AccessRole, Principal
+from tracker_raft.identity.principal import SERVER_NAME as SERVER_NAME
 from tracker_raft.protocol.access import REQUEST_BYTES_MAX
 
 AUTHORITY_DAYS = 3650
 LINK_DAYS = 90
 """Longer than somebody who knows only the earlier authority can have a valid certificate."""
 BACKDATED = datetime.timedelta(minutes=5)
-SERVER_NAME = "tracker.p2p-cluster"
-"""In the certificate of every tracker: for programs that insist on the name of a server."""
+_SERVER = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, SERVER_NAME)])
 _KEY_END = b"-----END PRIVATE KEY-----\n"
 
 
@@ -136,22 +140,67 @@ class Authority:
         issuer = x509.load_pem_x509_certificate(self.certificate)
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         used = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
-        names: list[x509.GeneralName] = [x509.UniformResourceIdentifier(principal.uri)]
-        if role is AccessRole.TRACKER:
-            names.append(x509.DNSName(SERVER_NAME))
+        host = SERVER_NAME if role is AccessRole.TRACKER else PEER_NAME
+        names = [x509.UniformResourceIdentifier(principal.uri), x509.DNSName(host)]
+        made = self._sign(_builder(subject, issuer.subject, public, now, role.days), used, names)
+        until = made.not_valid_after_utc.isoformat()
+        head = f"{principal.uri}\n{until}\n".encode()
+        return head + made.public_bytes(serialization.Encoding.PEM) + self._valid_links(now)
+
+    def issue_for_hosts(self, hosts: Iterable[str], now: datetime.datetime) -> bytes:
+        """A new key and its certificate (PEM) for an HTTPS server with these names and addresses.
+        It names no principal, and lasts as long as that of a tracker."""
+        private = Ed25519PrivateKey.generate()
+        issuer = x509.load_pem_x509_certificate(self.certificate).subject
+        begun = _builder(_SERVER, issuer, private.public_key(), now, AccessRole.TRACKER.days)
+        made = self._sign(begun, [ExtendedKeyUsageOID.SERVER_AUTH], _host_names(hosts))
+        chain = made.public_bytes(serialization.Encoding.PEM) + self._valid_links(now)
+        return _pem(private) + chain
+
+    def _sign(
+        self,
+        begun: x509.CertificateBuilder,
+        used: Iterable[x509.ObjectIdentifier],
+        names: Iterable[x509.GeneralName],
+    ) -> x509.Certificate:
+        """Complete a certificate that is no authority."""
+        issuer = x509.load_pem_x509_certificate(self.certificate)
         authority_key = x509.AuthorityKeyIdentifier.from_issuer_public_key(_public_of(issuer))
-        made = (
-            _builder(subject, issuer.subject, public, now, role.days)
-            .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        return (
+            begun.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_usage(signs_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(used), critical=False)
             .add_extension(authority_key, critical=False)
             .add_extension(x509.SubjectAlternativeName(names), critical=False)
             .sign(private_key(self.key), None)
         )
-        until = made.not_valid_after_utc.isoformat()
-        head = f"{principal.uri}\n{until}\n".encode()
-        return head + made.public_bytes(serialization.Encoding.PEM) + self._valid_links(now)
+
+
+def self_signed(hosts: Iterable[str], now: datetime.datetime) -> bytes:
+    """As :meth:`Authority.issue_for_hosts`, with ECDSA and without an authority. Chromium does not
+    let its user accept a certificate with an Ed25519 key or signature."""
+    private = ec.generate_private_key(ec.SECP256R1())
+    made = (
+        _builder(_SERVER, _SERVER, private.public_key(), now, AccessRole.TRACKER.days)
+        .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
+        .add_extension(x509.SubjectAlternativeName(_host_names(hosts)), critical=False)
+        .sign(private, hashes.SHA256())
+    )
+    return _pem(private) + made.public_bytes(serialization.Encoding.PEM)
+
+
+def _host_names(hosts: Iterable[str]) -> list[x509.GeneralName]:
+    return [name for host in sorted({SERVER_NAME, *hosts}) if (name := _host_name(host))]
+
+
+def _host_name(host: str) -> x509.GeneralName | None:
+    """None: no client connects to ``host``."""
+    try:
+        address = ipaddress.ip_address(host.partition("%")[0])
+    except ValueError:
+        name = host.removesuffix(".")
+        return x509.DNSName(name) if re.fullmatch(r"[\w-]+(\.[\w-]+)*", name, re.ASCII) else None
+    return None if address.is_unspecified else x509.IPAddress(address)
 
 
 def _sign_authority(
@@ -177,7 +226,7 @@ def _sign_authority(
 def _builder(
     subject: x509.Name,
     issuer: x509.Name,
-    public: Ed25519PublicKey,
+    public: Ed25519PublicKey | ec.EllipticCurvePublicKey,
     now: datetime.datetime,
     days: int,
 ) -> x509.CertificateBuilder:
@@ -207,7 +256,7 @@ def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
     )
 
 
-def _pem(private: Ed25519PrivateKey) -> bytes:
+def _pem(private: Ed25519PrivateKey | ec.EllipticCurvePrivateKey) -> bytes:
     return private.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,

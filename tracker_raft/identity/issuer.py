@@ -6,7 +6,7 @@ Every tracker has both keys in its credentials, so any tracker can admit others.
 from __future__ import annotations
 
 import datetime
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
@@ -81,6 +81,12 @@ class Issuer:
         now = datetime.datetime.now(datetime.UTC)
         issuing = self.trackers if role is AccessRole.TRACKER else self.clients
         return issuing.issue(request, role, name, now)
+
+    def for_https(self, hosts: Collection[str]) -> tuple[bytes, bytes]:
+        """New keys with certificates for an HTTPS server: :meth:`Authority.issue_for_hosts` of the
+        trackers' authority, and :func:`authority.self_signed`."""
+        now = datetime.datetime.now(datetime.UTC)
+        return self.trackers.issue_for_hosts(hosts, now), authority.self_signed(hosts, now)
 
     def admit(self, directory: Path, name: str, role: AccessRole = AccessRole.TRACKER) -> None:
         """Make the credentials of ``name`` in ``directory``, for a tracker with the keys of the

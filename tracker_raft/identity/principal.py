@@ -17,6 +17,10 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.access import AccessRole as AccessRole
 
 SCHEME = "p2p://"
+SERVER_NAME = "tracker.p2p-cluster"
+"""In the certificate of every tracker: for programs that insist on the name of a server."""
+PEER_NAME = "peer.p2p-cluster"
+"""The same in the certificates of all others."""
 PEER_KEY_CHARS = 16
 KEY = re.compile(r"[0-9a-f]{64}")
 

@@ -10,6 +10,7 @@ import asyncio
 import importlib
 import logging
 import socket
+import ssl
 import time
 from typing import TYPE_CHECKING
 
@@ -18,6 +19,7 @@ from tracker_raft.errors import LocalError
 from tracker_raft.histogram import Histogram
 from tracker_raft.http.documents import Document
 from tracker_raft.monitoring.hosts import PlacedHosts
+from tracker_raft.monitoring.https import load_given
 from tracker_raft.monitoring.members import MemberReports
 from tracker_raft.monitoring.source import Source
 from tracker_raft.monitoring.stats import Measured, Stats
@@ -38,10 +40,13 @@ async def listen(config: HttpConfig | None) -> list[socket.socket]:
     """Listen on the HTTP address; nothing if there is none.
 
     The default address may be in use, for example by another tracker: then any free port will do,
-    and no port is no reason not to start. Raises :class:`LocalError` for an address that was set.
+    and no port is no reason not to start. Raises :class:`LocalError` for an address that was set,
+    and for a certificate that cannot be used.
     """
     if config is None:
         return []
+    if config.certificate is not None:
+        load_given(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), config.certificate, config.key)
     try:
         return await sockets.listeners(config.bind)
     except OSError as error:
@@ -125,6 +130,7 @@ class Monitor:
             name = "tracker_raft.monitoring.site"
             module = await asyncio.to_thread(importlib.import_module, name)
             site: Site = module.Site(self.source, self.measured, self.stats)
+            await site.https.refresh()
             self._site = site
             site.port.serve(self._listening)
             log.info("serving HTTP on %s", self.source.http)

@@ -8,6 +8,7 @@ path                   shows                                                to
 ``/metrics``           numbers for Prometheus                               every principal
 ``/stats, /events``    names of files, addresses of peers                   operators
 ``/``                  the live page, which shows ``/events``               operators
+``/link``              a new secret link to these, for a browser            operators by TLS
 =====================  ===================================================  ================
 
 Without a certificate, a connection from this machine counts as an operator's if it belongs to the
@@ -17,16 +18,17 @@ user who runs the tracker, or to root. In a cluster without identity, everybody 
 from __future__ import annotations
 
 import asyncio
+import json
 import socket
-import ssl
 import time
 from dataclasses import replace
 from enum import IntEnum
 from importlib import resources
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from tracker_raft.config import is_loopback
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import Forbidden, P2PError
 from tracker_raft.http import exposition
 from tracker_raft.http.connection import HttpConnection
 from tracker_raft.http.documents import Document
@@ -41,9 +43,10 @@ from tracker_raft.http.messages import (
 )
 from tracker_raft.http.port import HttpPort
 from tracker_raft.http.streams import EventStream, event
-from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.monitoring import health, metrics
+from tracker_raft.monitoring import health, metrics, page_links
+from tracker_raft.monitoring.https import Https
+from tracker_raft.monitoring.page_links import Caller, PageLinks
 from tracker_raft.monitoring.source import Source
 from tracker_raft.monitoring.stats import Measured
 from tracker_raft.net.local_users import is_own_user
@@ -62,6 +65,7 @@ PAGE: Final = {
     ".svg": "image/svg+xml",
 }
 """The files of the live page: their types."""
+ENDED: Final = "this link has ended; an operator gets another one from 'p2p-cluster page'"
 
 
 class Audience(IntEnum):
@@ -91,10 +95,14 @@ class Site:
         self._stream = EventStream()
         self._pushed_s = 0.0
         self._page = _page()
+        self.https = Https(config.http, source.identity.protection, self._hosts)
+        self._links = PageLinks()
+        self._linked = WeakKeyDictionary[HttpConnection, str]()
+        """The secret of the link in the last request of a connection."""
         self.port = HttpPort(
             self._respond,
             source.replica.boundary,
-            tls=self._tls,
+            tls=self.https.context,
             clear=self._accepts_clear,
             is_busy=source.is_electing,
         )
@@ -102,17 +110,12 @@ class Site:
     def close(self) -> None:
         self.port.close()
 
-    def _tls(self) -> ssl.SSLContext | None:
-        """To accept a client with. Without a certificate it may only see whether this tracker is
-        healthy."""
-        protection = self._source.identity.protection
-        return protection.accept(Trust.CLIENTS, Trust.TRACKERS, anonymous=True)
-
     def _accepts_clear(self) -> bool:
         return self._is_open or self._is_local or self._source.identity.protection.accepts_clear
 
     async def step(self, *, happened: bool) -> None:
         """Called several times a second. ``happened``: there is a new leader, or another event."""
+        await self.https.refresh()
         now_s = self._loop.time()
         if self._stream.listeners and (happened or now_s >= self._pushed_s + PUSH_S):
             self._pushed_s = now_s
@@ -135,8 +138,10 @@ class Site:
     # -- requests ----------------------------------------------------------------------------------
 
     async def _respond(self, request: Request, connection: HttpConnection) -> Response:
-        if not is_own_host(request.host, self._hosts):
+        # With TLS a browser checks the name itself, so DNS rebinding fails.
+        if connection.tls_context is None and not is_own_host(request.host, self._hosts):
             return said(421, f"this is not {request.host[:80]!a}; use the address of the tracker")
+        request = self._without_link(request, connection)
         try:
             audience = self._audience(connection)
         except P2PError as error:
@@ -150,6 +155,8 @@ class Site:
             return Response(200, await self._metrics.get(), exposition.CONTENT_TYPE)
         if audience < Audience.OPERATOR:
             return said(403, self._refusal(connection))
+        if request.path == f"/{page_links.TOP}":
+            return self._new_link(connection)
         others = self._others()
         allowed = (("Access-Control-Allow-Origin", request.origin), ("Vary", "Origin"))
         headers = allowed if request.origin in others else ()
@@ -163,6 +170,32 @@ class Site:
         if (page := self._page.get(request.path)) is not None:
             return replace(page, connects=others)
         return said(404, "nothing is here; try /, /metrics, /stats, /events, /livez or /readyz")
+
+    def _without_link(self, request: Request, connection: HttpConnection) -> Request:
+        """The request for the path behind a link, whose secret is noted for :meth:`_audience`."""
+        self._linked.pop(connection, None)
+        match request.path.split("/", 3):
+            case ["", page_links.TOP, secret, rest] if connection.tls_context is not None:
+                self._linked[connection] = secret
+                return replace(request, path=f"/{rest}")
+        return request
+
+    def _new_link(self, connection: HttpConnection) -> Response:
+        if connection.principal is None or connection in self._linked:
+            return said(403, "a link needs the certificate of an operator; run 'p2p-cluster page'")
+        path = self._links.make(self._caller(connection), self._loop.time())
+        found = {"path": path, "valid_s": page_links.VALID_S, "fingerprint": self.https.fingerprint}
+        return Response(200, json.dumps(found).encode(), JSON)
+
+    def _caller(self, connection: HttpConnection) -> Caller:
+        """Of a connection with TLS. Raises :class:`Forbidden` for a link that has ended."""
+        if (secret := self._linked.get(connection)) is not None:
+            if (maker := self._links.maker_of(secret, self._loop.time())) is None:
+                raise Forbidden(ENDED)
+            return maker
+        assert connection.tls_context is not None
+        base = self.https.base_of(connection.tls_context)
+        return Caller(connection.principal, connection.certificate_ends_s, base)
 
     def _others(self) -> tuple[str, ...]:
         """The HTTP ports of the other trackers, also of those that do not run: a page goes on with
@@ -179,24 +212,28 @@ class Site:
 
     def _audience(self, connection: HttpConnection) -> Audience:
         """Raises :class:`P2PError` for a certificate that does not count any more."""
-        if self._is_open:
+        if self._is_open or self._source.identity.protection.credentials is None:
             return Audience.OPERATOR
         if connection.tls_context is None:
             is_free = self._source.identity.protection.accepts_clear
             is_own = is_own_user(connection.place.source)
             return Audience.OPERATOR if is_free or is_own else Audience.PRINCIPAL
-        self._source.server.require_valid(connection)
-        if connection.principal is None:
+        caller = self._caller(connection)
+        self._source.server.require_valid(caller)
+        if caller.principal is None:
             return Audience.STRANGER
-        is_operator = connection.principal.role in (AccessRole.OPERATOR, AccessRole.TRACKER)
+        is_operator = caller.principal.role in (AccessRole.OPERATOR, AccessRole.TRACKER)
         return Audience.OPERATOR if is_operator else Audience.PRINCIPAL
 
     def _refusal(self, connection: HttpConnection) -> str:
         if connection.tls_context is not None:
-            return "this needs the certificate of an operator of the cluster"
+            return (
+                "this needs the certificate of an operator of the cluster; for a browser, an "
+                "operator gets a link from 'p2p-cluster page'"
+            )
         return (
             "this shows names of files, so it needs the user who runs the tracker, or root; "
-            "operators can use 'p2p-cluster status' from anywhere"
+            "operators can use 'p2p-cluster page' or 'status' from anywhere"
         )
 
     async def _make_metrics(self) -> bytes:

@@ -23,6 +23,18 @@ from tracker_raft.net.blocking_tls import refusal
 
 RECORD_BYTES_MAX = 16 * 1024 + 512
 """A TLS record, with its header. Part of one may be left from the last read."""
+HELLO_BYTES_MAX = 16 * 1024
+"""A longer hello gets no fallback. That of a browser has about 2 KiB."""
+NO_SIGNATURE = ("NO_SHARED_SIGNATURE_ALGORITHMS", "NO_SUITABLE_SIGNATURE_ALGORITHM")
+
+
+class FallbackContext(ssl.SSLContext):
+    """A server's context with another one for clients that cannot verify its kind of key.
+
+    OpenSSL can choose among several keys too, but :mod:`ssl` cannot tell it which one to prefer.
+    """
+
+    fallback: ssl.SSLContext | None = None
 
 
 def explain(error: Exception) -> str:
@@ -50,6 +62,9 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         super().__init__()
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=server_side)
+        self._fallback = context.fallback if isinstance(context, FallbackContext) else None
+        self._hello = bytearray()
+        """What was received while the fallback may still be needed."""
         self._protocol = protocol
         self._buffer = memoryview(protocol.get_buffer(-1))
         self._encrypted = self._buffer[: len(self._buffer) - RECORD_BYTES_MAX]
@@ -81,6 +96,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         self._incoming.write(self._encrypted[:nbytes])
         if not self._ready:
+            if self._fallback is not None:
+                self._hello += self._encrypted[:nbytes]
             self._shake()
         if self._ready and not self._closing:
             self._read()
@@ -90,14 +107,27 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
+            if self._outgoing.pending or len(self._hello) > HELLO_BYTES_MAX:
+                self._fallback, self._hello = None, bytearray()
             self._flush()
         except ssl.SSLError as error:
-            self._fail(error)
+            if self._fallback is not None and error.reason in NO_SIGNATURE:
+                self._begin_again(self._fallback)
+            else:
+                self._fail(error)
         else:
             self._flush()
             self._ready = True
             self._shaken(None)
             self._protocol.connection_made(self)
+
+    def _begin_again(self, context: ssl.SSLContext) -> None:
+        """Answer the client's hello with ``context``. Nothing was sent yet."""
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        self._incoming.write(self._hello)
+        self._fallback, self._hello = None, bytearray()
+        self._shake()
 
     def _read(self) -> None:
         buffer, size, over = self._buffer, 0, False

@@ -21,7 +21,8 @@ export class Live {
 
   #open() {
     const origin = this.#origins[this.#next];
-    const source = new EventSource(`${origin}/events`);
+    // A relative address keeps the secret of a link.
+    const source = new EventSource(origin === location.origin ? "events" : `${origin}/events`);
     this.#source = source;
     this.#expectMore();
     source.onmessage = ({ data }) => {
@@ -51,6 +52,7 @@ export class Live {
 
   /** The tracker in use comes first. */
   #learn(origin, members) {
+    if (location.protocol === "https:") return; // a link is valid at one tracker only
     const all = members.filter((member) => member.http).map((member) => `http://${member.http}`);
     const usable = all.filter((other) => other !== origin && URL.canParse(other));
     this.#origins = [origin, ...usable];

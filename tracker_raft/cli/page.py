@@ -1,0 +1,116 @@
+"""The command ``page``: a link that shows the live page in a browser on another host."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from contextlib import closing
+from pathlib import Path
+
+import click
+
+from tracker_raft.cli.common import emit_json, json_option
+from tracker_raft.cli.selection import cluster_meant, is_of_one_tracker, tracker_options
+from tracker_raft.client import TrackerClient
+from tracker_raft.cluster.status import NodeReport, ask_trackers
+from tracker_raft.config import Address, is_loopback
+from tracker_raft.errors import Unavailable
+from tracker_raft.identity.credentials import DIRECTORY, Credentials, Trust
+from tracker_raft.identity.principal import SERVER_NAME
+from tracker_raft.output.printing import echo
+from tracker_raft.output.units import duration
+
+ASK_S = 5.0
+REPLY_BYTES_MAX = 4096
+
+
+@click.command(
+    short_help="Print a link to the live page.",
+    help="""\
+    Print a link that shows the live page in a browser on any host. It needs an operator, and
+    trackers that were started with --http 0.0.0.0:7080 or another address that the browser reaches.
+
+    The link is a secret. It shows what an operator sees, and changes nothing. It ends after 12
+    hours, when its tracker restarts, or when your certificate ends or is revoked.
+
+    Without 'node --http-cert' the browser warns of an unknown certificate. Compare its SHA-256
+    fingerprint with the printed one before you continue.
+
+    \b
+    Examples:
+      p2p-cluster page
+      p2p-cluster page --data-dir n1
+    """,
+)
+@tracker_options
+@json_option
+def page(trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
+    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+        client.status()  # the client also learns all addresses
+        identity = client.identity
+        reports, _ = ask_trackers(client.endpoints, identity)
+    is_here = all(is_loopback(Address.parse(str(one)).host) for one in client.endpoints)
+    ports = [port for _, port in http_ports(reports, is_here=is_here, own=node_in(data_dir))]
+    problems = []
+    for port in sorted(ports, key=lambda one: is_loopback(one.host)):
+        try:
+            url, valid_s, fingerprint = _link(port, identity)
+        except (OSError, ValueError, KeyError, TypeError) as error:
+            problems.append(f"{port}: {error}")
+            continue
+        if as_json:
+            emit_json({"url": url, "valid_s": valid_s, "fingerprint": fingerprint})
+            return
+        echo(url)
+        if valid_s is not None:
+            echo(f"valid for {duration(valid_s)}; keep it secret", err=True)
+            echo(f"SHA-256 of the certificate: {fingerprint}", err=True)
+        return
+    why = "; ".join(problems) or "none has an HTTP port that other hosts reach"
+    raise Unavailable(f"no tracker shows its page ({why}); 'node --http 0.0.0.0:7080' opens one")
+
+
+def node_in(data_dir: Path | None) -> str:
+    """The tracker whose data directory this is; empty if it is not that of one tracker."""
+    if data_dir is None or not is_of_one_tracker(data_dir):
+        return ""
+    return Credentials(data_dir / DIRECTORY).principal.name
+
+
+def http_ports(
+    reports: Sequence[NodeReport], *, is_here: bool, own: str
+) -> list[tuple[NodeReport, Address]]:
+    """The HTTP ports that this machine reaches. ``is_here``: all trackers run on it. ``own``: this
+    one does."""
+    found = [(one, Address.parse(http)) for one in reports if (http := one.get("http"))]
+    return [
+        (one, port)
+        for one, port in found
+        if is_here or one.node == own or not is_loopback(port.host)
+    ]
+
+
+def _link(port: Address, identity: Credentials | None) -> tuple[str, float | None, str | None]:
+    """The URL, its time in seconds, and the fingerprint of the certificate that a browser gets."""
+    if identity is None:
+        return f"http://{port}/", None, None
+    # Imported here: it is slow, and 'status' imports this module.
+    from http.client import HTTPConnection, HTTPException
+
+    with closing(HTTPConnection(port.host, port.port, timeout=ASK_S)) as connection:
+        connection.connect()
+        context = identity.client(Trust.TRACKERS)
+        connection.sock = context.wrap_socket(connection.sock, server_hostname=SERVER_NAME)
+        connection.request("GET", "/link")
+        try:
+            reply = connection.getresponse()
+            body = reply.read(REPLY_BYTES_MAX).decode("utf-8", "replace")
+        except HTTPException as error:
+            raise ValueError(f"no HTTP response: {error!r}") from error
+    if reply.status == 404:
+        raise ValueError("its release has no links")
+    if reply.status != 200:
+        raise ValueError(body.strip())
+    found = json.loads(body)
+    valid_s = min(float(found["valid_s"]), identity.left_s())
+    return f"https://{port}{found['path']}", valid_s, str(found["fingerprint"])

@@ -1,0 +1,56 @@
+"""Secret links to the live page.
+
+A browser cannot show an operator's Ed25519 certificate. So the operator asks for a link with that
+certificate, and the link counts as it for some hours. The secret is in the path and not in a
+cookie, which a browser would also send to other ports of the host. A restart ends all links.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+import ssl
+from dataclasses import dataclass
+from typing import Final
+
+from tracker_raft.identity.principal import Principal
+
+TOP: Final = "link"
+"""``/link`` makes one, and ``/link/SECRET/PATH`` shows ``/PATH``."""
+VALID_S: Final = 12 * 3600
+LINKS_MAX: Final = 256
+"""Above it the oldest one ends."""
+
+
+@dataclass(slots=True)
+class Caller:
+    """Who asks, by what the certificate says."""
+
+    principal: Principal | None
+    certificate_ends_s: float
+    tls_context: ssl.SSLContext | None
+
+
+class PageLinks:
+    """The links of one tracker."""
+
+    def __init__(self) -> None:
+        self._makers: dict[bytes, tuple[Caller, float]] = {}
+        """With their ends. By the hash of the secret, so the time of a look-up reveals nothing."""
+
+    def make(self, maker: Caller, now_s: float) -> str:
+        """The path of a new link."""
+        secret = secrets.token_urlsafe(24)
+        self._makers[_hash(secret)] = maker, now_s + VALID_S
+        if len(self._makers) > LINKS_MAX:
+            del self._makers[next(iter(self._makers))]
+        return f"/{TOP}/{secret}/"
+
+    def maker_of(self, secret: str, now_s: float) -> Caller | None:
+        """None: there is no such link, or it has ended. The caller checks the certificate."""
+        maker, ends_s = self._makers.get(_hash(secret), (None, 0.0))
+        return maker if now_s < ends_s else None
+
+
+def _hash(secret: str) -> bytes:
+    return hashlib.sha256(secret.encode("utf-8", "replace")).digest()
