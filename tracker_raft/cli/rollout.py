@@ -6,8 +6,8 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import nullcontext
-from dataclasses import asdict
+from contextlib import ExitStack
+from dataclasses import asdict, replace
 from functools import partial
 
 import click
@@ -17,6 +17,7 @@ from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.placements import reference_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
+from tracker_raft.client.old_failures import OldFailures
 from tracker_raft.output.printing import aligned, echo, echo_lines
 from tracker_raft.output.screen import Line, screen
 from tracker_raft.output.units import size
@@ -24,6 +25,7 @@ from tracker_raft.protocol.commands import RolloutState
 from tracker_raft.system.stopping import stopped_by_signals
 
 TURN_S = 1.0
+NAMED_MAX = 20
 PRINTED = 100, 60
 """Columns and rows where the output is no terminal."""
 ORDER = (
@@ -43,8 +45,10 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
     Show how many of the hosts that should have NAME have its present version, and how far the
     others are. On a terminal it is followed until all have it, or until Ctrl-C.
 
-    With '--wait' it ends with status 0 once all have it, and with 1 if that cannot be: all others
-    failed, no agent matches, or nothing has the name. Hosts that are gone do not count.
+    With '--wait' it ends with status 0 once all have the version that it began with. It ends with
+    1 if that cannot be: another version took its place, all other hosts failed, no host is there,
+    or nothing has the name. A host that failed before the wait gets another attempt. Hosts that
+    are gone are named, and do not count.
 
     \b
     Examples:
@@ -70,39 +74,79 @@ def rollout(
         raise click.UsageError("--timeout needs --wait")
     until_s = time.monotonic() + timeout_s if timeout_s else float("inf")
     with TrackerClient(settings=cluster_meant(trackers)) as client:
-        found = client.rollout(name)
+        wait = Wait(client.rollout(name), time.monotonic(), is_strict=waits)
         is_live = sys.stdout.isatty() and not as_json
-        if (waits or is_live) and _goes_on(found, until_s):
-            found = _follow(client, found, until_s, is_live=is_live, waits=waits)
+        if (waits or is_live) and _goes_on(wait, until_s):
+            _follow(client, wait, until_s, is_live=is_live, waits=waits)
+    found = wait.found
     if as_json:
-        emit_json({**asdict(found), "complete": found.is_complete, "obstacle": found.obstacle})
+        obstacle = wait.obstacle or found.obstacle
+        emit_json({**asdict(found), "complete": wait.is_complete, "obstacle": obstacle})
     else:
         echo_lines(line.text for line in frame(found, *PRINTED))
-    if waits and not found.is_complete:
-        why = found.obstacle or f"not all hosts have it after {timeout_s:g} s"
-        echo(f"error: {name}: {why}", err=True)
+    if not waits:
+        return
+    if gone := _named(found, RolloutState.GONE):
+        echo(f"warning: {name}: gone, and not counted: {gone}", err=True)
+    if not wait.is_complete:
+        why = wait.obstacle or f"not all hosts have it after {timeout_s:g} s"
+        failed = _named(found, RolloutState.FAILED)
+        echo(f"error: {name}: {why}{f' (failed: {failed})' if failed else ''}", err=True)
         click.get_current_context().exit(EXIT_FAILED)
 
 
-def _goes_on(found: Rollout, until_s: float) -> bool:
-    return not found.is_complete and not found.obstacle and time.monotonic() < until_s
+class Wait:
+    """Decides when a wait for a rollout ends. Pure; times are monotonic.
+
+    ``is_strict``: it is for the version that it began with, and gives hosts that had failed before
+    another attempt.
+    """
+
+    def __init__(self, found: Rollout, now_s: float, *, is_strict: bool = True) -> None:
+        self._is_strict = is_strict
+        self._old = OldFailures(found.hosts if is_strict else (), now_s)
+        self._file = found.file
+        self.update(found, now_s)
+
+    def update(self, found: Rollout, now_s: float) -> None:
+        self.found = found
+        self._file = began = self._file or found.file  # a name at an origin gets its version late
+        self.obstacle = replace(found, hosts=self._old.as_waiting(found.hosts, now_s)).obstacle
+        """Why the wait has failed; empty: it has not."""
+        now = found.file
+        if not self._is_strict or began is None or now is None:
+            return
+        if (now.version, now.content) != (began.version, began.content):
+            self.obstacle = f"v{began.version} was superseded by v{now.version} during the wait"
+
+    @property
+    def is_complete(self) -> bool:
+        return self.found.is_complete and not self.obstacle
+
+
+def _goes_on(wait: Wait, until_s: float) -> bool:
+    return not wait.is_complete and not wait.obstacle and time.monotonic() < until_s
 
 
 def _follow(
-    client: TrackerClient, found: Rollout, until_s: float, *, is_live: bool, waits: bool
-) -> Rollout:
+    client: TrackerClient, wait: Wait, until_s: float, *, is_live: bool, waits: bool
+) -> None:
     """Ask again until the rollout ends. Without ``waits``, Ctrl-C is a usual end too."""
-    if not is_live:
-        while _goes_on(found, until_s):
+    with ExitStack() as ends:
+        if not waits:
+            ends.enter_context(stopped_by_signals())
+        show = ends.enter_context(screen()) if is_live else None
+        while _goes_on(wait, until_s):
+            if show is not None:
+                show(partial(frame, wait.found))
             time.sleep(TURN_S)
-            found = client.rollout(found.name)
-        return found
-    with nullcontext() if waits else stopped_by_signals(), screen() as show:
-        while _goes_on(found, until_s):
-            show(partial(frame, found))
-            time.sleep(TURN_S)
-            found = client.rollout(found.name)
-    return found
+            wait.update(client.rollout(wait.found.name), time.monotonic())
+
+
+def _named(found: Rollout, state: RolloutState) -> str:
+    names = sorted(one.host for one in found.hosts if one.state is state)
+    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+    return ", ".join(names[:NAMED_MAX]) + more
 
 
 def frame(found: Rollout, columns: int, rows: int) -> list[Line]:

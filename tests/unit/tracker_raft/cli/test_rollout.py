@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from tracker_raft.cli.rollout import frame, summary
+from tracker_raft.cli.rollout import Wait, frame, summary
 from tracker_raft.client import Rollout, RolloutHost
+from tracker_raft.client.old_failures import RETRIED_S
 from tracker_raft.protocol.commands import FileRecord, RolloutState
 
 FILE = FileRecord("models/a", 7, bytes(32), 12_400_000_000, 100, 1 << 20)
@@ -61,3 +64,49 @@ def test_two_agents_on_one_host_are_told_apart() -> None:
     hosts = [RolloutHost(f"{name}.1", name[:1], HAS, 100) for name in ("a-1", "a-2", "b-1")]
     lines = frame(Rollout("models/a", FILE, tuple(hosts)), 100, 9)
     assert [line.text.split()[0] for line in lines[2:]] == ["a-1.1", "a-2.1", "b"]
+
+
+def test_a_wait_fails_when_its_version_is_superseded() -> None:
+    """Broken: a pipeline that released v7 gets status 0 because the hosts have v6 again."""
+    wait = Wait(rollout(FETCHING), 0)
+    wait.update(rollout(HAS, file=replace(FILE, version=6)), 1)
+    assert (wait.is_complete, wait.obstacle) == (False, "v7 was superseded by v6 during the wait")
+    watching = Wait(rollout(FETCHING), 0, is_strict=False)
+    watching.update(rollout(HAS, file=replace(FILE, version=6)), 1)
+    assert watching.is_complete
+
+
+def test_a_name_at_an_origin_is_waited_for_in_its_first_version() -> None:
+    wait = Wait(replace(rollout(WAITING, file=None), is_bound=True), 0)
+    wait.update(rollout(FETCHING), 1)
+    assert (wait.is_complete, wait.obstacle) == (False, "")
+    wait.update(rollout(HAS, file=replace(FILE, version=8)), 2)
+    assert "superseded by v8" in wait.obstacle
+
+
+def failing(message: str) -> Rollout:
+    return Rollout("models/a", FILE, (RolloutHost("p", "worker", FAILED, message=message),))
+
+
+@pytest.mark.parametrize(
+    "answers",
+    [
+        [(failing("no room (attempt 2)"), 1)],
+        [(replace(failing(""), hosts=(RolloutHost("p", "worker", FETCHING),)), 1),
+         (failing("no room"), 2)],
+        [(failing("no room"), RETRIED_S - 1), (failing("no room"), RETRIED_S)],
+    ],
+    ids=["another message", "seen fetching", "after the longest pause"],
+)  # fmt: skip
+def test_an_old_failure_is_final_only_after_a_retry(answers) -> None:
+    """Broken: a pipeline fails with "no room" although room was made before it began."""
+    wait = Wait(failing("no room"), 0)
+    for found, now_s in answers:
+        assert (wait.is_complete, wait.obstacle) == (False, "")
+        wait.update(found, now_s)
+    assert wait.obstacle == "1 of 1 hosts failed"
+
+
+def test_no_host_is_no_success() -> None:
+    for found in (rollout(), rollout(GONE)):
+        assert not Wait(found, 0).is_complete and Wait(found, 0).obstacle
