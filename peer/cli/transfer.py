@@ -32,6 +32,7 @@ from peer.cli.served import ServedContents
 from peer.cli.status_files import StatusFile
 from peer.content.file_filter import PATTERNS_MAX, compile_patterns
 from peer.download.downloader import Download
+from peer.node import Peer
 from peer.progress import Progress
 from peer.storage.destination import partials_of_others, place_in
 from peer.storage.partial import is_held
@@ -43,8 +44,9 @@ from tracker_raft.cli.common import (
     prefix_argument,
 )
 from tracker_raft.cli.selection import trackers_option
+from tracker_raft.client.shortfalls import unserved
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
-from tracker_raft.errors import BadRequest, Conflict
+from tracker_raft.errors import BadRequest, Conflict, P2PError
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import BATCH_FILES_MAX
@@ -52,13 +54,17 @@ from tracker_raft.protocol.signatures import Signature
 from tracker_raft.system.stopping import stopped_by_signals
 from tracker_raft.system.user_dirs import user_state
 
+LEAVING_S = 0.5
+"""For the trackers to say whether others have a copy."""
+
 # -- share ----------------------------------------------------------------------------------------
 
 
 @click.command(
     short_help="Share a file or a directory.",
     help="""\
-    Publish PATH, a file or a directory, and serve it until Ctrl-C.
+    Publish PATH, a file or a directory, and serve it until Ctrl-C. It warns if it leaves with the
+    only copy; 'p2p-cluster push' leaves copies with agents.
 
     A file that changes is withdrawn at once. When nothing is left to serve, the command ends with
     an error.
@@ -153,6 +159,22 @@ def share(
         except KeyboardInterrupt:
             if not as_json:
                 echo("stopping")
+            _warn_of_only_copies(peer, shared)
+
+
+def _warn_of_only_copies(peer: Peer, shared: list[Shared]) -> None:
+    contents = (one.record.content for one in shared)
+    try:
+        alone = unserved(peer.client, contents, besides=peer.id, deadline_s=LEAVING_S)
+    except P2PError:
+        return  # trackers that do not answer must not delay the end
+    if names := [one.record.versioned for one in shared if one.record.content in alone]:
+        more = f" and {len(names) - 1} more" if len(names) > 1 else ""
+        echo(
+            f"warning: this was the only copy of {names[0]}{more}, which nobody can fetch now. "
+            f"'p2p-cluster push' leaves copies with agents",
+            err=True,
+        )
 
 
 def _check_each(path: Path, name: str | None, each: bool, prefix: str, copies: int | None) -> None:

@@ -1,0 +1,82 @@
+"""Finds versions that have fewer copies than they should, for ``ls``, ``doctor`` and ``share``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from tracker_raft.client.calls.decode import read_reply, swarm_of
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.errors import NotFound, UnknownOperation, Unsupported
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.placements import RolloutState
+
+CONTENTS_MAX: Final = 2_000
+"""For :func:`unserved`, which sends one request for each."""
+AT_ONCE: Final = 8
+
+
+@dataclass(frozen=True, slots=True)
+class Shortfall:
+    """A version that was pushed, or is placed with a number of copies, and lacks some."""
+
+    name: str
+    version: int
+    wanted: int
+    held: int
+
+    def __str__(self) -> str:
+        return f"{self.name}@v{self.version} has {self.held} of {self.wanted} copies"
+
+
+def shortfalls(client: TrackerClient, prefix: str = "") -> list[Shortfall]:
+    """Of the names that start with ``prefix``, one for each version. Trackers of earlier releases
+    report what they know. Raises what trackers raise."""
+    found: list[Shortfall] = []
+    with suppress(UnknownOperation, Unsupported):
+        found += _of_placements(client, prefix)
+        found += [
+            Shortfall(one.name, one.version, one.wanted, one.held)
+            for one in client.missing_copies(prefix)
+        ]
+    found.sort(key=lambda one: (one.name, one.version, one.wanted))
+    return [*{(one.name, one.version): one for one in found}.values()]
+
+
+def _of_placements(client: TrackerClient, prefix: str) -> Iterator[Shortfall]:
+    wanted: dict[str, int] = {}
+    for placed in client.placements(prefix):
+        if placed.copies:
+            wanted[placed.name] = max(placed.copies, wanted.get(placed.name, 0))
+    for name, copies in wanted.items():
+        with suppress(NotFound):  # it has ended meanwhile
+            found = client.rollout(name)
+            held = found.count(RolloutState.HAS)
+            if found.file is not None and held < copies:
+                yield Shortfall(found.file.name, found.file.version, copies, held)
+
+
+def unserved(
+    client: TrackerClient,
+    contents: Iterable[bytes],
+    *,
+    besides: str = "",
+    level: commands.Level = commands.Level.SESSION,
+    deadline_s: float | None = None,
+) -> set[bytes]:
+    """Those of ``contents`` that no peer has whole, except the peer ``besides``. ``deadline_s``
+    applies to each request. Raises what trackers raise."""
+
+    def is_served(content: bytes) -> bool:
+        operation = commands.Peers(content, limit=2)
+        reply = client.call(operation, level=level, deadline_s=deadline_s)
+        peers = read_reply(operation, reply, swarm_of).peers
+        return any(one.complete and one.peer != besides for one in peers)
+
+    asked = [*dict.fromkeys(contents)]
+    with ThreadPoolExecutor(AT_ONCE) as pool:
+        answers = zip(asked, pool.map(is_served, asked), strict=True)
+        return {content for content, served in answers if not served}
