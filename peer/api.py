@@ -96,6 +96,7 @@ def open(  # meant to be used as ``peer.open``
     stall_timeout_s: float | None = None,
     deadline_s: float | None = None,
     timeout_s: float | None = None,
+    on_demand: bool = False,
     **own: Unpack[PeerSettings],
 ) -> BinaryIO:
     """Open a content as a seekable file object. See :meth:`Peer.open`."""
@@ -109,6 +110,7 @@ def open(  # meant to be used as ``peer.open``
             deadline_s=deadline_s,
             timeout_s=timeout_s,
             on_close=peer.close,
+            on_demand=on_demand,
         )
     except BaseException:
         peer.close()

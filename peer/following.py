@@ -6,22 +6,27 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from peer.download.latest_version import Follow
+from peer.download.latest_version import RETRY_S, Follow
 from peer.node import Peer
 from peer.progress import Fetched, Progress
 from peer.storage.destination import partials_of_others
 from peer.storage.partial import remove_left
-from tracker_raft.client import TrackerClient
+from tracker_raft.backoff import backoff_s
+from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.errors import BadRequest, LocalError, NotFound, NotTrusted, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord
 
 STALLED_S: Final = 1.0
 """A fetch without progress for this long checks for a newer version, and again at this interval."""
 ASK_S: Final = 0.5
+ORIGIN_RETRY_MAX_S: Final = 300.0
+"""An origin that has failed may be large, and its hash wrong."""
 
 
 class CancelWhenSuperseded(threading.Event):
@@ -82,7 +87,8 @@ def follow(
     cancel: threading.Event | None = None,
 ) -> Iterator[Fetched]:
     """Fetch ``name`` or ``name@tag`` to ``dest``, then each version that replaces it. Each version
-    is yielded once it is complete. Ends when ``cancel`` is set.
+    is yielded once it is complete. Ends when ``cancel`` is set. A name that is bound to an origin
+    is read there, as by :meth:`Peer.fetch`.
 
     ``signed_by``: see :meth:`Peer.fetch`. ``on_failed`` gets the error of a failed fetch, which is
     then retried. A stalled fetch is abandoned when there is a newer version. ``on_wait``: see
@@ -95,13 +101,17 @@ def follow(
     """
     served: list[bytes] = []
     follower = Follow(client, name, deadline_s=deadline_s, on_wait=on_wait, cancel=cancel)
-    for record in _verified(follower, peer, signed_by):
+    binding = _Binding(client, follower.name)
+    for published in _verified(follower, peer, signed_by):
+        if (record := published or binding.due()) is None:
+            continue
         served.clear()
         superseded = CancelWhenSuperseded(client, follower.name, record, cancel, progress)
         try:
             fetched = peer.fetch(
-                record.versioned,
+                record.versioned if published else record.name,
                 dest,
+                signed_by=() if published else signed_by,
                 update=True,
                 seed=seed,
                 progress=superseded,
@@ -109,27 +119,86 @@ def follow(
                 cancel=superseded,
                 on_withdrawn=partial(_withdrawn, served, record.content, on_withdrawn),
             )
-        except (BadRequest, LocalError, NotTrusted):
-            raise
         except P2PError as error:
+            is_final = isinstance(error, BadRequest | LocalError | NotTrusted)
+            if is_final and (published or not _is_of_origin(error)):
+                raise
             if cancel is not None and cancel.is_set():
                 return
             if superseded.is_set():
                 follower.look_again()
-            elif on_failed is not None:
-                on_failed(record, error)
+            else:
+                binding.failed()
+                if on_failed is not None:
+                    on_failed(record, error)
             continue
         _remove_given_up(fetched)
         served.append(record.content)
+        if not published:
+            record = binding.read(record, fetched)
+            if follower.is_fetched(record.content):
+                continue
         follower.fetched(record)
         on_version(record)
         yield fetched
 
 
-def _verified(follower: Follow, peer: Peer, signed_by: str | Sequence[str]) -> Iterator[FileRecord]:
-    """The versions that it reports, each verified. ``any`` is for the first one only."""
+class _Binding:
+    """The origin of a name that is not published. Only a peer that seeds publishes what it has
+    read, so other followers remember it."""
+
+    def __init__(self, client: TrackerClient, name: str) -> None:
+        self._client, self._name = client, name
+        self._read: tuple[str, bytes] | None = None
+        self._tried: tuple[str, bytes] | None = None
+        self._failures, self._retry_at_s = 0, 0.0
+
+    def due(self) -> FileRecord | None:
+        """A stand-in for the version to read now; None: there is none."""
+        if (state := self._state()) is None or (state.url, state.draft) == self._read:
+            return None
+        if (tried := (state.url, state.sha256)) != self._tried:
+            self._tried, self._failures = tried, 0
+        elif self._failures and time.monotonic() < self._retry_at_s:
+            return None
+        return FileRecord(self._name, 1, ContentId(bytes(32)), 0, 1, PIECE_BYTES_MIN)
+
+    def failed(self) -> None:
+        self._retry_at_s = time.monotonic() + backoff_s(self._failures, RETRY_S, ORIGIN_RETRY_MAX_S)
+        self._failures += 1
+
+    def read(self, stand_in: FileRecord, fetched: Fetched) -> FileRecord:
+        """The record of what was read."""
+        state, self._failures = self._state(), 0
+        self._read = None if state is None else (state.url, state.draft)
+        with suppress(P2PError):
+            if (record := self._client.lookup(self._name)).content == fetched.content:
+                return record
+        return replace(stand_in, content=fetched.content, size=fetched.bytes)
+
+    def _state(self) -> OriginState | None:
+        with suppress(P2PError):  # the watch reports trackers that do not answer
+            return None if "@" in self._name else self._client.origin(self._name).origin
+        return None
+
+
+def _is_of_origin(error: P2PError) -> bool:
+    """Whether the origin has failed, and not this machine."""
+    from peer.origin.files import OriginError  # only followers of an origin load it
+
+    return isinstance(error, OriginError)
+
+
+def _verified(
+    follower: Follow, peer: Peer, signed_by: str | Sequence[str]
+) -> Iterator[FileRecord | None]:
+    """The versions that it reports, each verified; None while the name is not published. ``any`` is
+    for the first version only."""
     signers = signers_of(signed_by)
-    for record in follower:
+    for record in follower.with_absences():
+        if record is None:
+            yield None
+            continue
         try:
             newest = peer.verified(record, follower.name, signers)
         except NotFound:

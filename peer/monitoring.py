@@ -19,7 +19,7 @@ from tracker_raft.http import exposition
 from tracker_raft.http.connection import HttpConnection
 from tracker_raft.http.messages import Request, Response, is_own_host, said
 from tracker_raft.http.metrics import Metric
-from tracker_raft.http.port import Handler
+from tracker_raft.http.port import DATA, Handler
 from tracker_raft.http.thread import HttpThread
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.monitoring import health
@@ -114,8 +114,7 @@ class PeerMonitoring:
         fetches: FetchCounters,
         identity: Credentials | None,
     ) -> None:
-        self.more: Handler | None = None
-        """Answers requests for other pages."""
+        self._more: Handler | None = None
         self._service = service
         self._fetches = fetches
         self._identity = identity
@@ -133,6 +132,11 @@ class PeerMonitoring:
         self.address = self._thread.address
         """With the real port."""
 
+    def add_pages(self, handle: Handler) -> None:
+        """Let ``handle`` answer requests for other pages. The port then has room for readers."""
+        self._more = handle
+        self._thread.set_limits(DATA)
+
     def _tls(self) -> ssl.SSLContext | None:
         own = self._identity
         return None if own is None else own.server(Trust.CLIENTS, Trust.TRACKERS)
@@ -149,8 +153,8 @@ class PeerMonitoring:
             case "/metrics":
                 now = PeerReadings(self._service, self._fetches, self._fetches.total())
                 return Response(200, exposition.render(METRICS, now), exposition.CONTENT_TYPE)
-        if self.more is not None:
-            return await self.more(request, connection)
+        if self._more is not None:
+            return await self._more(request, connection)
         return said(404, "nothing is here; try /metrics, /livez or /readyz")
 
     def close(self) -> None:

@@ -158,7 +158,7 @@ class Peer:
             self._close_trackers()
             raise
         self._resolver = TrackerResolver(self._trackers, signed_by)
-        sources = Sources(
+        sources = self.sources = Sources(
             self.id, meant, limits, self._trackers, location, tls, self._service, self._fetches
         )
         self._fetcher = Fetcher(self._resolver, sources, self.publish_read)
@@ -244,7 +244,7 @@ class Peer:
         """Let ``handle`` answer the requests at :attr:`http` that are for neither metrics nor
         health."""
         if self._monitoring is not None:
-            self._monitoring.more = handle
+            self._monitoring.add_pages(handle)
 
     def withdraw(self, content: bytes) -> None:
         """Stop serving a content."""
@@ -352,13 +352,15 @@ class Peer:
         deadline_s: float | None = None,
         timeout_s: float | None = None,
         on_close: Callable[[], object] | None = None,
+        on_demand: bool = False,
     ) -> BinaryIO:
         """Open a content as a seekable file object. Pieces that are read first are fetched first.
 
         ``path``: a file of a directory. ``signed_by`` as in :meth:`fetch`. ``deadline_s`` limits
         the time until the file is open; ``stall_timeout_s`` also applies to its reads. ``on_close``
         is called when the file is closed. Until then the fetched data is in the directory for
-        temporary files. This method and the reads raise what :meth:`fetch` raises.
+        temporary files. ``on_demand``: fetch only the pieces that are read, and some ahead of
+        sequential reads. This method and the reads raise what :meth:`fetch` raises.
         """
         include = (f"/{glob.escape(path)}",) if path else ()
         request = FetchRequest(
@@ -367,7 +369,7 @@ class Peer:
             signed_by=signed_by,
             stall_timeout_s=timeout_s if stall_timeout_s is None else stall_timeout_s,
         )
-        return self._fetcher.open(request, path, on_close)
+        return self._fetcher.open(request, path, on_close, on_demand=on_demand)
 
     def list_files(
         self,
@@ -390,6 +392,7 @@ class Peer:
         place: Callable[[bytes], os.PathLike[str]],
         *,
         cancel: threading.Event | None = None,
+        on_start: Callable[[Download], None] | None = None,
         on_manifest: Callable[[Manifest], object] | None = None,
     ) -> Read | None:
         """Read a name that is bound to an origin, together with other peers, for an agent.
@@ -398,7 +401,7 @@ class Peer:
         the result by :meth:`publish_read`. None: the name has no origin, or is published by now.
         """
         options = DownloadOptions(on_manifest=on_manifest)
-        request = FetchRequest(name, options, seed=True, cancel=cancel)
+        request = FetchRequest(name, options, seed=True, cancel=cancel, on_start=on_start)
         return self._fetcher.read_origin(request, place)
 
     def publish_read(

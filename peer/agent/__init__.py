@@ -10,8 +10,12 @@ In the order to read it:
 * :mod:`fetches`: one fetch for each content, however many ask
 * :mod:`placed`: what must stay and what comes next. Pure
 * :mod:`placements`: follows the placements, and reports to the trackers
-* :mod:`bound`: reads what is placed here and still at its origin
-* :mod:`files`: reads a file that is stored, or on its way
+* :mod:`bound`: reads what is still at its origin
+* :mod:`opening`: opens a file for a response: one that is stored or on its way (:mod:`files`),
+  fetched alone (:mod:`single_files`), or at its origin (:mod:`bound_file`)
+* :mod:`pieces`: hashes what is read, in limited memory
+* :mod:`grace`: keeps a fetch going between two requests
+* :mod:`responses`: runs handlers in threads, and streams files with ranges and conditions
 * :mod:`interface`: what other programs of the host can ask, over HTTP; :mod:`references` decodes
   their paths
 * :mod:`ownership`: one agent for each store, and one socket

@@ -18,7 +18,7 @@ import logging
 import socket
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from typing import Final, Protocol, Self
+from typing import Protocol, Self
 
 from peer.agent.bound import BoundNames
 from peer.agent.fetches import Fetches
@@ -29,11 +29,8 @@ from peer.announce.trackers import FileRegistry
 from peer.boundary import BOUNDARY
 from peer.content_store import ContentStore, Upkeep
 from peer.node import Peer
-from tracker_raft.http.port import PortLimits
+from tracker_raft.http.port import DATA
 from tracker_raft.http.thread import HttpThread
-
-LOCAL: Final = PortLimits(connections_max=1024, pending_max=1024, turn_every_s=0.0)
-"""Programs of the same user. They delay nobody else, and may read small parts of files."""
 
 _log = logging.getLogger(__name__)
 
@@ -68,14 +65,15 @@ class HostAgent:
             upkeep = Upkeep(store)
             ends.callback(upkeep.close)
             fetches = Fetches(store, peer, trackers, self._serving, on_event)
-            self._interface = interface = Interface(peer, store, fetches, trackers)
+            bound = BoundNames(store, peer, on_event)
+            self._interface = interface = Interface(peer, store, fetches, trackers, bound)
+            self.responder, self.files = interface.responder, interface.files
             ends.callback(interface.close)
+            ends.callback(bound.close)
             ends.callback(fetches.close)
-            port = HttpThread(listener, interface.answer, BOUNDARY, limits=LOCAL)
+            port = HttpThread(listener, interface.answer, BOUNDARY, limits=DATA)
             ends.callback(port.close)
             peer.add_pages(interface.answer_web)
-            bound = BoundNames(store, peer, on_event)
-            ends.callback(bound.close)
             self._placements = Placements(peer, store, fetches, trackers, labels or {}, bound)
             ends.callback(self._placements.close)
             self._serving.on_gone = self._placements.changed

@@ -5,14 +5,19 @@ from __future__ import annotations
 import logging
 import os
 import threading
+from functools import partial
 from typing import Final, NamedTuple
 
 from peer.agent.fetches import ContentFetch, Fetches
+from peer.agent.grace import Grace
+from peer.agent.pieces import PieceReader
+from peer.agent.responses import OpenedFile
+from peer.content.pieces import HASH_BYTES
 from peer.content_store import ContentStore
-from peer.content_store.checked_file import HEALS_MAX, DamagedFile, LastPiece, PublishedFile
+from peer.content_store.checked_file import HEALS_MAX, DamagedFile, PublishedFile
 from peer.download.arriving import ArrivingFile, file_number
 from peer.download.downloader import Download
-from peer.node import Peer
+from peer.storage.open_files import fill
 from peer.storage.scan import Scanned, SourceFile
 from tracker_raft.errors import LocalError, NotFound, P2PError
 
@@ -103,38 +108,41 @@ def _open(source: SourceFile) -> int | None:
     return fd
 
 
-class SingleFile:
-    """A file of a directory that is not in the store. It is fetched alone, and not kept: who reads
-    one file does not want to wait for the others, nor lose other contents for them."""
+class _StoredFile(NamedTuple):
+    """The :class:`~peer.agent.pieces.Pieces` of an open file of the store."""
 
-    def __init__(self, peer: Peer, content: bytes, path: str) -> None:
-        """Raises what :meth:`Peer.open` raises."""
-        self._file = peer.open(content.hex(), path)
-        self._lock = threading.Lock()
-        self.size = self._file.seek(0, os.SEEK_END)
+    fd: int
+    file: PublishedFile
 
-    def read(self, position: int, count: int) -> bytes:
-        with self._lock:
-            self._file.seek(position)
-            return self._file.read(count)
+    def fill(self, view: memoryview, position: int) -> None:
+        try:
+            fill(self.fd, view, position)
+        except (OSError, LocalError) as error:
+            raise self.changed() from error
 
-    def close(self) -> None:
-        with self._lock:
-            self._file.close()
+    def hash_at(self, position: int) -> bytes:
+        start = position // self.file.piece_bytes * HASH_BYTES
+        return self.file.entry.hashes[start : start + HASH_BYTES]
+
+    def changed(self) -> DamagedFile:
+        return DamagedFile(self.file)
 
 
-class ContentFile:
+class ContentFile(OpenedFile):
     """One file, until :meth:`close`. Any thread.
 
     What is not in the store is fetched, and reads wait for their pieces, which come first. The
     same goes for a file that turns out to be damaged.
     """
 
-    def __init__(self, stored: StoredFiles, fetches: Fetches, content: bytes, path: str) -> None:
+    def __init__(
+        self, stored: StoredFiles, fetches: Fetches, grace: Grace, content: bytes, path: str
+    ) -> None:
         """Waits for the manifest. Raises :class:`~tracker_raft.errors.NotFound` if the content has
         no file ``path``, and what a fetch raises."""
         self._stored = stored
         self._fetches = fetches
+        self._grace = grace
         self._content = content
         self._path = path
         self._fd = -1
@@ -148,10 +156,11 @@ class ContentFile:
         try:
             self._find()
         except BaseException:
-            self.close()
+            self.leave(complete=False)
+            self._close_file()
             raise
         self.size = self._file.entry.size
-        self._pieces = LastPiece(self._file, self._read_piece)
+        self._pieces = PieceReader(self.size, self._file.piece_bytes)
 
     def _find(self) -> None:
         """Open the file in the store, or have it fetched."""
@@ -201,47 +210,48 @@ class ContentFile:
         if not self._open():
             raise LocalError("the content was removed as soon as it was here")
 
-    def read(self, position: int, count: int) -> bytes:
-        """Up to ``count`` bytes; none at the end. Raises what a fetch raises, and
-        :class:`DamagedFile`."""
+    def read(self, position: int, count: int) -> memoryview:
+        """Raises what a fetch raises, and :class:`DamagedFile`."""
         with self._lock:
-            return bytes(self._pieces.read(position, count))
+            for _ in range(HEALS_MAX):
+                try:
+                    return self._read_once(position, count)
+                except DamagedFile as damage:
+                    self._heal(damage)
+            return self._read_once(position, count)
 
-    def _read_piece(self, offset: int) -> memoryview:
-        for _ in range(HEALS_MAX):
-            try:
-                return self._read_once(offset)
-            except DamagedFile as damage:
-                _log.warning("content %s: %s; fetching it again", self._content.hex()[:16], damage)
-                self._close_file()
-                if (fetch := self._fetch) is not None:
-                    fetch.done.result()  # it counts on that file, so another one must follow
-                self._stored.reject(self._content, self._file)
-                self._find()
-        return self._read_once(offset)
+    def _heal(self, damage: DamagedFile) -> None:
+        if self._left:
+            raise LocalError("the file is closed")
+        _log.warning("content %s: %s; fetching it again", self._content.hex()[:16], damage)
+        self._close_file()
+        if (fetch := self._fetch) is not None:
+            fetch.done.result()  # it counts on that file, so another one must follow
+        self._stored.reject(self._content, self._file)
+        self._find()
 
-    def _read_once(self, offset: int) -> memoryview:
+    def _read_once(self, position: int, count: int) -> memoryview:
         if self._arriving is not None:
-            piece = memoryview(bytearray(self._file.length(offset)))
             try:
-                return piece[: self._arriving.read_into(piece, offset)]  # it hashes the piece
+                self._arriving.wait_for(position, stopped=lambda: self._left)
+                return self._pieces.read(self._arriving, position, count)
             except P2PError:
                 self._wait_for_store()  # raises the reason, unless the file is there by now
-        return self._file.read(self._fd, offset)
+        return self._pieces.read(_StoredFile(self._fd, self._file), position, count)
 
-    def leave(self) -> None:
-        """Want the content no more. Unless others do, a read that waits ends soon. Idempotent, and
-        waits for nothing."""
+    def leave(self, complete: bool) -> None:
+        """Idempotent. After a complete response the fetch goes on for the next request."""
         with self._joining:
             fetch, self._fetch, self._left = self._fetch, None, True
         if fetch is not None:
-            self._fetches.leave(fetch)
+            self._grace.end(partial(self._fetches.leave, fetch), later=complete)
 
     def close(self) -> None:
         """Idempotent. Waits for a read."""
-        self.leave()
+        self.leave(complete=False)
         with self._lock:
             self._close_file()
+            self._pieces.close()
 
     def _close_file(self) -> None:
         if self._fd >= 0:
@@ -250,6 +260,3 @@ class ContentFile:
 
     def __repr__(self) -> str:
         return f"<ContentFile {self._path!r} of {self._content.hex()[:8]}>"
-
-
-OpenedFile = ContentFile | SingleFile

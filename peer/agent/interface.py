@@ -13,7 +13,8 @@ path                             answers with
 ===============================  =================================================================
 
 A reference is a name, ``NAME@TAG``, ``NAME@vN`` or a content id. Names are looked up with the
-rights of the agent. A program that looked up a name itself asks for the content id.
+rights of the agent. A program that looked up a name itself asks for the content id. A name that is
+bound to an origin is read there.
 """
 
 from __future__ import annotations
@@ -23,32 +24,29 @@ import json
 import mimetypes
 import os
 from collections.abc import AsyncGenerator, Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from peer.agent.fetches import ContentFetch, Fetches
-from peer.agent.files import ContentFile, OpenedFile, SingleFile, StoredFiles
+from peer.agent.bound import BoundNames, BoundRead
+from peer.agent.fetches import Fetches
+from peer.agent.opening import Files
 from peer.agent.references import divisions
+from peer.agent.responses import BYTES, Responder, Unread, unmet
 from peer.agent_client import events
 from peer.announce.trackers import FileRegistry
-from peer.content.manifest import Manifest
+from peer.content.manifest import Kind, Manifest
 from peer.content_store import ContentStore
 from peer.download.arriving import file_number
 from peer.node import Peer
-from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError, Refused
-from tracker_raft.http.conditions import Outcome, evaluate
+from peer.origin.fetching import Read
+from peer.origin.interfaces import OriginTrackers
+from peer.progress import Progress
+from tracker_raft.errors import BadRequest, NotFound, P2PError, Unavailable, Unsupported
 from tracker_raft.http.connection import HttpConnection
-from tracker_raft.http.messages import (
-    EVENTS,
-    JSON,
-    Request,
-    Response,
-    part_of,
-    said,
-)
+from tracker_raft.http.messages import EVENTS, JSON, Request, Response, said
 from tracker_raft.http.streams import event
 from tracker_raft.net.local_users import is_own_user
 from tracker_raft.protocol.commands import parse_content_hex
@@ -58,66 +56,65 @@ T = TypeVar("T")
 
 REPORT_S: Final = 0.2
 """Between two events of a fetch."""
-READERS_MAX: Final = 256
-"""Threads that read files, or wait for their pieces."""
-PART_BYTES: Final = 256 * 1024
 OWN_SITES: Final = ("", "none", "same-origin")
 """What a browser says if no page of others has caused a request."""
-_STATUS: Final = ((NotFound, 404), (Forbidden, 403), (BadRequest, 400), (Refused, 409))
 
 
 class Interface:
-    """Answers requests. All methods are for the event loops of HTTP ports."""
+    """Answers requests. The coroutines are for the event loops of HTTP ports."""
 
     def __init__(
-        self, peer: Peer, store: ContentStore, fetches: Fetches, trackers: FileRegistry
+        self,
+        peer: Peer,
+        store: ContentStore,
+        fetches: Fetches,
+        trackers: FileRegistry,
+        bound: BoundNames,
     ) -> None:
         self._peer = peer
         self._store = store
-        self._stored = StoredFiles(store)
         self._fetches = fetches
         self._trackers = trackers
-        self._readers = ThreadPoolExecutor(READERS_MAX, thread_name_prefix="agent-read")
+        self._bound = bound
+        self.files = Files(peer, store, fetches, bound)
+        self.responder = Responder()
+        self.answer = self.responder.handler(self._answer)
+        """For a socket that only this user can open."""
 
     def removed(self, content: bytes) -> None:
         """A content is no longer in the store. Any thread."""
-        self._stored.forget(content)
+        self.files.stored.forget(content)
 
     def close(self) -> None:
         """After the ports and all fetches have ended."""
-        self._readers.shutdown()
+        self.files.close()
+        self.responder.close()
 
     async def answer_web(self, request: Request, connection: HttpConnection) -> Response:
-        """As :meth:`answer`, at a port that all users and all web pages of this host reach."""
-        if not is_own_user(connection.place.source):
+        """As :attr:`answer`, at a port that all users and all web pages of this host reach."""
+        if not is_own_user(request.source):
             return said(403, "this is only for programs of the user who runs the agent")
         if request.site not in OWN_SITES:
             return said(403, "a page of another site asks for this; open the address itself")
         return await self.answer(request, connection)
 
-    async def answer(self, request: Request, connection: HttpConnection) -> Response:
-        """For a socket that only this user can open."""
-        _, page, *rest = request.path.split("/", 2)
-        try:
-            match page, *rest:
-                case ["agent"]:
-                    return _json(await self._run(self._about))
-                case ["contents"]:
-                    return _json(await self._run(self._contents))
-                case ["fetch", reference]:
-                    return await self._run(partial(self._fetch, reference, request))
-                case ["stored", reference]:
-                    return _json(await self._run(partial(self._stored_file, reference)))
-                case ["content", reference]:
-                    return await self._run(partial(self._content, reference, request))
-        except P2PError as error:
-            found = (status for kind, status in _STATUS if isinstance(error, kind))
-            return said(next(found, 503), error.message)
-        return said(404, "nothing is here; try /contents, or /content/NAME")
-
-    async def _run(self, work: Callable[[], T]) -> T:
+    def _answer(self, request: Request) -> Response:
         """In a thread, because the store reads the disk and a look-up asks the trackers."""
-        return await asyncio.get_running_loop().run_in_executor(self._readers, work)
+        if request.method == "POST":
+            return said(405, "only GET and HEAD are served; nothing was done", Allow="GET, HEAD")
+        _, page, *rest = request.path.split("/", 2)
+        match page, *rest:
+            case ["agent"]:
+                return _json(self._about())
+            case ["contents"]:
+                return _json(self._contents())
+            case ["fetch", reference]:
+                return self._fetch(reference, request)
+            case ["stored", reference]:
+                return _json(self._stored_file(reference))
+            case ["content", reference]:
+                return self._content(reference, request)
+        return said(404, "nothing is here; try /contents, or /content/NAME")
 
     # -- about the agent --------------------------------------------------------------------------
 
@@ -161,7 +158,13 @@ class Interface:
     # -- fetching ---------------------------------------------------------------------------------
 
     def _fetch(self, reference: str, request: Request) -> Response:
-        content = parse_content_hex(reference) or self._look_up(reference)
+        try:
+            content = parse_content_hex(reference) or self._look_up(reference)
+        except NotFound:
+            if (draft := self._draft_of(reference)) is None:
+                content = self._look_up(reference)  # it may be published by now
+            elif not (content := self._bound.content_of(reference, draft) or b""):
+                return self._fetch_bound(reference)
         if self._store.find(content) is not None:
             done = {"event": events.DONE, "content": content.hex(), **self._place()}
             return Response(200, _event(done), EVENTS)
@@ -169,7 +172,25 @@ class Interface:
         name = request.query.get("name", [reference])[0]
         fetch = self._fetches.join(content, "" if parse_content_hex(name) else name)
         leave = partial(self._fetches.leave, fetch)
-        return Response(200, kind=EVENTS, parts=self._events(fetch), end=leave)
+        parts = self._events(fetch.done, lambda: fetch.moment, events.of_fetched)
+        return Response(200, kind=EVENTS, parts=parts, end=leave)
+
+    def _fetch_bound(self, name: str) -> Response:
+        def last(read: Read | None) -> dict[str, Any]:
+            if read is None:
+                return events.of_failure(Unavailable(f"{name} has changed meanwhile; ask again"))
+            return events.of_fetched(read.fetched)
+
+        read = self._bound.join(name)
+        parts = self._events(read.done, partial(_progress_of, read), last)
+        return Response(200, kind=EVENTS, parts=parts, end=partial(self._bound.leave, read))
+
+    def _draft_of(self, name: str) -> bytes | None:
+        """None unless ``name`` is bound to an origin; empty until a peer has listed its files."""
+        if "@" not in name and isinstance(self._trackers, OriginTrackers):
+            with suppress(NotFound, BadRequest, Unsupported):
+                return self._trackers.origin(name).origin.draft
+        return None
 
     def _look_up(self, name: str) -> bytes:
         """Raises also :class:`~tracker_raft.errors.NotTrusted`, as for any fetch of this user."""
@@ -185,31 +206,33 @@ class Interface:
         if any(trackers) and own and own.isdisjoint(trackers):
             raise NotFound("this agent belongs to another cluster")
 
-    async def _events(self, fetch: ContentFetch) -> AsyncGenerator[bytes, None]:
+    async def _events(
+        self, done: Future[T], moment: Callable[[], Progress], last: Callable[[T], dict[str, Any]]
+    ) -> AsyncGenerator[bytes, None]:
         ended, loop = asyncio.Event(), asyncio.get_running_loop()
 
         def wake(_: object) -> None:
             with suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(ended.set)
 
-        fetch.done.add_done_callback(wake)
+        done.add_done_callback(wake)
         while not ended.is_set():
-            yield _event(events.of_progress(fetch.moment))
+            yield _event(events.of_progress(moment()))
             with suppress(TimeoutError):
                 await asyncio.wait_for(ended.wait(), REPORT_S)
-        error = fetch.done.exception()
+        error = done.exception()
         if isinstance(error, P2PError):
             yield _event(events.of_failure(error))
         else:
-            done = events.of_fetched(fetch.done.result())
-            del done["path"]  # of the fetch; its files have moved into the store
-            yield _event({**done, **self._place()})
+            result = last(done.result())
+            result.pop("path", None)  # of the fetch; its files have moved into the store
+            yield _event({**result, **self._place()})
 
     # -- files ------------------------------------------------------------------------------------
 
     def _stored_file(self, reference: str) -> dict[str, Any]:
         content, path = self._find(reference)
-        if (found := self._stored.open(content, path)) is None:
+        if (found := self.files.stored.open(content, path)) is None:
             raise NotFound("it is not in the store")
         fd, source, file = found
         os.close(fd)
@@ -222,56 +245,51 @@ class Interface:
         }
 
     def _content(self, reference: str, request: Request) -> Response:
-        content, path = self._find(reference)
-        tag = f'"{content.hex()}"'
-        outcome = evaluate(request.conditions, tag)
-        if outcome in (Outcome.FAILED, Outcome.NOT_MODIFIED):
-            if path and not self._stored.has_file(content, path):
-                file_number(self._list_files(content), path)  # 404 comes first
-            if outcome is Outcome.FAILED:
-                return said(412, "it has another ETag than If-Match names", ETag=tag)
-            return Response(304, headers=(("ETag", tag),))
+        found = None
         try:
-            file = self._open(content, path, only_here="here" in request.query)
+            return self._published(*(found := self._find(reference)), request)
+        except NotFound:
+            for name, path in divisions(reference):
+                if parse_content_hex(name) or (found and len(path) >= len(found[1])):
+                    break  # the longest name is meant, and that is published
+                if (response := self._at_origin(name, path, request)) is not None:
+                    return response
+            if found == (now := self._find(reference)):
+                raise
+        return self._published(*now, request)  # it was published meanwhile
+
+    def _published(self, content: bytes, path: str, request: Request) -> Response:
+        tag, files = f'"{content.hex()}"', self.files
+        if (response := unmet(request, tag)) is not None:
+            if path and not files.stored.has_file(content, path):
+                file_number(files.manifest(content), path)  # 404 comes first
+            return response
+        if not files.is_here(content):
+            if "here" in request.query:  # the caller would rather fetch a part by itself
+                raise NotFound("the content is not here")
+            manifest = files.manifest(content)
+            if request.method == "HEAD" and (path or manifest.kind is Kind.FILE):
+                size = manifest.files[file_number(manifest, path)].size
+                return self.responder.file(request, Unread(size), tag=tag, kind=_kind_of(path))
+        try:
+            file = files.open(content, path)
         except NotFound:
             if path:
                 raise
-            return replace(_json(_listed(self._list_files(content))), headers=(("ETag", tag),))
-        try:
-            part = part_of(request.range, file.size) if outcome is Outcome.PROCEED else None
-        except BadRequest as error:
-            file.close()
-            return said(416, error.message, Content_Range=f"bytes */{file.size}")
-        start, end = part or (0, file.size)
-        headers = [("Accept-Ranges", "bytes"), ("ETag", tag)]
-        if part is not None:
-            headers.append(("Content-Range", f"bytes {start}-{end - 1}/{file.size}"))
-        return Response(
-            200 if part is None else 206,
-            kind=_kind_of(path),
-            headers=tuple(headers),
-            parts=self._parts(file, start, end),
-            length=end - start,
-            end=partial(self._release, file),
-        )
+            return _listed(files.manifest(content), tag)
+        return self.responder.file(request, file, tag=tag, kind=_kind_of(path))
 
-    def _release(self, file: OpenedFile) -> None:
-        """Its reader has gone. All threads may be waiting for pieces, so they are freed first."""
-        if isinstance(file, ContentFile):
-            file.leave()
-        self._readers.submit(file.close)
-
-    def _open(self, content: bytes, path: str, *, only_here: bool) -> OpenedFile:
-        """``only_here``: the caller would rather fetch a single file by itself."""
-        if not path or self._fetches.is_running(content) or self._stored.has(content):
-            return ContentFile(self._stored, self._fetches, content, path)
-        if only_here:
-            raise NotFound("the content is not here")
-        return SingleFile(self._peer, content, path)
-
-    def _list_files(self, content: bytes) -> Manifest:
-        stored = self._store.find(content)
-        return self._peer.list_files(content.hex()) if stored is None else stored.manifest
+    def _at_origin(self, name: str, path: str, request: Request) -> Response | None:
+        """None: the name is not bound, or is published by now."""
+        if (draft := self._draft_of(name)) is None:
+            return None
+        if (content := self._bound.content_of(name, draft)) is not None:
+            return self._published(content, path, request)
+        if not path and (directory := self.files.bound_directory(name)) is not None:
+            return _listed(directory)
+        if (file := self.files.open_bound(name, path)) is None:
+            return None
+        return self.responder.file(request, file, tag=f'"{file.draft.hex()}"', kind=_kind_of(path))
 
     def _find(self, reference: str) -> tuple[bytes, str]:
         """The content and the file that are meant. Raises :class:`NotFound`."""
@@ -282,17 +300,17 @@ class Interface:
                 return self._look_up(name), path
         raise NotFound(f"nothing is published as {reference[:200]!a}, nor as a part of it")
 
-    async def _parts(self, file: OpenedFile, start: int, end: int) -> AsyncGenerator[bytes, None]:
-        while start < end:
-            part = await self._run(partial(file.read, start, min(PART_BYTES, end - start)))
-            if not part:
-                return  # the length tells that it is not all
-            start += len(part)
-            yield part
+
+def _listed(manifest: Manifest, tag: str = "") -> Response:
+    files = [{"path": file.path, "size": file.size} for file in manifest.files]
+    return replace(_json(files), headers=(("ETag", tag),) if tag else ())
 
 
-def _listed(manifest: Manifest) -> list[dict[str, Any]]:
-    return [{"path": file.path, "size": file.size} for file in manifest.files]
+def _progress_of(read: BoundRead) -> Progress:
+    if read.download is None:
+        return Progress(0, 0, 0, 0.0)
+    now = read.download.snapshot()
+    return Progress(now["bytes_done"], now["bytes_total"], len(now["peers"]), 0.0)
 
 
 def _json(value: Any) -> Response:
@@ -311,4 +329,4 @@ def _kind_of(path: str) -> str:
     """What a file is. Never a page: it would run in a browser as if the agent had made it."""
     kind = mimetypes.guess_type(path)[0] or ""
     plain = kind.startswith(("image/", "audio/", "video/")) and "svg" not in kind
-    return kind if plain or kind == JSON else "application/octet-stream"
+    return kind if plain or kind == JSON else BYTES

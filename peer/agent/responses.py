@@ -39,13 +39,16 @@ class OpenedFile(Protocol):
     def confirm(self) -> None:
         """Called before the last part of a response is sent. It may wait, and raise as
         :meth:`read` does."""
+        return
 
     def leave(self, complete: bool) -> None:
         """The response has ended; ``complete``: with its last byte. Make a waiting read end soon.
         Called in the event loop, so it waits for nothing."""
+        return
 
     def close(self) -> None:
         """Called last. A read may still be running in another thread."""
+        return
 
 
 class Unread(OpenedFile):

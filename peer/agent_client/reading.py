@@ -28,11 +28,13 @@ def open_through(
     path: str,
     direct: Callable[[], SeekableFile],
     on_close: Callable[[], object] | None = None,
+    *,
+    on_demand: bool = False,
 ) -> BinaryIO:
     """The file ``path`` of a content. ``direct`` opens it without the agent.
 
     If the store of the agent has it, it is read there: it can be mapped, and stays readable when
-    the store removes it.
+    the store removes it. ``on_demand``: the agent is not made to fetch the whole content.
     """
     try:
         stored = StoredFileReader(agent, content, path)
@@ -46,7 +48,7 @@ def open_through(
             on_close()  # the file needs nothing more
         return io.BufferedReader(stored)
     try:
-        return buffered(AgentFile(agent, content, path, direct), on_close)
+        return buffered(AgentFile(agent, content, path, direct, on_demand), on_close)
     except AgentFailed as error:
         _log.info("reading without the agent: %s", error)
         return buffered(direct(), on_close)
@@ -60,14 +62,21 @@ class AgentFile(SeekableFile):
     """
 
     def __init__(
-        self, agent: LocalAgent, content: bytes, path: str, direct: Callable[[], SeekableFile]
+        self,
+        agent: LocalAgent,
+        content: bytes,
+        path: str,
+        direct: Callable[[], SeekableFile],
+        on_demand: bool = False,
     ) -> None:
         """Raises :class:`AgentFailed` if the agent cannot fetch it."""
         super().__init__()
         self._agent = agent
         self._place = f"/content/{content.hex()}"
-        if path:  # if the agent has nothing of the directory, this process fetches the file alone
-            self._place += f"/{quote(path)}?here=1"
+        if path:
+            self._place += f"/{quote(path)}"
+        if path or on_demand:  # if the agent has nothing of it, this process fetches what it needs
+            self._place += "?here=1"
         self._tag = f'"{content.hex()}"'
         self._direct = direct
         self._own: SeekableFile | None = None

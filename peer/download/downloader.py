@@ -260,6 +260,12 @@ class Download:
             self.swarm.prefer(first, count)
             self.wake()
 
+    def request(self, first: int, count: int) -> None:
+        """Fetch these pieces, which the source has withheld. Any thread."""
+        with self.changed:
+            self._peers.end_rests()
+            self.learned(first, count)
+
     def counts(self) -> DownloadCounts:
         """What it did so far, for metrics. Any thread."""
         with self.changed:

@@ -71,11 +71,22 @@ class Follow:
         """The reported version was fetched. Without this call it is reported again."""
         self._content = record.content
 
+    def is_fetched(self, content: bytes) -> bool:
+        return content == self._content
+
     def look_again(self) -> None:
         """The reported version was abandoned for a newer one: look it up at once."""
         self._again = True
 
     def __iter__(self) -> Iterator[FileRecord]:
+        return (record for record in self._follow(polls=False) if record is not None)
+
+    def with_absences(self) -> Iterator[FileRecord | None]:
+        """Also yields None every ``retry_s`` while the name does not exist. Binding it to an origin
+        causes no notification."""
+        return self._follow(polls=True)
+
+    def _follow(self, *, polls: bool) -> Iterator[FileRecord | None]:
         while not self._cancelled():
             try:
                 # The watch begins before the first lookup, so no change is missed.
@@ -86,18 +97,19 @@ class Follow:
                     while not self._cancelled():
                         yield from self._wanted()
                         self._notify_wait()
-                        self._wait(watch)
+                        self._wait(watch, polls=polls)
             except Compacted:
                 continue  # the history is gone after a long fetch: look up again
 
     def _cancelled(self) -> bool:
         return self._cancel is not None and self._cancel.is_set()
 
-    def _wanted(self) -> Iterator[FileRecord]:
+    def _wanted(self) -> Iterator[FileRecord | None]:
         try:
             record = self._client.lookup(self.name, deadline_s=self._deadline_s)
         except NotFound:
             self._seen, self._missed = None, False
+            yield None
             return
         # Moved tags and passing time make no other version.
         self._seen = replace(record, tags=(), unseeded_ms=0)
@@ -110,15 +122,16 @@ class Follow:
             self._notified = (self._seen,)
             self._on_wait(self._seen)
 
-    def _wait(self, watch: Watch) -> None:
+    def _wait(self, watch: Watch, *, polls: bool) -> None:
         """Wait until the name changes; for a limited time if its version was not fetched."""
         if self._again:
             self._again = False
             return
         retry_at_s = time.monotonic() + self._retry_s
+        retries = self._missed or (polls and self._seen is None)
         while not self._cancelled():
             for change in watch:
                 if change.file.name == self._bare:
                     return
-            if self._missed and (self._cancel is None or time.monotonic() >= retry_at_s):
+            if retries and (self._cancel is None or time.monotonic() >= retry_at_s):
                 return

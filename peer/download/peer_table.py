@@ -132,6 +132,13 @@ class PeerTable(KnownPeers[DownloadConnection]):
             self.leave_busy(entry, now_s)
         return busy
 
+    def end_rests(self) -> None:
+        """There is work again. If all peers were left for lack of it, dial them at once."""
+        if not self.connected:
+            for entry in self:
+                if not entry.trouble:
+                    entry.retry_at_s = 0.0
+
     def is_full(self, newcomer: Entry) -> bool:
         """Whether other peers took all places before ``newcomer`` answered."""
         held = sum(

@@ -1,7 +1,7 @@
 """A content as a file object. Pieces that are read first are fetched first.
 
-The download continues in the background. Its data is in a directory of its own until the file is
-closed.
+The download continues in the background, or fetches only on demand. Its data is in a directory of
+its own until the file is closed.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
 from peer.at_exit import close_at_exit
-from peer.download.arriving import ArrivingFile
+from peer.download.arriving import ArrivingFile, Demand, ReadAhead
 from peer.storage.partial import PartialChanged
 from peer.storage.removal import remove
 from tracker_raft.errors import LocalError, P2PError
@@ -32,7 +32,7 @@ BUFFER_BYTES = 64 * 1024
 
 _log = logging.getLogger(__name__)
 
-StartDownload = Callable[[Path], "Download"]
+StartDownload = Callable[[Path, Demand | None], "Download"]
 
 
 class SeekableFile(io.RawIOBase):
@@ -107,36 +107,51 @@ class ContentReader(SeekableFile):
     and removes its data.
     """
 
-    def __init__(self, start: StartDownload, path: str, until_s: float | None = None) -> None:
+    def __init__(
+        self,
+        start: StartDownload,
+        path: str,
+        until_s: float | None = None,
+        *,
+        on_demand: bool = False,
+    ) -> None:
         """``start`` creates a download that updates a given destination. ``path``: a file of a
         tree, ``""`` for a single file. Raises what :class:`ArrivingFile` raises."""
         super().__init__()
         self._start, self._path, self._directory = start, path, _new_directory()
+        self._on_demand, self._ahead = on_demand, ReadAhead()
         self._ends.callback(lambda: remove(self._directory))
         with self._ends.pop_all() as ends:
             self._begin()
             ends.callback(self._stop)
-            self._file = ArrivingFile(self._download, path, until_s)
-            self.size = self._file.size
+            self.file = ArrivingFile(self._download, path, until_s, self._demand)
+            """Several threads may read this. :meth:`repair` replaces it."""
+            self.size = self.file.size
             self._ends = ends.pop_all()
         close_at_exit(self)
 
     def _begin(self) -> None:
-        self._download = self._start(self._directory / "content")
+        self._demand = Demand() if self._on_demand else None
+        self._download = self._start(self._directory / "content", self._demand)
         self._thread = threading.Thread(target=self._run, name="peer-open", daemon=True)
         self._thread.start()
 
     def _read(self, view: memoryview) -> int:
+        wanted = self._ahead.wanted(self._position, len(view))
         try:
-            return self._file.read_into(view, self._position)
+            return self.file.read_into(view, self._position, wanted)
         except PartialChanged as error:
-            _log.warning("%s; fetching again what is damaged", error)
+            self.repair(error)
+        return self.file.read_into(view, self._position, wanted)
+
+    def repair(self, error: PartialChanged) -> None:
+        """Start the download again. It keeps the pieces that are intact."""
+        _log.warning("%s; fetching again what is damaged", error)
         self._stop()
         if not self._directory.is_dir():  # a cleaner of temporary files has removed it
             self._directory = _new_directory()
         self._begin()
-        self._file = ArrivingFile(self._download, self._path)
-        return self._file.read_into(view, self._position)
+        self.file = ArrivingFile(self._download, self._path, None, self._demand)
 
     def _run(self) -> None:
         with suppress(P2PError):  # the reader gets it; a defect also goes to the log

@@ -94,21 +94,26 @@ class Fetcher:
                 return store.scanned() if store and store.selected.whole else None, fetched
 
     def open(
-        self, request: FetchRequest, path: str, on_close: Callable[[], object] | None
+        self,
+        request: FetchRequest,
+        path: str,
+        on_close: Callable[[], object] | None,
+        *,
+        on_demand: bool = False,
     ) -> BinaryIO:
         content, record = self._resolver.resolve(request)
         # The deadline is for opening: the download lasts as long as the file is open.
         lasting = replace(request, options=replace(request.options, until_s=None, update=True))
 
-        def start(destination: Path) -> Download:
-            return self._sources.download(lasting.resolved(content, record, destination))
+        def start(to: Path, source: PieceSource | None) -> Download:
+            return self._sources.download(lasting.resolved(content, record, to), source=source)
 
         def direct() -> ContentReader:
-            return ContentReader(start, path, request.options.until_s)
+            return ContentReader(start, path, request.options.until_s, on_demand=on_demand)
 
         if (agent := self._sources.agent()) is None:
             return buffered(direct(), on_close)
-        return open_through(agent, content, path, direct, on_close)
+        return open_through(agent, content, path, direct, on_close, on_demand=on_demand)
 
     def list_files(self, request: FetchRequest) -> Manifest:
         request = replace(request, options=replace(request.options, only_manifest=True))

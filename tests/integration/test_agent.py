@@ -22,7 +22,7 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Fetched, NoSource, Peer, Progress
-from peer.agent import fetches, interface, placements
+from peer.agent import fetches, placements, responses
 from peer.agent import placed as placed_module
 from peer.agent.ownership import listening
 from peer.agent_client.connection import LocalAgent
@@ -501,7 +501,7 @@ def test_readers_that_went_keep_nobody_waiting(
 ) -> None:
     """Broken: a killed job had many files open, and the agent answers nobody until the last piece
     of them has arrived."""
-    monkeypatch.setattr(interface, "READERS_MAX", 2)
+    monkeypatch.setattr(responses, "READERS_MAX", 2)
     made(tmp_path / "a")
     patient = dataclasses.replace(QUICK, progress_timeout_s=60.0, stall_timeout_s=60.0)
     with (
