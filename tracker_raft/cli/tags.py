@@ -18,6 +18,7 @@ from tracker_raft.system.streams import as_text
     help="""\
     Point NAME@TAG at a version of NAME: the given one, or the newest. A tag can be moved any number
     of times, and 'follow NAME@TAG' follows it. Tagged versions are never dropped for newer ones.
+    It warns if hosts would refuse the signers; see 'namespace sign'.
 
     \b
     Examples:
@@ -49,7 +50,10 @@ def tag(
         raise click.UsageError(str(error)) from None
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         version = wanted if isinstance(wanted, int) else client.lookup(reference).version
+        warning = client.tag_warning(name, tag, version)
         done = client.tag(name, tag, version, expected=expected)
+    if warning:
+        echo(f"warning: {warning}", err=True)
     if as_json:
         emit_json({**done.file.to_wire(), "tag": tag, "before": done.before})
         return

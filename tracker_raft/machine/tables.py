@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine.access.accounts import AccountTable
 from tracker_raft.machine.access.audit import AuditTrail
 from tracker_raft.machine.access.keys import AccessTable
 from tracker_raft.machine.access.namespaces import NamespaceTable
+from tracker_raft.machine.access.publishers import PublisherTable
 from tracker_raft.machine.access.role_requests import RoleRequestTable
 from tracker_raft.machine.access.rollover import RolloverTable
 from tracker_raft.machine.names.history import ChangeHistory
@@ -20,6 +23,7 @@ from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.machine.swarm.sweep import Sweep
 from tracker_raft.machine.swarm.unseeded import UnseededContents
+from tracker_raft.protocol.records import FileRecord
 
 
 class Tables:
@@ -40,8 +44,9 @@ class Tables:
         self.rollover = RolloverTable(self.access, digest)
         self.audit = AuditTrail(limits, digest)
         self.namespaces = NamespaceTable(limits, digest)
+        self.publishers = PublisherTable(digest)
         self.requests = RoleRequestTable(limits, digest)
-        sources = self.changes, self.registry, self.swarm, self.namespaces, self.access.shown
+        sources = self.changes, self.registry, self.swarm, self.namespaces, self.shown
         self.placements = PlacementTable(limits, digest, *sources)
         self.origins = OriginTable(limits, digest)
         self.placements.is_bound = self.origins.__contains__
@@ -61,5 +66,11 @@ class Tables:
             self.rollover,
             self.placements,
             self.origins,
+            self.publishers,
         )
         """In the order of a snapshot, which is part of its format, and of expiry."""
+
+    def shown(self, record: FileRecord) -> dict[str, Any]:
+        """A version as look-ups by name have it."""
+        shown, time_ms = self.access.shown(record), self.publishers.time_ms(record.name)
+        return shown | {"publishers_ms": time_ms} if time_ms else shown

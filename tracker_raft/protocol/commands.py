@@ -41,6 +41,7 @@ from tracker_raft.protocol.operation import Operation as Operation
 from tracker_raft.protocol.operation import names_written as names_written
 from tracker_raft.protocol.origins import *
 from tracker_raft.protocol.placements import *
+from tracker_raft.protocol.publishers import *
 from tracker_raft.protocol.quotas import *
 from tracker_raft.protocol.records import *
 from tracker_raft.protocol.retention import *

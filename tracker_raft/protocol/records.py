@@ -61,6 +61,8 @@ class FileRecord:
     removed, the one which version is the newest now."""
     signers: tuple[tuple[str, str], ...] = ()
     """In a look-up by name: pairs of key id and name of those who signed, as the trackers say."""
+    publishers_ms: int = 0
+    """In a look-up by name: the time of the newest list of publishers in its namespace; 0: none."""
 
     unsourced_ms = deprecated.attribute("unsourced_ms", "unseeded_ms")
 
@@ -85,6 +87,8 @@ class FileRecord:
             message["pointer"] = self.pointer
         if self.signers:
             message["signers"] = dict(self.signers)
+        if self.publishers_ms:
+            message["publishers_ms"] = self.publishers_ms
         return message
 
     @classmethod
@@ -105,6 +109,7 @@ class FileRecord:
                 _signature("signature", message.get("signature", b"")),
                 _signature("pointer", message.get("pointer", b"")),
                 _signers(message.get("signers", {})),
+                check_int("publishers_ms", message.get("publishers_ms", 0), 0, INTEGER_MAX),
             )
         except KeyError as error:
             raise BadRequest(f"file record lacks {error}") from None

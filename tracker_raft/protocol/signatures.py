@@ -1,10 +1,11 @@
 """Signatures of publishers: what they state, and their bytes. Pure.
 
 A signature has the key that made it, so the record of a file is enough to verify it. The trackers
-store signatures and do not verify them. There are two statements:
+store signatures and do not verify them. There are three statements:
 
 * a *publication*: this version of a name has this content;
-* a *pointer*: a tag refers to this version; with an empty tag, this version is the newest one.
+* a *pointer*: a tag refers to this version; with an empty tag, this version is the newest one;
+* a *list of publishers* of a namespace (:mod:`~tracker_raft.protocol.publishers`).
 
 A statement is the msgpack of an array, with the shortest form of each value. It begins with its
 kind, so that it cannot be taken for one of another kind. What is signed (Ed25519) is its hash.
@@ -31,6 +32,7 @@ SIGNED: Final = b"p2p-cluster signed 1\0"
 """Precedes the hashes in what is signed."""
 PUBLICATION: Final = "p2p-cluster publication 1"
 POINTER: Final = "p2p-cluster pointer 1"
+PUBLISHERS: Final = "p2p-cluster publishers 1"
 TIMED_FIELDS: Final = ("signature", "pointer", "signer")
 """Fields of operations that begin with the time of a signature."""
 SIGNED_FIELDS: Final = (*TIMED_FIELDS, "signatures", "versions")
@@ -111,6 +113,10 @@ class Signature(NamedTuple):
         """The statement that ``name@tag`` refers to this version. Without a tag: that this version
         is the newest one."""
         return self._statement(POINTER, name, tag)
+
+    def publishers(self, namespace: str, keys: bytes) -> bytes:
+        """The statement that this version of the list of ``namespace`` has these ``keys``."""
+        return self._statement(PUBLISHERS, namespace, keys)
 
     def _statement(self, kind: str, *fields: str | bytes | int) -> bytes:
         data: bytes = msgpack.packb((kind, self.cluster, self.time_ms, self.version, *fields))

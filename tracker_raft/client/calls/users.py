@@ -13,6 +13,7 @@ from tracker_raft.client.calls.access import AccessCalls
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.namespaces import NamespaceCalls
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
+from tracker_raft.client.calls.publishers import PublisherCalls
 from tracker_raft.client.results import KeyState, NamespaceState, Quota, QuotaUse, UserState
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import commands
@@ -21,7 +22,7 @@ from tracker_raft.protocol.commands import AccessRole, parse_content_hex
 from tracker_raft.protocol.quotas import KINDS
 
 
-class UserCalls(AccessCalls, NamespaceCalls):
+class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for users."""
 
     def users(self, *, deadline_s: float | None = None) -> tuple[UserState, ...]:

@@ -9,6 +9,9 @@ Rules
 * What was signed once must stay signed.
 * The trackers have the keys of the authorities. So neither a certificate nor a role in a namespace
   proves that a signer may publish, and neither can replace a remembered one.
+* A pinned list of publishers (:mod:`~client.trust.delegation`) *governs* a name if somebody vouches
+  for it who is believed for that name, or if the name is new. Then its keys are believed, those
+  that it removed are not, and no other signer is believed for being the first.
 * A key that signs for another cluster is another signer. Names have such signatures after a backup
   was restored.
 """
@@ -16,9 +19,10 @@ Rules
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
+from tracker_raft.client.trust.delegation import Pinned
 from tracker_raft.errors import BadRequest, NotTrusted
 from tracker_raft.protocol.commands import FileRecord, brief, namespace_of, split_reference
 from tracker_raft.protocol.signatures import Signature
@@ -94,18 +98,32 @@ def signed_in(record: FileRecord, asked: str) -> list[Signed]:
     return found
 
 
+def keys_of(signed_by: Sequence[str], known: Sequence[Known]) -> list[str]:
+    """The ids, or their beginnings, that ``signed_by`` demands. Raises :class:`BadRequest`."""
+    return [] if ANYBODY in signed_by else [_key_of(who, known) for who in signed_by]
+
+
+def believes(name: str, known: Sequence[Known]) -> Callable[[str], bool]:
+    """Whether a signer is believed for ``name``. Everybody is, while nobody is known."""
+    believed = [one for one in known if one.name in (name, f"{namespace_of(name)}/")]
+    return lambda signer: not believed or _is_known(signer, believed)
+
+
 def judge(
     record: FileRecord,
     asked: str,
     found: Sequence[Known],
     known: Sequence[Known],
     signed_by: Sequence[str] = (),
+    pinned: Pinned | None = None,
+    offered: Pinned | None = None,
 ) -> Sequence[Known]:
     """Whether to believe ``record``, the answer to a look-up of ``asked``.
 
     ``found``: its valid signatures. ``known``: what this user remembers of this cluster.
     ``signed_by``: keys or names of people, to believe only these and to accept them for the
-    namespace; or :data:`ANYBODY`, to believe whoever it is.
+    namespace; or :data:`ANYBODY`, to believe whoever it is. ``pinned``: the list of publishers that
+    this user follows. ``offered``: that of the trackers, for the advice in a refusal.
 
     Returns what to remember from now on. Raises :class:`NotTrusted`, and :class:`BadRequest` for
     the name of somebody who is not known.
@@ -113,34 +131,62 @@ def judge(
     name, wanted = split_reference(asked)
     if ANYBODY in signed_by:
         known = [one._replace(time_ms=0) if one.name == name else one for one in known]
-        signed_by = ()
-    keys = [_key_of(who, known) for who in signed_by]
+        signed_by, pinned = (), None
+    keys = keys_of(signed_by, known)
     space = f"{namespace_of(name)}/"
     here = [one for one in known if one.name == name and one.time_ms]
     believed = [one for one in known if one.name in (name, space)]
+    if pinned is not None and not _governs(pinned, keys, believed if here else ()):
+        pinned = None
     for one in found:
+        verdict = None if pinned is None else pinned.verdict(one.signer, one.time_ms)
+        if verdict:
+            continue
+        is_given = any(map(one.signer.startswith, keys))
+        is_believed = is_given if keys else _is_known(one.signer, believed)
+        if pinned is not None and (verdict is False or not is_believed):
+            raise _unlisted(one, pinned, offered)
         # A tag and its version can have two signers. An option for one of them refuses the other.
         others = [other for other in found if _is_known(other.signer, believed)]
-        if keys and not any(map(one.signer.startswith, keys)):
+        if keys and not is_given:
             expected = " or ".join(signed_by)
             others += [other for other in found if any(map(other.signer.startswith, keys))]
             what = f"{one.reference} is signed by {one.claim}; expected: {expected}"
-            raise _refusal(what, one, *others)
-        if here and not keys and not _is_known(one.signer, believed):
+            raise _by_owner(what, one, offered) or _refusal(what, one, *others)
+        if here and not keys and not is_believed:
             what = f"{one.reference} is signed by {one.claim}; so far: {here[-1]}"
-            raise _refusal(what, one, *others)
+            raise _by_owner(what, one, offered) or _refusal(what, one, *others)
     for reference in dict.fromkeys((name, asked if isinstance(wanted, str) else name)):
         before, now = _latest(here, reference), _latest(found, reference)
         if now is None and (before or keys):
             expected = f"so far: {before}" if before else f"expected: {' or '.join(signed_by)}"
             raise _refusal(f"{reference} v{record.version} is not signed; {expected}")
+        if now is None and pinned is not None:
+            expected = f"a key in the list of {namespace_of(name)!r}"
+            raise _refusal(f"{reference} v{record.version} is not signed; expected: {expected}")
         if before and now and reference == asked and now.time_ms < before.time_ms:
             raise _refusal(
                 f"{asked} is v{record.version}, but v{before.version} was there before and is "
                 f"signed later. Somebody shows an old version, or the newer one was removed"
             )
-    accepted = [one._replace(time_ms=0, version=0, reference=space) for one in found if keys]
-    return _merged(known, [*found, *accepted])
+    given = [one for one in found if any(map(one.signer.startswith, keys))]
+    accepted = [one._replace(time_ms=0, version=0, reference=space) for one in given]
+    if pinned is None:
+        return _merged(known, [*found, *accepted])
+    accepted += [Known(owner, 0, 0, "", space) for owner in pinned.vouching(keys)]
+    # A voucher is remembered for the name, so that the list still governs it when it has signers.
+    # Its line comes last, and so is the last of them to be dropped.
+    owner = Known(pinned.vouchers[-1], 0, 0, "", name)
+    merged = _merged(known, [*found, *accepted, owner])
+    if merged == [*known]:
+        return known
+    return sorted(merged, key=lambda one: (one.signer, one.reference) == (owner.signer, name))
+
+
+def _governs(pinned: Pinned, keys: Sequence[str], believed: Sequence[Known]) -> bool:
+    if keys:
+        return bool(pinned.vouching(keys))
+    return not believed or any(_is_known(one, believed) for one in pinned.vouchers)
 
 
 def _latest(among: Iterable[Known], reference: str) -> Known | None:
@@ -157,7 +203,8 @@ def _merged(known: Sequence[Known], new: Iterable[Known]) -> Sequence[Known]:
         before = rows.get(key)
         if before is None or before.time_ms < one.time_ms:
             rows.pop(key, None)
-            rows[key] = one._replace(person=before.person if before else one.person)
+            is_named = before is not None and (before.person or before.time_ms)
+            rows[key] = one._replace(person=before.person if before and is_named else one.person)
     return [*rows.values()]
 
 
@@ -181,6 +228,37 @@ def _key_of(who: str, known: Iterable[Known]) -> str:
             f"{KEY_CHARS_MIN} digits or more of the key id, which 'share' shows to its owner"
         )
     return found[0]
+
+
+def _unlisted(one: Known, pinned: Pinned, offered: Pinned | None) -> NotTrusted:
+    listed = pinned.newest
+    is_former = pinned.verdict(one.signer, one.time_ms) is False
+    state = "was removed from" if is_former else "is not in"
+    what = (
+        f"{one.reference} is signed by {one.claim}; that key {state} "
+        f"the list of {listed.namespace!r} (v{listed.version})"
+    )
+    is_unrelated = offered is not None and not pinned.vouching(offered.vouchers[-1:])
+    if is_unrelated and (refusal := _by_owner(what, one, offered)):
+        return refusal
+    grant = f"'p2p-cluster namespace grant {listed.namespace} {one.signer[:KEY_CHARS_MIN]}'"
+    advice = (
+        "A listed key must publish or tag it again"
+        if is_former
+        else f"An owner who knows the key can add it: {grant}"
+    )
+    return NotTrusted(f"{what}. {NOTHING}. {advice}")
+
+
+def _by_owner(what: str, one: Known, offered: Pinned | None) -> NotTrusted | None:
+    """The refusal if the list of the trackers would admit ``one``."""
+    if offered is None or not offered.verdict(one.signer, one.time_ms):
+        return None
+    owner = offered.vouchers[-1][:KEY_CHARS_MIN]
+    return NotTrusted(
+        f"{what}. {NOTHING}. It is in a list signed by key {owner}. If you know that this key owns "
+        f"{offered.newest.namespace!r}: --signed-by {owner}, in Python signed_by={owner!r}"
+    )
 
 
 def _refusal(what: str, *signers: Known) -> NotTrusted:

@@ -1,10 +1,11 @@
-"""The signers that this user has believed, in a text file of the user's state directory.
+"""The signers that this user has believed and the lists of publishers that it has pinned, in two
+text files of the user's state directory.
 
-A line has a cluster, then the fields of :class:`~client.trust.decision.Known`, with ``-`` for
-nobody. Lines that changed last come last, and the first ones are dropped when there are too many.
-Users may edit the file: without a line, its signer is forgotten.
+A signer's line has a cluster, then the fields of :class:`~client.trust.decision.Known`, with ``-``
+for nobody. Lines that changed last come last, and the first ones are dropped when there are too
+many. Users may edit the files: without a line, its signer or list is forgotten.
 
-Any number of processes may use the file. It is replaced in one step, by one process at a time.
+Any number of processes may use a file. It is replaced in one step, by one process at a time.
 Without a home directory, or if the file cannot be written, signers are remembered in this process
 only.
 """
@@ -16,18 +17,22 @@ import logging
 import os
 import threading
 import time
+from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from tracker_raft.client.trust.decision import Known
-from tracker_raft.errors import Damaged, LocalError
+from tracker_raft.client.trust.delegation import Pinned
+from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.identity import credentials
-from tracker_raft.protocol.commands import namespace_of
+from tracker_raft.protocol.commands import PublisherList, namespace_of
 from tracker_raft.system.own_files import make_directories, open_own, read_own
 
 FILE_NAME: Final = "known-signers.txt"
+LISTS_NAME: Final = "known-publishers.txt"
 LINES_MAX: Final = 10_000
 LOCK_S: Final = 5.0
 """Time to wait for another process, which may be paused."""
@@ -47,10 +52,7 @@ class KnownSigners:
         """``clusters``: the id of the cluster, then those that it had before. ``directory``: of the
         file; None: remember in this process only."""
         self._clusters = clusters
-        self._path = None if directory is None else directory / FILE_NAME
-        self._lines: list[str] = []
-        """In place of the file, if there is none."""
-        self._lock = threading.Lock()
+        self._file = SharedLines(directory, FILE_NAME)
 
     def update(self, name: str, judge: Judge, people: Sequence[str] = ()) -> None:
         """Run ``judge`` on what is remembered of ``name``, its tags, its namespace and these
@@ -58,23 +60,14 @@ class KnownSigners:
 
         Raises :class:`LocalError` or :class:`Damaged` if the file cannot be read.
         """
-        with self._lock:
-            is_meant = _filter(name, people)
-            if self._lines_after(is_meant, judge) is None:  # the usual case: nothing new
-                return
-            try:
-                with self._locked_file():
-                    lines = self._lines_after(is_meant, judge)
-                    if lines is not None:
-                        self._write(lines)
-            except (OSError, LocalError) as error:
-                _log.warning("who signed is not remembered beyond this process: %s", error)
-                self._lines, self._path = self._lines_after(is_meant, judge) or self._read(), None
+        self._file.update(partial(self._lines_after, _filter(name, people), judge))
 
-    def _lines_after(self, is_meant: Callable[[str], bool], judge: Judge) -> list[str] | None:
+    def _lines_after(
+        self, is_meant: Callable[[str], bool], judge: Judge, lines: list[str]
+    ) -> list[str] | None:
         """All lines as they are to be; None: they are so already."""
         others, known, clusters = [], [], tuple(self._clusters())
-        for number, line in enumerate(self._read(), 1):
+        for number, line in enumerate(lines, 1):
             if is_meant(line) and line.startswith(clusters):
                 known.append(self._parsed(number, line))
             else:
@@ -92,36 +85,109 @@ class KnownSigners:
             return Known(signer, int(time_ms), int(version), name, reference)
         except ValueError:
             raise Damaged(
-                f"{self._path}, line {number} is damaged: expected cluster, signer, time, version, "
-                f"person and name; nothing was done. Remove it to believe the next signer"
+                f"{self._file.path}, line {number} is damaged: expected cluster, signer, time, "
+                f"version, person and name; nothing was done. Remove it to believe the next signer"
             ) from None
 
+
+class KnownLists:
+    """The lists of publishers that this user has pinned in one cluster. Thread-safe.
+
+    A line has a cluster, a namespace, the vouchers and the list. None is ever dropped.
+    """
+
+    def __init__(self, clusters: Callable[[], Sequence[str]], directory: Path | None) -> None:
+        self._clusters = clusters
+        self._file = SharedLines(directory, LISTS_NAME)
+
+    def update(
+        self, namespace: str, decide: Callable[[Pinned | None], Pinned | None] = lambda same: same
+    ) -> Pinned | None:
+        """Pin and return what ``decide`` makes of the pinned list. It may run twice. Raises as
+        :meth:`KnownSigners.update`."""
+        clusters, pinned = self._clusters(), None
+
+        def change(lines: list[str]) -> list[str] | None:
+            nonlocal pinned
+            starts = tuple(f"{cluster} {namespace} " for cluster in clusters)
+            # A namespace may have spaces, the fields after it have none.
+            own = [
+                one
+                for one in lines
+                if one.startswith(starts) and f"{one.rsplit(' ', 2)[0]} " in starts
+            ]
+            before = self._parsed(namespace, own[-1]) if own else None
+            pinned = decide(before)
+            if pinned is None or pinned == before:
+                return None
+            packed = b64encode(pinned.newest.packed()).decode()
+            line = f"{starts[0]}{','.join(pinned.vouchers)} {packed}"
+            return [*(one for one in lines if one not in own), line]
+
+        self._file.update(change)
+        return pinned
+
+    def _parsed(self, namespace: str, line: str) -> Pinned:
+        _, vouchers, packed = line.rsplit(" ", 2)
+        try:
+            listed = PublisherList.parse(namespace, b64decode(packed, validate=True))
+        except (ValueError, BadRequest):
+            raise Damaged(
+                f"{self._file.path}, the line of {namespace!r} is damaged; nothing was done. "
+                f"Remove it, and give the owner's key to --signed-by"
+            ) from None
+        return Pinned(listed, tuple(vouchers.split(",")))
+
+
+class SharedLines:
+    """A text file that several processes change. Thread-safe."""
+
+    def __init__(self, directory: Path | None, name: str) -> None:
+        self.path = None if directory is None else directory / name
+        self._lines: list[str] = []
+        """In place of the file, if there is none."""
+        self._lock = threading.Lock()
+
+    def update(self, change: Callable[[list[str]], list[str] | None]) -> None:
+        """``change`` returns the lines as they are to be; None: they are so already."""
+        with self._lock:
+            if change(self._read()) is None:  # the usual case: nothing new
+                return
+            try:
+                with self._locked_file():
+                    lines = change(self._read())
+                    if lines is not None:
+                        self._write(lines)
+            except (OSError, LocalError) as error:
+                _log.warning("who signed is not remembered beyond this process: %s", error)
+                self._lines, self.path = change(self._read()) or self._read(), None
+
     def _read(self) -> list[str]:
-        if self._path is None:
+        if self.path is None:
             return self._lines
         try:
-            return [line for line in read_own(self._path).split("\n") if line]
+            return [line for line in read_own(self.path).split("\n") if line]
         except FileNotFoundError:
             return []
         except (OSError, UnicodeDecodeError) as error:
-            raise LocalError(f"{self._path} cannot be read: {error}; nothing was done") from error
+            raise LocalError(f"{self.path} cannot be read: {error}; nothing was done") from error
 
     def _write(self, lines: list[str]) -> None:
-        if self._path is None:
+        if self.path is None:
             self._lines = lines
         else:
-            credentials.write(self._path, "".join(f"{line}\n" for line in lines).encode())
+            credentials.write(self.path, "".join(f"{line}\n" for line in lines).encode())
 
     @contextmanager
     def _locked_file(self) -> Iterator[None]:
         """Keep other processes from changing the file. Raises ``OSError`` and
         :class:`LocalError`."""
-        if self._path is None:
+        if self.path is None:
             yield
             return
-        make_directories(self._path.parent)
+        make_directories(self.path.parent)
         flags = os.O_RDWR | os.O_CREAT
-        with os.fdopen(open_own(self._path.with_suffix(".lock"), flags), "r+b") as lock:
+        with os.fdopen(open_own(self.path.with_suffix(".lock"), flags), "r+b") as lock:
             until_s = time.monotonic() + LOCK_S
             while True:
                 try:

@@ -26,6 +26,7 @@ from tracker_raft.protocol.commands import (
     FileRecord,
     Operation,
     Publish,
+    PublisherList,
     PublishMany,
     Remove,
     Tag,
@@ -82,6 +83,15 @@ class SignedWrites:
             if isinstance(signed, Publish) and signed.replace and reply.body.get("created") is True:
                 self._remember(signed)
             return reply
+
+    def list_of(self, unsigned: PublisherList, version: int, after_ms: int) -> PublisherList:
+        """A list of publishers with the keys of ``unsigned``, signed now."""
+        new = replace(unsigned, signature=self._new(version, after_ms))
+        return replace(new, signature=new.signature._replace(value=self._value(new.text())))
+
+    def unsigned(self, version: int) -> Signature:
+        """Who would sign for ``version`` now."""
+        return self._new(version, 0)
 
     def _ask(self, operation: Operation, deadline: Deadline) -> Reply:
         return self._call(operation, deadline_s=max(deadline.left_s(), 0.001))

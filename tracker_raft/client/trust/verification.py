@@ -2,47 +2,93 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
+from typing import Final
 
-from tracker_raft.client.trust.decision import NOTHING, Known, judge, signed_in
-from tracker_raft.client.trust.known_signers import KnownSigners
+from tracker_raft.client.trust.decision import NOTHING, Known, believes, judge, keys_of, signed_in
+from tracker_raft.client.trust.delegation import end_of, signer_of, to_pin
+from tracker_raft.client.trust.known_signers import KnownLists, KnownSigners
 from tracker_raft.errors import NotTrusted
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signing import is_signed
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.commands import FileRecord, PublisherList, namespace_of
 from tracker_raft.protocol.signatures import CLUSTER_BYTES
+
+CHAINS_MAX: Final = 64
+"""Chains that are kept in memory. After that, all are asked for again."""
+
+Chain = Sequence[PublisherList]
+
+
+def clusters_of(own: Credentials) -> list[str]:
+    """The ids of the cluster as signatures have them, the present one first."""
+    return [one[:CLUSTER_BYTES].hex() for one in own.clusters]
+
+
+def genuine(chain: Chain) -> Chain:
+    """The lists whose signatures are valid. A forged one is no worse than a withheld one."""
+    return [one for one in chain if is_signed(one.signature.key, one.signature.value, one.text())]
 
 
 class Verification:
     """Checks the answers of the trackers of one cluster. Thread-safe."""
 
-    def __init__(self, own: Credentials, directory: Path | None) -> None:
-        """``directory``: where to remember signers; None: in this process only."""
-        self._own = own
+    def __init__(
+        self, own: Credentials, directory: Path | None, lists: Callable[[str], Chain] | None = None
+    ) -> None:
+        """``directory``: where to remember signers; None: in this process only. ``lists``: asks the
+        trackers for the chain of a namespace; None: only pinned lists count."""
+        self._clusters = partial(clusters_of, own)
         self._known = KnownSigners(self._clusters, directory)
-
-    def _clusters(self) -> list[str]:
-        """The ids of the cluster as signatures have them, the present one first."""
-        return [one[:CLUSTER_BYTES].hex() for one in self._own.clusters]
+        self._pinned = KnownLists(self._clusters, directory)
+        self._lists = lists
+        self._chains: dict[tuple[str, int], Chain] = {}
 
     def check(self, record: FileRecord, asked: str, signed_by: Sequence[str] = ()) -> None:
         """Raise :class:`NotTrusted` unless the signers of ``record``, the answer to a look-up of
         the name ``asked``, are believed (:func:`~tracker_raft.client.trust.decision.judge`).
 
-        Raises :class:`LocalError` or :class:`Damaged` if the file of known signers cannot be read.
+        With a ``publishers_ms`` of 0 it asks no tracker. Otherwise it may, and raises what that
+        raises. Raises :class:`LocalError` or :class:`Damaged` if a file of known signers cannot be
+        read.
         """
         found = [*self._signers(record, asked)]
-        decide = partial(judge, record, asked, found, signed_by=signed_by)
+        namespace, clusters = namespace_of(record.name), self._clusters()
+        chain = self._chain(namespace, record.publishers_ms, signed_by)
+
+        def decide(known: Sequence[Known]) -> Sequence[Known]:
+            keys, is_believed = keys_of(signed_by, known), believes(record.name, known)
+            pinned = self._pinned.update(
+                namespace, lambda before: to_pin(before, chain, clusters, keys, is_believed)
+            )
+            return judge(record, asked, found, known, signed_by, pinned, end_of(chain, clusters))
+
         self._known.update(record.name, decide, signed_by)
+
+    def _chain(self, namespace: str, time_ms: int, signed_by: Sequence[str]) -> Chain:
+        """The lists of the trackers, whose newest one is from ``time_ms``; none if they cannot
+        change what is pinned."""
+        if not time_ms or self._lists is None:
+            return ()
+        pinned = self._pinned.update(namespace)
+        is_meant = pinned is not None and (not signed_by or pinned.vouching(signed_by))
+        if pinned is not None and is_meant and pinned.newest.time_ms >= time_ms:
+            return ()
+        chain = self._chains.get((namespace, time_ms))
+        if chain is None:
+            if len(self._chains) >= CHAINS_MAX:
+                self._chains.clear()
+            chain = genuine(self._lists(namespace))
+            if chain and chain[-1].time_ms == time_ms:
+                self._chains[namespace, time_ms] = chain
+        return chain
 
     def _signers(self, record: FileRecord, asked: str) -> Iterator[Known]:
         names, clusters = dict(record.signers), self._clusters()
         for reference, signature, text in signed_in(record, asked):
-            key = signature.signer
-            cluster = signature.cluster.hex()
-            signer = key if cluster in clusters else f"{key}@{cluster}"
+            key, signer = signature.signer, signer_of(signature, clusters)
             one = Known(signer, signature.time_ms, record.version, names.get(key, ""), reference)
             if not is_signed(signature.key, signature.value, text):
                 raise NotTrusted(

@@ -58,7 +58,29 @@ def close_namespace(op: ops.CloseNamespace, tables: Tables, call: Call) -> Reply
 def dissolve_namespace(op: ops.DissolveNamespace, tables: Tables, call: Call) -> Reply:
     tables.namespaces.dissolve(op, call.actor)
     tables.requests.dissolved(op.namespace)
+    tables.publishers.forget(op.namespace)
+    _notify_agents(op.namespace, tables)
     return {}
+
+
+@handler
+def sign_publishers(op: ops.SignPublishers, tables: Tables, call: Call) -> Reply:
+    tables.namespaces.owned(op.namespace, _identified(call))
+    tables.publishers.append(op, call.key)
+    _notify_agents(op.namespace, tables)
+    return {}
+
+
+@handler
+def publishers(op: ops.ReadPublishers, tables: Tables, call: Call) -> Reply:
+    is_seen = tables.namespaces.sees(call.actor, op.namespace)
+    return {"lists": [*tables.publishers.chain(op.namespace)] if is_seen else []}
+
+
+def _notify_agents(namespace: str, tables: Tables) -> None:
+    """The records of placed names carry the time of their namespace's list."""
+    placed = (row.name.partition("@")[0] for row in tables.placements.rows())
+    tables.placements.names_changed(one for one in placed if ops.namespace_of(one) == namespace)
 
 
 @handler

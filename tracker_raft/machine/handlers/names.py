@@ -56,7 +56,7 @@ def lookup(op: ops.Lookup, tables: Tables, call: Call) -> Reply:
     if op.content:
         found = tables.registry.by_content(op.content, tables.namespaces.view(call.actor))
     else:
-        found = {"files": [tables.access.shown(_record(op.name, tables, call))]}
+        found = {"files": [tables.shown(_record(op.name, tables, call))]}
     return tables.sweep.show(found, call.time_ms)
 
 

@@ -1,0 +1,204 @@
+"""The signed lists of who may publish in a namespace."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import Any, Final
+
+from tracker_raft.client.calls.decode import read_reply
+from tracker_raft.client.results import NamespaceMember, Page
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.trust import listing
+from tracker_raft.client.trust.decision import signers_of
+from tracker_raft.client.trust.delegation import Pinned, end_of, signer_of
+from tracker_raft.client.trust.known_signers import KnownLists
+from tracker_raft.client.trust.listing import NOT_SIGNED, ListChange
+from tracker_raft.client.trust.signed_writes import SignedWrites
+from tracker_raft.client.trust.verification import clusters_of, genuine
+from tracker_raft.errors import Forbidden, NotFound, Outdated, P2PError, Unsupported
+from tracker_raft.identity.credentials import Credentials
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import FileRecord, NamespaceRole, PublisherList, namespace_of
+from tracker_raft.protocol.signatures import Signature
+from tracker_raft.system.user_dirs import user_state
+
+NAMES_CHECKED: Final = 500
+TAGS_CHECKED: Final = 100
+"""What :meth:`PublisherCalls.unlisted_keys` looks at."""
+
+Keys = str | Sequence[str]
+
+
+class PublisherCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for lists of publishers. Roles
+    decide what the trackers accept; the list decides what hosts do."""
+
+    call: Callable[..., Reply]
+    list: Callable[..., Page]
+    lookup: Callable[..., FileRecord]
+    versions: Callable[..., tuple[FileRecord, ...]]
+    namespace_members: Callable[..., tuple[NamespaceMember, ...]]
+    identity: Credentials | None
+    _signed: SignedWrites | None
+    _deadline: Callable[[float | None], Deadline]
+
+    def publisher_lists(
+        self, namespace: str, *, deadline_s: float | None = None
+    ) -> tuple[PublisherList, ...]:
+        """The lists of a namespace as the trackers have them, the newest last. Not verified."""
+        operation = commands.ReadPublishers(namespace)
+
+        def read(body: dict[str, Any]) -> tuple[PublisherList, ...]:
+            return tuple(PublisherList.parse(namespace, data) for data in body["lists"])
+
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), read)
+
+    def sign_publishers(
+        self,
+        namespace: str,
+        publishers: Keys = (),
+        *,
+        owners: Keys = (),
+        remove: Keys = (),
+        void: Keys = (),
+        signed_by: Keys = (),
+        anew: bool = False,
+        deadline_s: float | None = None,
+    ) -> PublisherList:
+        """Sign the next list of a namespace that this client owns, and return it. Roles stay.
+
+        Keys are 16 or more digits of their ids. ``publishers`` and ``owners`` are added. What keys
+        in ``remove`` signed so far stays valid; nothing of those in ``void`` does.
+
+        ``signed_by``: an owner who signed the present list; needed until this client signs one.
+        ``anew``: become an owner without being one in the present list, whose keys stay only with
+        ``signed_by``. Hosts that follow that list must then be given this client's key.
+
+        Raises :class:`NotTrusted` if the present list cannot be verified, and :class:`Forbidden`.
+        """
+        commands.check_namespace(namespace)
+        *given, roots = (
+            [*map(listing.check_given, signers_of(keys))]
+            for keys in (publishers, owners, remove, void, signed_by)
+        )
+        deadline = self._deadline(deadline_s)
+        while True:
+            try:
+                return self._sign_list(namespace, ListChange(*given), roots, anew, deadline)
+            except Outdated:  # another owner was faster
+                if deadline.over:
+                    raise
+
+    def _sign_list(
+        self, namespace: str, given: ListChange, roots: Sequence[str], anew: bool, end: Deadline
+    ) -> PublisherList:
+        if self.identity is None or self._signed is None:
+            raise Unsupported(f"a cluster without identity has no namespaces. {NOT_SIGNED}")
+        own, clusters = self.identity.principal.key, clusters_of(self.identity)
+        cluster, pins = bytes.fromhex(clusters[0]), KnownLists(lambda: clusters, user_state())
+        stored = self.publisher_lists(namespace, deadline_s=_left_s(end))
+        base = None
+        if roots or not anew:
+            base = listing.base_of(pins.update(namespace), genuine(stored), clusters, own, roots)
+        if base is None:
+            unsigned = Signature(0, cluster, b"", 0)
+            before = PublisherList(namespace, unsigned, frozenset([own]), frozenset(), {})
+        elif own in base.newest.owners:
+            before = base.newest
+        elif anew:
+            before = listing.changed(base.newest, ListChange(owners=[own]), 0, cluster)
+        else:
+            raise Forbidden(
+                f"your key {own[:16]} is no owner in the list of {namespace!r}. {NOT_SIGNED}. Ask "
+                f"one of those: {', '.join(sorted(key[:16] for key in base.newest.owners))}"
+            )
+        among = [*before.keys, *before.former]
+        if not all(any(k.startswith(one) for k in among) for keys in given for one in keys):
+            among += [one.key for one in self.namespace_members(namespace, deadline_s=_left_s(end))]
+            among += self.unlisted_keys(namespace, deadline_s=_left_s(end))
+        change = ListChange(*([listing.whole_key(one, among) for one in keys] for keys in given))
+        stored_ms = stored[-1].time_ms if stored else 0
+        keys = listing.changed(before, change, _now_ms(), cluster)
+        new = self._signed.list_of(keys, before.version + 1, max(before.time_ms, stored_ms))
+        anew = bool(stored) and (base is None or own not in stored[-1].owners)
+        self.call(
+            commands.SignPublishers(namespace, new.signature.packed(), new.body(), stored_ms, anew),
+            deadline_s=_left_s(end),
+        )
+        vouchers = [one for one in (base.vouchers if base else ()) if one != own]
+        pins.update(namespace, partial(_newer, Pinned(new, (*vouchers, own))))
+        return new
+
+    def unlisted_keys(self, namespace: str, *, deadline_s: float | None = None) -> dict[str, str]:
+        """Keys that may write in a namespace, or signed a name or tag there, and that its list does
+        not admit; each with the reason. It looks at the first 500 names and 100 tags."""
+        end = self._deadline(deadline_s)
+        clusters = [] if self.identity is None else clusters_of(self.identity)
+        pinned = end_of(self.publisher_lists(namespace, deadline_s=_left_s(end)), clusters)
+        found = {}
+        for reference, record in self._bindings(namespace, end):
+            for one in listing.signatures_of(record):
+                if pinned is None or not pinned.verdict(signer_of(one, clusters), one.time_ms):
+                    found[one.signer] = f"signed {reference}"
+        for member in self.namespace_members(namespace, deadline_s=_left_s(end)):
+            is_listed = pinned is not None and member.key in pinned.newest.keys
+            if member.role != NamespaceRole.READER and not is_listed:
+                found[member.key] = f"is {member.role} as {member.name or 'a forgotten user'}"
+        return found
+
+    def _bindings(self, namespace: str, end: Deadline) -> Iterator[tuple[str, FileRecord]]:
+        records = [*self.list(f"{namespace}/", limit=NAMES_CHECKED, deadline_s=_left_s(end)).files]
+        with suppress(NotFound):
+            records.append(self.lookup(namespace, deadline_s=_left_s(end)))
+        yield from ((one.name, one) for one in records)
+        tags = (f"{one.name}@{tag}" for one in records for tag, _ in one.tags)
+        for reference in islice(tags, TAGS_CHECKED):
+            with suppress(NotFound):
+                yield reference, self.lookup(reference, deadline_s=_left_s(end))
+
+    def tag_warning(
+        self, name: str, tag: str, version: int, *, deadline_s: float | None = None
+    ) -> str:
+        """Why hosts would refuse ``name@tag`` if this client moved it to ``version`` now; empty if
+        they should accept it, or the trackers cannot tell. Some hosts may know more keys."""
+        if self.identity is None:
+            return ""
+        end, reference = self._deadline(deadline_s), f"{name}@{tag}"
+        try:
+            target = self.lookup(f"{name}@v{version}", deadline_s=_left_s(end))
+            if tag in dict(target.tags):
+                seen = self.lookup(reference, deadline_s=_left_s(end))
+            else:
+                seen = self.versions(name, deadline_s=_left_s(end))[0]
+            chain: Sequence[PublisherList] = ()
+            if target.publishers_ms:
+                chain = self.publisher_lists(namespace_of(name), deadline_s=_left_s(end))
+            assert self._signed is not None
+            new = [*listing.signatures_of(target), self._signed.unsigned(version)]
+        except P2PError:
+            return ""
+        if chain and not target.signature:
+            return f"hosts will refuse {reference}: v{version} is not signed. Publish it again"
+        before = listing.signatures_of(seen)
+        return listing.tag_warning(reference, new, before, chain, clusters_of(self.identity))
+
+
+def _newer(new: Pinned, pinned: Pinned | None) -> Pinned:
+    """Another process may have pinned a list that follows ``new`` meanwhile."""
+    is_later = pinned is not None and pinned.newest.time_ms > new.newest.time_ms
+    return (
+        pinned if pinned is not None and is_later and new.vouchers[-1] in pinned.vouchers else new
+    )
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def _left_s(deadline: Deadline) -> float:
+    return max(deadline.left_s(), 0.001)

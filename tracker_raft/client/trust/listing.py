@@ -1,0 +1,151 @@
+"""Decides what an owner signs as the next list of publishers, and what hosts will refuse. Pure.
+
+Nothing that the trackers say gets into a list: its keys come from the owner, or from an earlier
+list for which the owner, or a key that the owner gave, vouches.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from tracker_raft.client.trust.decision import KEY_CHARS_MIN
+from tracker_raft.client.trust.delegation import Pinned, end_of, signer_of, to_pin
+from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, NotTrusted
+from tracker_raft.protocol.commands import FileRecord, brief
+from tracker_raft.protocol.publishers import EARLIER_CLUSTERS_MAX, LISTED_MAX, PublisherList
+from tracker_raft.protocol.signatures import Signature
+
+NOT_SIGNED: Final = "Nothing was signed"
+_KEY: Final = re.compile(rf"[0-9a-f]{{{KEY_CHARS_MIN},64}}")
+
+
+def is_key(text: str) -> bool:
+    """Whether it has enough digits of a key id that no other key can be made for it."""
+    return _KEY.fullmatch(text) is not None
+
+
+def check_given(text: str) -> str:
+    if not is_key(text):
+        raise BadRequest(
+            f"key is {brief(text)}, expected {KEY_CHARS_MIN} to 64 digits of a key id, as 'join' "
+            f"shows them to its owner. A tracker could lie about a name. {NOT_SIGNED}"
+        )
+    return text
+
+
+def whole_key(given: str, among: Iterable[str]) -> str:
+    """The id that begins with ``given``. Raises :class:`NotFound` or :class:`Conflict`."""
+    found = [given] if len(given) == 64 else [key for key in {*among} if key.startswith(given)]
+    if not found:
+        raise NotFound(f"no key that begins with {given} is known in this namespace. {NOT_SIGNED}")
+    if len(found) > 1:
+        raise Conflict(f"several keys begin with {given}; give more digits. {NOT_SIGNED}")
+    return found[0]
+
+
+class ListChange(NamedTuple):
+    """Key ids by what they become."""
+
+    publishers: Sequence[str] = ()
+    owners: Sequence[str] = ()
+    remove: Sequence[str] = ()
+    void: Sequence[str] = ()
+
+
+def base_of(
+    pinned: Pinned | None,
+    chain: Sequence[PublisherList],
+    clusters: Collection[str],
+    own: str,
+    signed_by: Sequence[str],
+) -> Pinned | None:
+    """The list that the key ``own`` builds on; None: none exists. Raises :class:`NotTrusted`."""
+    base = to_pin(pinned, chain, clusters, signed_by or [own], lambda signer: False)
+    shown = end_of(chain, clusters) or base
+    if shown is None:
+        return None
+    is_vouched = base is not None and (own in base.vouchers or base.vouching(signed_by))
+    if base is None or not is_vouched or base.newest.time_ms < shown.newest.time_ms:
+        owner = shown.vouchers[-1][:KEY_CHARS_MIN]
+        raise NotTrusted(
+            f"the list of {shown.newest.namespace!r} is signed by key {owner}, and nothing that "
+            f"you signed in this cluster leads to it. {NOT_SIGNED}. If you know that this key owns "
+            f"the namespace: --signed-by {owner}, in Python signed_by={owner!r}"
+        )
+    return base
+
+
+def changed(base: PublisherList, change: ListChange, now_ms: int, cluster: bytes) -> PublisherList:
+    """``base`` after ``change``, to be signed for ``cluster``. Raises :class:`Conflict` or
+    :class:`LimitReached`."""
+    named = {key for keys in change for key in keys}
+    if len(named) < sum(len({*keys}) for keys in change):
+        raise Conflict(f"a key is given for two different changes. {NOT_SIGNED}")
+    owners = base.owners.difference(named).union(change.owners)
+    publishers = base.publishers.difference(named).union(change.publishers)
+    if not owners:
+        raise Conflict(f"the list of {base.namespace!r} would have no owner. {NOT_SIGNED}")
+    room = LISTED_MAX - len(owners) - len(publishers)
+    if room < 0:
+        raise LimitReached(f"a list has up to {LISTED_MAX} keys. {NOT_SIGNED}")
+    former = {**dict.fromkeys(change.remove, now_ms), **base.former}
+    former |= dict.fromkeys(change.void, 0)
+    # Without room, those go that were removed first, and void ones last.
+    order = sorted(former.keys() - owners - publishers, key=lambda k: (not former[k], former[k], k))
+    earlier = dict.fromkeys((*base.earlier_clusters, base.signature.cluster))
+    return replace(
+        base,
+        owners=owners,
+        publishers=publishers,
+        former={key: former[key] for key in order[::-1][:room]},
+        earlier_clusters=tuple(one for one in earlier if one != cluster)[-EARLIER_CLUSTERS_MAX:],
+    )
+
+
+def signatures_of(record: FileRecord) -> list[Signature]:
+    return [Signature.parse(data) for data in (record.signature, record.pointer) if data]
+
+
+def tag_warning(
+    reference: str,
+    new: Sequence[Signature],
+    before: Sequence[Signature],
+    chain: Sequence[PublisherList],
+    clusters: Collection[str],
+) -> str:
+    """Why hosts would refuse ``reference`` with the ``new`` signatures; empty: they should not.
+
+    ``before``: signatures of that name which hosts are likely to have seen.
+    """
+    pinned = end_of(chain, clusters)
+    known = {one.signer for one in before}
+    strangers = [one.signer[:KEY_CHARS_MIN] for one in new if one.signer not in known]
+    namespace = re.split("[/@]", reference)[0]
+    if pinned is None:
+        if not known or not strangers:
+            return ""
+        return (
+            f"hosts that know only key {min(known)[:KEY_CHARS_MIN]} for this name will refuse "
+            f"{reference}, which key {strangers[0]} signs. With that first key as owner of the "
+            f"namespace, 'p2p-cluster namespace grant {namespace} {strangers[0]}' tells them all"
+        )
+    for one in new:
+        if not pinned.verdict(signer_of(one, clusters), one.time_ms):
+            key = one.signer[:KEY_CHARS_MIN]
+            return (
+                f"hosts will refuse {reference}: key {key} signs it, and is not in the list of "
+                f"{namespace!r}. An owner can add it: "
+                f"'p2p-cluster namespace grant {namespace} {key}'"
+            )
+    is_older = any(one.time_ms < chain[0].time_ms for one in before)
+    if strangers and is_older and not pinned.vouching([*known]):
+        owner = pinned.vouchers[-1][:KEY_CHARS_MIN]
+        return (
+            f"hosts that knew only key {min(known)[:KEY_CHARS_MIN]} for this name before "
+            f"{namespace!r} had a list will refuse {reference}, until they get --signed-by {owner} "
+            f"once, or that first key signs the list as an owner"
+        )
+    return ""
