@@ -13,6 +13,7 @@ from random import Random
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import AgentReport, IdentityMode, Level, NewFile, Operation
+from tracker_raft.protocol.signatures import Signature, key_id
 
 PIECE_BYTES = 512 * 1024
 LEASE_MS = 2_000
@@ -88,7 +89,7 @@ def draw_placement_write(random: Random, client: str, step: int) -> Operation:
 def actor_of(client: str) -> Actor:
     """What the certificate of ``client`` says. The first one is an operator."""
     role = "operator" if client == CLIENTS[0] else "publisher"
-    return Actor(role, client, content_of(client).hex(), "127.0.0.1")
+    return Actor(role, client, key_id(content_of(client)), "127.0.0.1")
 
 
 def draw_team_write(random: Random, keys: Sequence[str] = ()) -> Operation:
@@ -120,16 +121,31 @@ def draw_team_write(random: Random, keys: Sequence[str] = ()) -> Operation:
             return commands.AddToken(content_of(namespace), role="reader")
         case 14:
             return commands.RemoveToken(content_of(namespace))
-        case 15 | 16:
+        case 15:
+            return _draw_list(random, namespace, user)
+        case 16:
             return commands.SetQuota(user, names=random.choice((-1, 0, 20)), size=100)
         case _:
             return commands.Revoke(content_of("stranger").hex())
 
 
+def _draw_list(random: Random, namespace: str, user: str) -> Operation:
+    """Trackers do not verify signatures, so any value will do."""
+    key, time_ms = content_of(random.choice(CLIENTS)), random.randint(1, 3)
+    signature = Signature(time_ms, bytes(16), key, time_ms)
+    owners = frozenset((key_id(key), user))
+    keys = commands.PublisherList(namespace, signature, owners, frozenset(), {}).body()
+    return commands.SignPublishers(namespace, signature.packed(), keys, time_ms - 1)
+
+
 def draw_team_read(random: Random) -> Operation:
     namespace = random.choice(CLIENTS)
     reads = commands.Namespaces(), commands.NamespaceMembers(namespace), commands.RoleRequests()
-    more = commands.ReadQuota(actor_of(namespace).key), commands.Keys()
+    more = (
+        commands.ReadQuota(actor_of(namespace).key),
+        commands.Keys(),
+        commands.ReadPublishers(namespace),
+    )
     return random.choice((*reads, *more, commands.Audit(), commands.Tokens()))
 
 

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, TypeVar
 
 import click
 
+from tracker_raft.cli import publishers
 from tracker_raft.cli.access import ID_CHARS
 from tracker_raft.cli.common import APP, emit_json, json_option
+from tracker_raft.cli.publishers import signed_by_option
 from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.client import RequestedRole, TrackerClient
+from tracker_raft.client.trust.listing import is_key
+from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration
 from tracker_raft.protocol.commands import NamespaceRole
@@ -38,15 +42,23 @@ def role_option(help: str) -> Callable[[_Function], _Function]:
     USER is a name in the cluster, or 8 or more digits of a key id. It needs a cluster with an
     identity.
 
+    Roles decide what the trackers accept. Hosts go by a list of publishers that an owner signs:
+    'grant', 'accept' and 'give' sign it if USER is 16 or more digits of a key id, and so does
+    'revoke'.
+
     \b
     Examples:
       p2p-cluster namespace create models
-      p2p-cluster namespace grant models ann --as owner
+      p2p-cluster namespace grant models 3f9c0a71d2b8e654
+      p2p-cluster namespace grant models zoe --as reader
       p2p-cluster namespace show models
       p2p-cluster namespace request models --message 'for the new release'
     """,
 )
 def namespace() -> None: ...
+
+
+namespace.add_command(publishers.sign)
 
 
 @namespace.command(short_help="Create a namespace, and own it.")
@@ -64,21 +76,44 @@ def create(name: str, owner: str, trackers: str | None, data_dir: Path | None) -
 @namespace_argument
 @user_argument
 @role_option("What the user may do there.")
+@signed_by_option
 @tracker_options
-def grant(name: str, user: str, role: str, trackers: str | None, data_dir: Path | None) -> None:
-    """Give USER a role in NAMESPACE, in place of an earlier one."""
+def grant(
+    name: str,
+    user: str,
+    role: str,
+    signed_by: Sequence[str],
+    trackers: str | None,
+    data_dir: Path | None,
+) -> None:
+    """Give USER a role in NAMESPACE, in place of an earlier one. If USER is 16 or more digits of a
+    key id, also sign the list of publishers, so that all hosts accept that key."""
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
         key = client.grant(name, user, role)
-    echo(f"{user} ({key[:ID_CHARS]}) is {role} of {name!r}")
+        echo(f"{user} ({key[:ID_CHARS]}) is {role} of {name!r}")
+        publishers.after_grant(client, name, user, key, role, signed_by)
 
 
 @namespace.command(short_help="Make another user the owner.")
 @namespace_argument
 @user_argument
+@signed_by_option
 @tracker_options
-def give(name: str, user: str, trackers: str | None, data_dir: Path | None) -> None:
+def give(
+    name: str, user: str, signed_by: Sequence[str], trackers: str | None, data_dir: Path | None
+) -> None:
     """Make USER the owner of NAMESPACE in your place. You become a publisher there."""
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+        listed, own = publishers.newest_list(client, name), publishers.own_key(client)
+        if listed is not None and own in listed.owners:  # only an owner can sign, so do that first
+            if not is_key(user):
+                raise BadRequest(
+                    f"{name!r} has a signed list of publishers, so give 16 or more digits of the "
+                    f"key id of {user!r}; nothing was done"
+                )
+            client.grant(name, user, NamespaceRole.OWNER)
+            change = {"owners": [user], "publishers": [] if own.startswith(user) else [own]}
+            publishers.sign_and_show(client, name, signed_by=signed_by, **change)
         key = client.give_namespace(name, user)
     echo(f"{user} ({key[:ID_CHARS]}) is owner of {name!r}")
 
@@ -89,7 +124,9 @@ def give(name: str, user: str, trackers: str | None, data_dir: Path | None) -> N
 def leave(name: str, trackers: str | None, data_dir: Path | None) -> None:
     """End your own role in NAMESPACE. The last owner gives it to another user first."""
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+        listed = publishers.newest_list(client, name)
         client.leave_namespace(name)
+        publishers.warn_if_listed(client, name, listed)
     echo(f"you have no role in {name!r} any more")
 
 
@@ -108,9 +145,11 @@ def request(
     """
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
         left_s = client.request_role(name, role, message=message)
+        key = publishers.own_key(client)[:ID_CHARS]
     echo(
         f"you ask to be {role} of {name!r}. Its owners, if there are any, can accept within "
-        f"{duration(left_s)}; '{APP} namespace requests' shows their answer"
+        f"{duration(left_s)}; '{APP} namespace requests' shows their answer. Tell them your "
+        f"key id: {key}"
     )
 
 
@@ -139,13 +178,22 @@ def _request_row(one: RequestedRole) -> tuple[str, ...]:
 @namespace_argument
 @user_argument
 @role_option("Accept up to this role.")
+@signed_by_option
 @tracker_options
-def accept(name: str, user: str, role: str, trackers: str | None, data_dir: Path | None) -> None:
+def accept(
+    name: str,
+    user: str,
+    role: str,
+    signed_by: Sequence[str],
+    trackers: str | None,
+    data_dir: Path | None,
+) -> None:
     """Give USER the role in NAMESPACE that they asked for. Whoever asks to be an owner needs '--as
-    owner' here."""
+    owner' here. A key id as USER also signs the list of publishers, as with 'grant'."""
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
         member = client.accept_request(name, user, role)
-    echo(f"{member.name} ({member.key[:ID_CHARS]}) is {member.role} of {name!r}")
+        echo(f"{member.name} ({member.key[:ID_CHARS]}) is {member.role} of {name!r}")
+        publishers.after_grant(client, name, user, member.key, member.role, signed_by)
 
 
 @namespace.command(short_help="Refuse a request for a role.")
@@ -162,12 +210,28 @@ def refuse(name: str, user: str, trackers: str | None, data_dir: Path | None) ->
 @namespace.command(short_help="Take the role of a user away.")
 @namespace_argument
 @user_argument
+@click.option(
+    "--void", is_flag=True, help="For a stolen key: hosts refuse all that it ever signed."
+)
+@signed_by_option
 @tracker_options
-def revoke(name: str, user: str, trackers: str | None, data_dir: Path | None) -> None:
-    """Take the role of USER in NAMESPACE away. The last owner stays."""
+def revoke(
+    name: str,
+    user: str,
+    void: bool,
+    signed_by: Sequence[str],
+    trackers: str | None,
+    data_dir: Path | None,
+) -> None:
+    """Take the role of USER in NAMESPACE away, and their key off the list of publishers. What they
+    signed so far stays valid. The last owner stays."""
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
         key = client.ungrant(name, user)
-    echo(f"{user} ({key[:ID_CHARS]}) has no role in {name!r}")
+        echo(f"{user} ({key[:ID_CHARS]}) has no role in {name!r}")
+        if key == publishers.own_key(client):
+            publishers.warn_if_listed(client, name, publishers.newest_list(client, name))
+        else:
+            publishers.after_revoke(client, name, key, signed_by, void=void)
 
 
 @namespace.command(short_help="List who has a role.")
@@ -175,15 +239,20 @@ def revoke(name: str, user: str, trackers: str | None, data_dir: Path | None) ->
 @tracker_options
 @json_option
 def show(name: str, trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
-    """List who has a role in NAMESPACE."""
+    """List who has a role in NAMESPACE, and what its signed list of publishers says of each key."""
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
         members = client.namespace_members(name)
+        listed = publishers.states_of(publishers.newest_list(client, name))
     if as_json:
-        emit_json({"members": [*map(asdict, members)]})
+        emit_json({"members": [*map(asdict, members)], **({"listed": listed} if listed else {})})
         return
-    print_table(
-        ("name", "role", "id"), [(one.name or "-", one.role, one.key[:ID_CHARS]) for one in members]
-    )
+    rows = {one.key: (one.name or "-", str(one.role), one.key[:ID_CHARS]) for one in members}
+    if not listed:
+        print_table(("name", "role", "id"), [*rows.values()])
+        return
+    rows |= {key: ("-", "-", key[:ID_CHARS]) for key in listed if key not in rows}
+    columns = "name", "role", "id", "signed list"
+    print_table(columns, [(*row, listed.get(key, "-")) for key, row in rows.items()])
 
 
 @namespace.command("list", short_help="List the namespaces.")
@@ -224,7 +293,8 @@ def open_command(name: str, trackers: str | None, data_dir: Path | None) -> None
 @namespace_argument
 @tracker_options
 def dissolve(name: str, trackers: str | None, data_dir: Path | None) -> None:
-    """End NAMESPACE. Its names stay, all may see them, and publishers write them."""
+    """End NAMESPACE. Its names stay, all may see them, and publishers write them. Hosts that follow
+    its list of publishers go on doing so."""
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
         client.dissolve_namespace(name)
     echo(f"all may see names in {name!r}, and publishers write them")

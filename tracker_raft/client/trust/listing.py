@@ -79,11 +79,14 @@ def base_of(
 
 
 def changed(base: PublisherList, change: ListChange, now_ms: int, cluster: bytes) -> PublisherList:
-    """``base`` after ``change``, to be signed for ``cluster``. Raises :class:`Conflict` or
-    :class:`LimitReached`."""
+    """``base`` after ``change``, to be signed for ``cluster``. Raises :class:`NotFound`,
+    :class:`Conflict` or :class:`LimitReached`."""
     named = {key for keys in change for key in keys}
     if len(named) < sum(len({*keys}) for keys in change):
         raise Conflict(f"a key is given for two different changes. {NOT_SIGNED}")
+    for key in change.remove:  # else removing a key would make its signatures so far valid
+        if key not in base.keys and key not in base.former:
+            raise NotFound(f"key {key[:KEY_CHARS_MIN]} is not in the list. {NOT_SIGNED}")
     owners = base.owners.difference(named).union(change.owners)
     publishers = base.publishers.difference(named).union(change.publishers)
     if not owners:

@@ -1,0 +1,174 @@
+"""The command ``namespace sign``, and how changes of roles reach the signed list of publishers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+
+from tracker_raft.cli.access import ID_CHARS
+from tracker_raft.cli.common import APP
+from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.trust.listing import is_key
+from tracker_raft.errors import UnknownOperation, Unsupported
+from tracker_raft.output.printing import echo
+from tracker_raft.protocol.commands import NamespaceRole, PublisherList
+
+signed_by_option = click.option(
+    "--signed-by",
+    multiple=True,
+    metavar="KEY",
+    help="An owner who signed the present list. Needed until you have signed one with this key.",
+)
+
+
+@click.command(
+    short_help="Sign who may publish; hosts follow that list.",
+    help="""\
+    Add each KEY to the list of publishers of NAMESPACE, and sign it as an owner. Hosts that know an
+    owner's key then accept all keys in the list, and no new ones beside them. Roles stay as they
+    are. 'grant' and 'revoke' change both, so this is for the first list of an existing team, and
+    for keys without a role.
+
+    KEY is 16 or more digits of a key id. Get it from its owner, to whom 'join' and 'share' show it:
+    the trackers could show you a key of their own.
+
+    \b
+    Examples:
+      p2p-cluster namespace sign models 3f9c0a71d2b8e654 b07e51c9a4d2f836
+      p2p-cluster namespace sign models --void 3f9c0a71d2b8e654
+    """,
+)
+@click.argument("name", metavar="NAMESPACE")
+@click.argument("keys", metavar="[KEY]...", nargs=-1)
+@click.option(
+    "--remove", multiple=True, metavar="KEY", help="Remove a key. What it signed stays valid."
+)
+@click.option("--void", multiple=True, metavar="KEY", help="Remove a key and all that it signed.")
+@signed_by_option
+@click.option(
+    "--anew",
+    is_flag=True,
+    help="Sign although you are no owner in the present list, as when their keys are lost. Its "
+    "keys stay only with --signed-by. Each host that follows it needs --signed-by with your key once.",
+)
+@tracker_options
+def sign(
+    name: str, keys: Sequence[str], trackers: str | None, data_dir: Path | None, **options: Any
+) -> None:
+    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+        sign_and_show(client, name, publishers=keys, **options)
+
+
+def sign_and_show(client: TrackerClient, name: str, **change: Any) -> None:
+    signed = client.sign_publishers(name, **change)
+    keys = (
+        f"{key[:ID_CHARS]} ({role})"
+        for key, role in states_of(signed).items()
+        if key in signed.keys
+    )
+    echo(f"signed the list of {name!r}, v{signed.version}; hosts accept {', '.join(keys)}")
+    for key, reason in client.unlisted_keys(name).items():
+        _warn(f"hosts will refuse key {key[:ID_CHARS]}, which {reason}")
+
+
+def newest_list(client: TrackerClient, name: str) -> PublisherList | None:
+    """As the trackers have it. Never take a key from it that is to be signed."""
+    try:
+        return next(reversed(client.publisher_lists(name)), None)
+    except UnknownOperation:  # trackers of an earlier release
+        return None
+
+
+def states_of(listed: PublisherList | None) -> dict[str, str]:
+    """What a list says about each key."""
+    if listed is None:
+        return {}
+    return {
+        **dict.fromkeys(sorted(listed.owners), "owner"),
+        **dict.fromkeys(sorted(listed.publishers), "publisher"),
+        **{key: "removed" if time_ms else "void" for key, time_ms in listed.former.items()},
+    }
+
+
+def own_key(client: TrackerClient) -> str:
+    return "" if client.identity is None else client.identity.principal.key
+
+
+def after_grant(
+    client: TrackerClient, name: str, user: str, key: str, role: str, signed_by: Sequence[str]
+) -> None:
+    """Make the list follow a new role of ``user``, whose id is ``key`` as the trackers say.
+
+    Only a key that the user has typed is added.
+    """
+    if role == NamespaceRole.READER:
+        after_revoke(client, name, key, signed_by)
+        return
+    listed, own = newest_list(client, name), own_key(client)
+    if states_of(listed).get(key) == role:
+        return
+    if not is_key(user):
+        as_owner = " --as owner" if role == NamespaceRole.OWNER else ""
+        _warn(
+            f"hosts do not learn this from a name, for which a tracker could give its own key. Ask "
+            f"{user} for the key id that 'join' showed, then: "
+            f"{APP} namespace grant {name} KEY{as_owner}"
+        )
+        return
+    if listed is None and not _may_begin(client, name, {own, key}):
+        return
+    change = {"owners" if role == NamespaceRole.OWNER else "publishers": [user]}
+    try:
+        sign_and_show(client, name, signed_by=signed_by, **change)
+    except (Unsupported, UnknownOperation) as error:
+        _warn(f"the role is given, but hosts do not learn of it: {error}")
+
+
+def _may_begin(client: TrackerClient, name: str, keys: set[str]) -> bool:
+    """Whether a first list with ``keys`` would lock nobody out. If not, it says what to do."""
+    owners = (one.key for one in client.namespace_members(name) if one.role == NamespaceRole.OWNER)
+    if own_key(client) not in owners:
+        _warn(
+            f"hosts do not learn of this key until an owner runs '{APP} namespace sign {name} KEY'"
+        )
+        return False
+    try:
+        others = {key: why for key, why in client.unlisted_keys(name).items() if key not in keys}
+    except UnknownOperation:
+        return False
+    if others:
+        shown = "; ".join(f"{key[:ID_CHARS]} {why}" for key, why in others.items())
+        _warn(
+            f"hosts do not learn of this key yet, because a list would leave others out: {shown}. "
+            f"Confirm all keys with their owners, then: {APP} namespace sign {name} KEY..."
+        )
+    return not others
+
+
+def after_revoke(
+    client: TrackerClient, name: str, key: str, signed_by: Sequence[str], *, void: bool = False
+) -> None:
+    """Take ``key`` off the list, if there is one."""
+    listed = newest_list(client, name)
+    if listed is None:
+        if void:
+            _warn(
+                f"{name!r} has no list, so hosts learn nothing; '{APP} namespace sign --void' makes one"
+            )
+    elif void or key in listed.keys:
+        sign_and_show(client, name, signed_by=signed_by, **{"void" if void else "remove": [key]})
+
+
+def warn_if_listed(client: TrackerClient, name: str, listed: PublisherList | None) -> None:
+    """For a user who has given up its role, and so cannot sign."""
+    if listed is not None and (key := own_key(client)) in listed.keys:
+        command = f"{APP} namespace sign {name} --remove {key[:ID_CHARS]}"
+        _warn(f"hosts accept your key until an owner runs '{command}'")
+
+
+def _warn(text: str) -> None:
+    echo(f"warning: {text}", err=True)
