@@ -6,6 +6,7 @@ It has the state machine of real trackers, so whatever is honest is so in every 
 from __future__ import annotations
 
 import ssl
+from dataclasses import replace
 from typing import Any
 
 from fake_tracker import FakeCluster, Line
@@ -19,6 +20,7 @@ from tracker_raft.identity.tickets import TicketSigner
 from tracker_raft.machine.names.history import unpack
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.signatures import time_of
 from tracker_raft.versions import NEWEST
 
 
@@ -31,18 +33,20 @@ class RogueCluster(FakeCluster):
         self._tickets = TicketSigner(own)
         self.lies: dict[str, FileRecord] = {}
         """Answers to look-ups, by what is asked for."""
+        self.lists: dict[str, list[bytes]] = {}
+        """The lists of publishers that it shows in place of the true ones, by namespace."""
         self._truth = Driver()
         self._truth.entry((0, 0, 0, {"op": "raise_version", "version": NEWEST}))
 
     def answer(self, line: Line, request: wire.Message) -> None:
         """Everybody gets tickets, so every content can be fetched."""
-        reply = self.serve(request)
+        assert isinstance(line.sock, ssl.SSLSocket)
+        sender = Principal.of(line.sock.getpeercert())
+        reply = self.serve({**request, "by": (str(sender.role), sender.name, sender.key, "here")})
         if "ok" in reply and request["op"] in ("peers", "join", "renew"):
             reply["ok"] |= {"signers": [self._tickets.key], "time_ms": 0}
         if request.get("ticket"):
-            assert isinstance(line.sock, ssl.SSLSocket)
-            holder = Principal.of(line.sock.getpeercert()).key
-            reply["ok"]["ticket"] = self._tickets.sign(request["content"], holder, 0)
+            reply["ok"]["ticket"] = self._tickets.sign(request["content"], sender.key, 0)
         line.answer(request, reply)
 
     def record(self, reference: str) -> FileRecord:
@@ -65,13 +69,22 @@ class RogueCluster(FakeCluster):
                 return {"lease_ms": 60_000}
             case commands.Lookup(name) if name in self.lies:
                 return {"files": [self.lies[name].to_wire()]}
+            case commands.Lookup(name) if lists := self.lists.get(commands.namespace_of(name)):
+                shown = replace(self.record(name), publishers_ms=time_of(lists[-1]))
+                return {"files": [shown.to_wire()]}
+            case commands.ReadPublishers(namespace) if namespace in self.lists:
+                return {"lists": self.lists[namespace]}
             case commands.WatchChanges():
                 return self._changes(operation)
         if isinstance(operation, commands.READS):
             return self._truth.query(operation)
         if not isinstance(operation, commands.WRITES):
             return super()._run(request)
-        reply = self._truth.run(operation.to_wire())
+        if hasattr(operation, "namespace"):  # names it lets everybody write
+            session = self._truth.ok({"op": "open_session", "by": request["by"]})["session"]
+            reply = self._truth.raw(session, 1, 1, operation.to_wire())
+        else:
+            reply = self._truth.run(operation.to_wire())
         if "error" in reply:
             raise from_wire(reply)
         done: dict[str, Any] = reply["ok"]

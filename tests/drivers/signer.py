@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from tracker_raft.protocol.publishers import PublisherList
 from tracker_raft.protocol.signatures import SIGNED, TOGETHER_MAX, Signature, hash_of
 
 CLUSTER = b"0123456789abcdef"
@@ -36,6 +38,17 @@ class Signer:
     def pointer(self, name: str, tag: str, version: int, time_ms: int) -> bytes:
         new = Signature(time_ms, self.cluster, self.key, version)
         return self._signed(new, new.pointer(name, tag))
+
+    def listing(
+        self,
+        time_ms: int,
+        owners: Sequence[str],
+        publishers: Sequence[str] = (),
+        namespace: str = "models",
+    ) -> PublisherList:
+        new = Signature(time_ms, self.cluster, self.key, 1)
+        listed = PublisherList(namespace, new, frozenset(owners), frozenset(publishers), {})
+        return replace(listed, signature=new._replace(value=self.private.sign(listed.text())))
 
     def batch(
         self, files: Sequence[tuple[str, int, bytes]], time_ms: int

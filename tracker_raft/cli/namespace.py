@@ -59,6 +59,7 @@ def namespace() -> None: ...
 
 
 namespace.add_command(publishers.sign)
+namespace.add_command(publishers.key_command)
 
 
 @namespace.command(short_help="Create a namespace, and own it.")

@@ -1,4 +1,4 @@
-"""The command ``namespace sign``, and how changes of roles reach the signed list of publishers."""
+"""The commands ``namespace sign`` and ``key``, and how new roles reach the list of publishers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tracker_raft.cli.common import APP
 from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.trust.listing import is_key
-from tracker_raft.errors import UnknownOperation, Unsupported
+from tracker_raft.errors import NotFound, UnknownOperation, Unsupported
 from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import NamespaceRole, PublisherList
 
@@ -33,7 +33,7 @@ signed_by_option = click.option(
     are. 'grant' and 'revoke' change both, so this is for the first list of an existing team, and
     for keys without a role.
 
-    KEY is 16 or more digits of a key id. Get it from its owner, to whom 'join' and 'share' show it:
+    KEY is 16 or more digits of a key id. Get it from its owner, to whom 'namespace key' shows it:
     the trackers could show you a key of their own.
 
     \b
@@ -53,7 +53,8 @@ signed_by_option = click.option(
     "--anew",
     is_flag=True,
     help="Sign although you are no owner in the present list, as when their keys are lost. Its "
-    "keys stay only with --signed-by. Each host that follows it needs --signed-by with your key once.",
+    "keys stay only with --signed-by. Each host that follows it needs --signed-by with your key "
+    "once.",
 )
 @tracker_options
 def sign(
@@ -61,6 +62,16 @@ def sign(
 ) -> None:
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
         sign_and_show(client, name, publishers=keys, **options)
+
+
+@click.command("key", short_help="Print the id of your key.")
+@tracker_options
+def key_command(trackers: str | None, data_dir: Path | None) -> None:
+    """Print the id of your key on this machine, for an owner to grant. No tracker is asked."""
+    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+        if client.identity is None:
+            raise NotFound(f"you have no key for this cluster; '{APP} join' makes one")
+        echo(own_key(client)[:ID_CHARS])
 
 
 def sign_and_show(client: TrackerClient, name: str, **change: Any) -> None:
@@ -115,7 +126,7 @@ def after_grant(
         as_owner = " --as owner" if role == NamespaceRole.OWNER else ""
         _warn(
             f"hosts do not learn this from a name, for which a tracker could give its own key. Ask "
-            f"{user} for the key id that 'join' showed, then: "
+            f"{user} what '{APP} namespace key' prints, then: "
             f"{APP} namespace grant {name} KEY{as_owner}"
         )
         return
@@ -156,9 +167,7 @@ def after_revoke(
     listed = newest_list(client, name)
     if listed is None:
         if void:
-            _warn(
-                f"{name!r} has no list, so hosts learn nothing; '{APP} namespace sign --void' makes one"
-            )
+            _warn(f"{name!r} has no list to tell hosts; '{APP} namespace sign --void' makes one")
     elif void or key in listed.keys:
         sign_and_show(client, name, signed_by=signed_by, **{"void" if void else "remove": [key]})
 

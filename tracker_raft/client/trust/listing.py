@@ -30,8 +30,8 @@ def is_key(text: str) -> bool:
 def check_given(text: str) -> str:
     if not is_key(text):
         raise BadRequest(
-            f"key is {brief(text)}, expected {KEY_CHARS_MIN} to 64 digits of a key id, as 'join' "
-            f"shows them to its owner. A tracker could lie about a name. {NOT_SIGNED}"
+            f"key is {brief(text)}, expected {KEY_CHARS_MIN} to 64 digits of a key id, which "
+            f"'p2p-cluster namespace key' prints for its owner. {NOT_SIGNED}"
         )
     return text
 
