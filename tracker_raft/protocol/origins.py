@@ -46,6 +46,7 @@ PARTS_MAX: Final = 4_096
 PART_PIECES_MAX: Final = 1_024
 PIECES_MAX: Final = 1 << 20
 REASON_BYTES_MAX: Final = 256
+HASHED_BYTES_MAX: Final = 512 << 30
 
 _URL: Final = re.compile(r"[a-z][a-z0-9+.-]{0,31}://[!-~]+")
 _SECRETS: Final = re.compile(
@@ -128,6 +129,26 @@ class UnbindOrigin(Operation):
 
     def audit(self, ok: Reply) -> AuditRows:
         yield 0, self.name, ""
+
+
+@write("bind_hash", since=4, role=READER, names=None, phrase=None)
+class BindHash(Operation):
+    """Let peers read a file together that they know by its hash, and can check themselves.
+
+    The name and the draft follow from the fields (:mod:`tracker_raft.protocol.hashed_files`), so a
+    caller can put nothing in the way of another file. The binding has no URL, and is never
+    published: the least recently used ones make room. Reply: ``{}``; ``conflict`` when a publisher
+    has bound the name.
+    """
+
+    digest: bytes
+    """A SHA-256, or the id of a git blob."""
+    size: int
+
+    def __post_init__(self) -> None:
+        if type(self.digest) is not bytes or len(self.digest) not in (20, 32):
+            raise BadRequest("digest: expected 20 or 32 bytes")
+        check_int("size", self.size, 1, HASHED_BYTES_MAX)
 
 
 @write("claim_part", since=3, role=READER, names=None, phrase=None)

@@ -13,6 +13,7 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import Level, check_name, content_bytes
 from tracker_raft.protocol.fields import CONTENT_ID_BYTES
+from tracker_raft.protocol.hashed_files import hashed_name
 from tracker_raft.protocol.origins import READERS
 
 PAGE = 500
@@ -61,6 +62,11 @@ class OriginCalls:
             yield from page
 
     # -- for peers --------------------------------------------------------------------------------
+
+    def bind_hash(self, digest: bytes, size: int, *, deadline_s: float | None = None) -> str:
+        """Bind a file that peers know by its hash, and return its name. A reader may do that."""
+        self.call(commands.BindHash(digest, size), deadline_s=deadline_s)
+        return hashed_name(digest, size)
 
     def origin(
         self,
@@ -149,7 +155,7 @@ def _state_of(row: dict[str, Any]) -> OriginState:
     counts = "readers", "bytes_s", "manifest_bytes", "size", "pieces", "part_pieces", "known"
     return OriginState(
         check_name(row["name"]),
-        commands.check_url(row["url"]),
+        "" if row["url"] == "" else commands.check_url(row["url"]),
         bytes_of(row, "sha256"),
         str(row["reason"]),
         bytes_of(row, "draft"),

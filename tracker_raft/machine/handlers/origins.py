@@ -4,6 +4,7 @@ from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.names.origins import OriginTable, not_bound
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.hashed_files import hashed_name
 from tracker_raft.protocol.operation import Reply
 
 
@@ -19,6 +20,12 @@ def bind_origin(op: ops.BindOrigin, tables: Tables, call: Call) -> Reply:
 def unbind_origin(op: ops.UnbindOrigin, tables: Tables, call: Call) -> Reply:
     _seen(op.name, tables, call).unbind(op.name)
     tables.placements.names_changed((op.name,))
+    return {}
+
+
+@handler
+def bind_hash(op: ops.BindHash, tables: Tables, call: Call) -> Reply:
+    _seen(hashed_name(op.digest, op.size), tables, call).bind_hash(op, call.time_ms)
     return {}
 
 

@@ -11,6 +11,8 @@ Rules
   describes it anew. ``revision`` never goes back, so readers notice both.
 * A part that no peer has any more is read again with the hashes that are known, but not before the
   time of a lease has passed since somebody read it.
+* A *hashed* binding has no URL, and always keeps its draft. Readers make these, so they are counted
+  apart from those of publishers, and the least recently used ones make room for new ones.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from sortedcontainers import SortedDict
+from sortedcontainers import SortedDict, SortedList
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Conflict, LimitReached, NotFound
@@ -29,9 +31,12 @@ from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.entries import LoggedOperation
-from tracker_raft.protocol.fields import CONTENT_ID_BYTES, check_text
+from tracker_raft.protocol.fields import CONTENT_ID_BYTES, check_name, check_text
+from tracker_raft.protocol.hashed_files import hashed_draft, hashed_name
 from tracker_raft.protocol.origins import (
+    READERS,
     REASON_BYTES_MAX,
+    BindHash,
     BindOrigin,
     ClaimPart,
     DescribeOrigin,
@@ -47,6 +52,8 @@ PAGE_BYTES: Final = 256 * 1024
 """Hashes in one reply, and the rest of the last part."""
 USED_STEP_MS: Final = 60_000
 """The time of the last use is this exact."""
+EVICTED_MAX: Final = 256
+"""Hashed bindings that one operation forgets."""
 
 
 def not_bound(name: str) -> NotFound:
@@ -59,6 +66,7 @@ class OriginRow(NamedTuple):
 
     name: str
     url: str
+    """Empty: it is bound by its hash."""
     sha256: bytes
     readers: int
     bytes_s: int
@@ -166,7 +174,10 @@ class OriginTable(StatePart):
         self._drafts: dict[bytes, dict[str, None]] = {}
         """The names of each draft."""
         self._pieces = 0
-        """Of all drafts."""
+        """Of all drafts with a URL."""
+        self._hashed: SortedList[tuple[int, str]] = SortedList()
+        """(used_ms, name) of each hashed binding."""
+        self._hashed_pieces = 0
 
     def __len__(self) -> int:
         return len(self._bound)
@@ -189,13 +200,37 @@ class OriginTable(StatePart):
                 f"{name!r} is bound to {known.origin.url}, or with other settings; nothing was "
                 f"done. Unbind it first (p2p-cluster rm)"
             )
-        if len(self._bound) >= self._limits.origins_max:
+        if (count := len(self._bound) - len(self._hashed)) >= self._limits.origins_max:
             raise LimitReached(
-                f"{len(self._bound)} names with an origin, limit {self._limits.origins_max}; "
-                f"nothing was bound"
+                f"{count} names with an origin, limit {self._limits.origins_max}; nothing was bound"
             )
         self._put(new)
         return {"created": True}
+
+    def bind_hash(self, wanted: BindHash, now_ms: int) -> None:
+        """Raises :class:`Conflict` or :class:`LimitReached`."""
+        name = hashed_name(wanted.digest, wanted.size)
+        if (known := self._bound.get(name)) is not None:
+            if known.origin.url:
+                raise Conflict(f"{name!r} is bound to {known.origin.url}; nothing was done")
+            self._change(known, used_ms=now_ms)
+            return
+        described = hashed_draft(wanted.digest, wanted.size)
+        for old in self._in_the_way(described.pieces):
+            self.forget(old)
+        self._put(OriginRow(name, "", b"", READERS, 0, now_ms, 0, 0, "", *described))
+
+    def _in_the_way(self, pieces: int) -> list[str]:
+        """The hashed bindings that must go for a new one. Raises :class:`LimitReached`."""
+        names = len(self._hashed) + 1 - self._limits.origins_max
+        pieces += self._hashed_pieces - self._limits.origin_pieces_max
+        oldest, found = self._hashed.islice(0, EVICTED_MAX), list[str]()
+        while len(found) < names or pieces > 0:
+            if (old := next(oldest, None)) is None:
+                raise LimitReached("no room for the hashes of this file; nothing was bound")
+            found.append(old[1])
+            pieces -= self._bound[old[1]].origin.pieces
+        return found
 
     def unbind(self, name: str) -> None:
         """Raises :class:`NotFound`."""
@@ -336,6 +371,9 @@ class OriginTable(StatePart):
             if bound is None or not bound.origin.draft or bound.origin.used_ms != used_ms:
                 continue
             if not is_served(bound.origin.draft):
+                if not bound.origin.url:
+                    self.forget(name)
+                    return
                 self._drop_parts(name)
             self._take_out(name)
             self._put(bound.origin._replace(used_ms=now_ms))
@@ -360,25 +398,33 @@ class OriginTable(StatePart):
             if before is origin or (before.draft, before.used_ms) != (origin.draft, origin.used_ms):
                 heapq.heappush(self._used, (origin.used_ms, origin.name))
             self._drafts.setdefault(origin.draft, {})[origin.name] = None
+        if origin.url:
             self._pieces += origin.pieces
+        else:
+            self._hashed.add((origin.used_ms, origin.name))
+            self._hashed_pieces += origin.pieces
 
     def _take_out(self, name: str) -> None:
         origin = self._bound[name].origin
         self._digest.remove("origin", *origin)
-        if origin.draft:
+        if origin.url:
             self._pieces -= origin.pieces
+        else:
+            self._hashed.remove((origin.used_ms, name))
+            self._hashed_pieces -= origin.pieces
+        if origin.draft:
             del self._drafts[origin.draft][name]
             if not self._drafts[origin.draft]:
                 del self._drafts[origin.draft]
 
     def _drop_parts(self, name: str) -> None:
-        """Forget the description and what was read."""
+        """Forget what was read, and the description unless it follows from a hash."""
         bound = self._bound[name]
         for part in [*bound.parts]:
             self._drop_part(bound, part)
         none = OriginRow._field_defaults
         described = "draft", "manifest_bytes", "size", "pieces", "part_pieces", "in_order"
-        fields = {field: none[field] for field in described}
+        fields = {field: none[field] for field in described if bound.origin.url}
         self._change(bound, revision=bound.origin.revision + 1, **fields)
 
     def _put_part(self, bound: _Bound, part: int, row: PartRow) -> None:
@@ -424,6 +470,8 @@ class OriginTable(StatePart):
         rows: list[dict[str, Any]] = []
         for name in self._names_after(wanted.after):
             if not name.startswith(wanted.prefix) or (sees is not None and not sees(name)):
+                continue
+            if not self._bound[name].origin.url:
                 continue
             if len(rows) == wanted.limit:
                 return {"origins": rows, "more": True}
@@ -492,7 +540,10 @@ def _check_origin(
     draft: bytes,
     *described: Any,
 ) -> None:
-    BindOrigin(name, url, sha256, readers, bytes_s)
+    if url != "":
+        BindOrigin(name, url, sha256, readers, bytes_s)
+    elif (sha256, readers, bytes_s) != (b"", READERS, 0) or not draft:
+        raise ValueError(f"{check_name(name)!r} has neither a URL nor a hash")
     row_checks.numbers(used_ms, fence, revision)
     check_text("reason", reason, REASON_BYTES_MAX)
     if draft == b"":
@@ -512,5 +563,5 @@ def _check_origin_part(
 
 
 def _bindings(rows: Iterable[Row]) -> Iterator[Row]:
-    """Rows of ``origins`` without what was read so far."""
-    return (row[:6] for row in rows)
+    """Rows of ``origins`` without what was read so far, and without hashed ones."""
+    return (row[:6] for row in rows if row[1])
