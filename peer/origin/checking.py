@@ -1,10 +1,10 @@
-"""Compares the complete files of a draft with their SHA-256, before they get their names."""
+"""Compares the complete files of a draft with their hashes, before they get their names."""
 
 from __future__ import annotations
 
 import hashlib
 
-from peer.origin.draft import has_digest, matches_digest
+from peer.origin.draft import digest_bytes, matches_digest
 from peer.origin.files import OriginError
 from peer.storage.store import Store
 from tracker_raft.client import OriginState
@@ -12,7 +12,7 @@ from tracker_raft.client import OriginState
 
 def check_expected(store: Store, state: OriginState) -> None:
     """Raise :class:`OriginError` unless the content has the hash that its publisher gave."""
-    found = _sha256(store, 0, store.manifest.pieces.count)
+    found = digest_of(store, 0)
     if found != state.sha256:
         raise OriginError(
             f"{state.url} has SHA-256 {found.hex()}, expected {state.sha256.hex()}; "
@@ -26,16 +26,24 @@ def damaged_file(store: Store) -> str | None:
     for number, entry in enumerate(store.manifest.files):
         run = store.manifest.pieces.pieces_of(number)
         if (
-            has_digest(entry)
+            (length := digest_bytes(entry))
             and store.has(run.first, run.count)  # else it is not selected
-            and not matches_digest(entry, _sha256(store, run.first, run.count))
+            and not matches_digest(entry, digest_of(store, number, length))
         ):
             return entry.path
     return None
 
 
-def _sha256(store: Store, first: int, count: int) -> bytes:
-    digest, piece = hashlib.sha256(), memoryview(bytearray(store.manifest.piece_bytes))
+def new_hash(length: int, size: int) -> hashlib._Hash:
+    """For a file of ``size`` bytes: SHA-256, or with a ``length`` of 20 the id of its git blob."""
+    return hashlib.sha1(b"blob %d\0" % size) if length == 20 else hashlib.sha256()
+
+
+def digest_of(store: Store, file: int, length: int = 32) -> bytes:
+    """The :func:`new_hash` of a complete file."""
+    digest = new_hash(length, store.manifest.files[file].size)
+    piece = memoryview(bytearray(store.manifest.piece_bytes))
+    first, count = store.manifest.pieces.pieces_of(file)
     for span in store.manifest.pieces.spans(first, count) if count else ():
         store.read(span, piece[: span.length])
         digest.update(piece[: span.length])

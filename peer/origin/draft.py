@@ -4,8 +4,8 @@ A *draft* is an ordinary manifest with a stand-in for each hash, made of the pat
 its file. So peers that see the same files at an origin make the same draft, and a changed file
 makes another one. Its content id names the swarm in which they exchange pieces, with the protocol
 that they use for every content. Nobody mistakes a draft for a content: no bytes have such a hash.
-If the SHA-256 of a file is known, the stand-in is made of that instead, so that peers without
-access to the origin can check the file too.
+If the SHA-256 of a file or the id of its git blob is known, the stand-in is made of that instead,
+so that peers without access to the origin can check the file too.
 
 :class:`Draft` is that manifest with the hashes known so far. A piece without one matches no bytes.
 """
@@ -30,8 +30,8 @@ PART_BYTES_MAX: Final = 64 * MIB
 """Larger only if there would be more than ``PARTS_MAX``."""
 PARTS_WANTED: Final = 64
 """So many peers can read at a time, and a dead one holds up little."""
-_HAS_DIGEST: Final = b"\0sha256\0"
-"""Begins a stand-in whose other 24 bytes are the first ones of the file's SHA-256."""
+_HAS_DIGEST: Final = {32: b"\0sha256\0", 20: b"\0git\0blob\0id"}
+"""By the length of a digest: begins a stand-in whose other bytes are the first ones of that."""
 
 
 def draft_of(files: Sequence[OriginFile]) -> Manifest:
@@ -48,22 +48,28 @@ def draft_of(files: Sequence[OriginFile]) -> Manifest:
 
 def _stand_ins(file: OriginFile, piece_bytes: int) -> bytes:
     text = f"draft\0{file.path}\0{file.size}\0{file.version}"
-    one = _of_digest(file.sha256) if file.sha256 else hashlib.sha256(text.encode()).digest()
+    digest = file.sha256 or file.git_blob
+    one = _of_digest(digest) if digest else hashlib.sha256(text.encode()).digest()
     return one * -(-file.size // piece_bytes)
 
 
-def _of_digest(sha256: bytes) -> bytes:
-    return (_HAS_DIGEST + sha256)[:HASH_BYTES]
+def _of_digest(digest: bytes) -> bytes:
+    return (_HAS_DIGEST[len(digest)] + digest)[:HASH_BYTES]
+
+
+def digest_bytes(entry: FileEntry) -> int:
+    """The length of the known hash of this file of a draft; 0: none is known."""
+    return next((count for count, mark in _HAS_DIGEST.items() if entry.hashes.startswith(mark)), 0)
 
 
 def has_digest(entry: FileEntry) -> bool:
-    """Whether the SHA-256 of this file of a draft is known."""
-    return entry.hashes.startswith(_HAS_DIGEST)
+    """Whether a hash of this whole file of a draft is known."""
+    return digest_bytes(entry) > 0
 
 
-def matches_digest(entry: FileEntry, sha256: bytes) -> bool:
+def matches_digest(entry: FileEntry, digest: bytes) -> bool:
     """Whether a file that :func:`has_digest` should have this one."""
-    return entry.hashes.startswith(_of_digest(sha256))
+    return entry.hashes.startswith(_of_digest(digest))
 
 
 def part_pieces_for(size: int, pieces: int, piece_bytes: int) -> int:

@@ -74,6 +74,8 @@ class OriginFile:
     place: str = ""
     """Where this machine reads exactly this version, such as a URL with a commit. Only the kind of
     origin that has described the file knows what it means."""
+    git_blob: bytes = b""
+    """The id that git gives its bytes; empty: not known. Checked if there is no SHA-256."""
 
     @property
     def is_pinned(self) -> bool:

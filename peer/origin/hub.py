@@ -131,25 +131,34 @@ class HubOrigin:
         sha256 = bytes.fromhex(digest) if re.fullmatch("[0-9a-f]{64}", digest) else b""
         blob = row.get("oid") or ""
         version = blob if re.fullmatch("[0-9a-f]{40}", blob) else commit
-        return OriginFile(path, int(row["size"]), version, sha256=sha256, place=place)
+        # The blob of a large file is its LFS pointer.
+        git_blob = bytes.fromhex(blob) if version == blob and not row.get("lfs") else b""
+        size = int(row["size"])
+        return OriginFile(path, size, version, sha256=sha256, place=place, git_blob=git_blob)
 
     def _ask(self, url: str, form: Mapping[str, str] | None = None) -> tuple[Any, str]:
-        """The JSON reply, and the query of the next page. Only that is taken from the link, so the
-        token stays with the endpoint."""
-        with self._session.request(
-            url,
-            {"Content-Type": "application/x-www-form-urlencoded"} if form else None,
-            credentials=self._credentials,
-            method="POST" if form else "GET",
-            body=urlencode(form).encode() if form else None,
-        ) as reply:
-            text = bytearray()
-            for chunk in chunks_of(url, reply):
-                text += chunk
-                if len(text) > REPLY_BYTES_MAX:
-                    raise OriginError(f"{url} answers with over {REPLY_BYTES_MAX} bytes; not read")
-            more = _NEXT.search(reply.headers.get("Link", ""))
-        try:
-            return json.loads(text), urlsplit(more[1]).query if more else ""
-        except (ValueError, RecursionError):
-            raise OriginError(f"{url} does not answer with JSON. Is HF_ENDPOINT right?") from None
+        return ask_json(self._session, url, self._credentials, urlencode(form or {}).encode())
+
+
+def ask_json(
+    session: Session, url: str, credentials: Mapping[str, str] | None, form: bytes = b""
+) -> tuple[Any, str]:
+    """The JSON reply, and the query of the next page. Only that is taken from the link, so the
+    token stays with the endpoint. ``form``: the body of a POST."""
+    with session.request(
+        url,
+        {"Content-Type": "application/x-www-form-urlencoded"} if form else None,
+        credentials=credentials,
+        method="POST" if form else "GET",
+        body=form or None,
+    ) as reply:
+        text = bytearray()
+        for chunk in chunks_of(url, reply):
+            text += chunk
+            if len(text) > REPLY_BYTES_MAX:
+                raise OriginError(f"{url} answers with over {REPLY_BYTES_MAX} bytes; not read")
+        more = _NEXT.search(reply.headers.get("Link", ""))
+    try:
+        return json.loads(text), urlsplit(more[1]).query if more else ""
+    except (ValueError, RecursionError):
+        raise OriginError(f"{url} does not answer with JSON. Is HF_ENDPOINT right?") from None

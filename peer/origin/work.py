@@ -138,12 +138,12 @@ class OriginWork:
             return self.draft.unknown()
 
     def check(self, store: Store) -> None:
-        """Compare the files with the SHA-256 that the publisher or the origin has given."""
+        """Compare the files with the hashes that the publisher or the origin has given."""
         if self._state.sha256:
             check_expected(store, self._state)
         elif (path := damaged_file(store)) is not None:
             error = OriginChanged(
-                f"{path or 'the file'} at {self._state.url} has another SHA-256 than the origin "
+                f"{path or 'the file'} at {self._state.url} has another hash than the origin "
                 f"lists: it is damaged or has changed; nothing was published"
             )
             self.close()  # the last pieces are reported
