@@ -14,6 +14,7 @@ from tracker_raft.errors import from_wire
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.versions import NEWEST
 
 HERE = Address("127.0.0.1", 1)
 
@@ -30,7 +31,7 @@ class MachineClient(TrackerClient):
         self._lock = threading.Lock()
         self._began_s = time.monotonic()
         self._driver = Driver(limits)
-        self._driver.entry((0, 0, 0, {"op": "raise_version", "version": 3}))
+        self._driver.entry((0, 0, 0, {"op": "raise_version", "version": NEWEST}))
         self.refused: dict[str, Exception] = {}
         """Errors to raise, by operation."""
 

@@ -223,9 +223,10 @@ def test_a_peer_that_comes_after_a_push_gets_the_commit_of_the_others(store, wor
 @hub
 @pytest.mark.full
 @pytest.mark.parametrize("replies", [1, 1000])
-def test_damage_is_found_by_the_hash_of_the_hub(store, world, replies):
+@pytest.mark.parametrize("objects", [{"a": OLD, "b": b"b" * 1000}, {"not in LFS": b"small"}])
+def test_damage_is_found_by_the_hash_of_the_hub(store, world, replies, objects):
     world.forget_readers_soon()
-    store.objects, damaged = {"a": OLD, "b": b"b" * 1000}, iter(range(replies))
+    store.objects, damaged = objects, iter(range(replies))
     store.damage = lambda data: data if next(damaged, None) is None else bytes(len(data))
     world.client.bind_origin(NAME, "hf://org/model")
     if replies == 1:
@@ -234,7 +235,7 @@ def test_damage_is_found_by_the_hash_of_the_hub(store, world, replies):
             store.objects
         )
         return
-    with pytest.raises(OriginError, match="another SHA-256"):
+    with pytest.raises(OriginError, match="another hash"):
         world.fetch(world.peer("hf://org/"))
     assert not (world.directory / "copy").exists()
     with pytest.raises(NotFound):

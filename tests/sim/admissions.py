@@ -38,6 +38,7 @@ LEAVES_NO_TRACE = (
     *(commands.OpenSession, commands.CloseSession, commands.RenewKey, commands.ReportAgent),
     *(commands.BeginRollover, commands.AdvanceRollover, commands.SetIdentity),
     *(commands.ClaimPart, commands.DescribeOrigin, commands.ReportPart, commands.ReleasePart),
+    commands.BindHash,
 )
 """Operations that the audit trail does not list."""
 

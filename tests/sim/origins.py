@@ -59,6 +59,8 @@ class OriginReader:
         if not self._bound or drawn < 0.1:
             name = f"{self._client}/{step}"
             return commands.BindOrigin(name, f"https://origin/{name}", readers=2)
+        if drawn > 0.95:
+            return commands.BindHash(content_of(str(random.randrange(3))), 1)
         if self._own and drawn < 0.3:
             name, self._own = self._own, ""
             if drawn < 0.2:
