@@ -43,8 +43,8 @@ def digest_of(store: Store, file: int, length: int = 32) -> bytes:
     """The :func:`new_hash` of a complete file."""
     digest = new_hash(length, store.manifest.files[file].size)
     piece = memoryview(bytearray(store.manifest.piece_bytes))
-    first, count = store.manifest.pieces.pieces_of(file)
-    for span in store.manifest.pieces.spans(first, count) if count else ():
+    run = store.manifest.pieces.pieces_of(file)
+    for span in store.manifest.pieces.spans(run.first, run.count) if run.count else ():
         store.read(span, piece[: span.length])
         digest.update(piece[: span.length])
     return digest.digest()
