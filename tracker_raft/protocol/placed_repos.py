@@ -1,0 +1,44 @@
+"""The names under which repositories of the Hugging Face Hub are placed. Pure.
+
+``place hf://org/model`` binds such a name to a URL that no peer can open, and places it. So it is
+assigned without ever being published, and the mirror of each agent fetches its files
+(:mod:`peer.hub.preheat`).
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from typing import Final
+from urllib.parse import quote, unquote
+
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.fields import check_name
+from tracker_raft.protocol.hashed_files import MIRROR_NAMESPACE
+
+SCHEME: Final = "hf://"
+PREFIX: Final = f"{MIRROR_NAMESPACE}/repos/"
+BOUND_TO: Final = "mirror://hub"
+_REPO: Final = re.compile(r"\w[\w.-]*(?:/\w[\w.-]*){0,2}(?:@[^/@]+)?(?:/.+)?", re.ASCII)
+
+
+def repo_name(url: str) -> str:
+    """The name for ``hf://[datasets/]ORG/NAME[@REVISION][/PATH]``. Raises :class:`BadRequest`."""
+    rest = url.removeprefix(SCHEME).rstrip("/")
+    if not _REPO.fullmatch(rest):
+        raise BadRequest(f"{url!r}: expected hf://[datasets/]ORG/NAME[@REVISION][/PATH]")
+    return check_name(PREFIX + quote(rest))
+
+
+def is_repo(name: str) -> bool:
+    return name.startswith(PREFIX)
+
+
+def repo_url(name: str) -> str:
+    """The URL of such a name; any other name as it is."""
+    return SCHEME + unquote(name.removeprefix(PREFIX)) if is_repo(name) else name
+
+
+def mark_of(name: str) -> bytes:
+    """Stands for the content id in agents' reports. Its swarm is those that have all files."""
+    return hashlib.sha256(f"placed\0{name}".encode()).digest()
