@@ -93,7 +93,7 @@ class Guarded(click.Group):
             return ". On a tracker's machine, --data-dir DIR uses the tracker's certificate"
         shows = "ls", "shows what is published"
         if isinstance(error, NoTracker | NoLeader):
-            shows = "status", "shows which trackers run; a majority must run"
+            shows = "status", "shows an operator which trackers run; a majority must run"
         elif not isinstance(error, NotFound) or command not in OF_NAMES:
             return ""
         helpful, what = shows

@@ -96,7 +96,7 @@ def test_a_failure_is_json_where_the_result_would_be() -> None:
         (
             "ls",
             NoTracker("none"),
-            ". 'p2p-cluster status' shows which trackers run; a majority must run",
+            ". 'p2p-cluster status' shows an operator which trackers run; a majority must run",
         ),
         ("status", NoTracker("none"), ""),
         ("remove-node", NotFound("no node"), ""),
