@@ -18,7 +18,6 @@ import logging
 import os
 import re
 import secrets
-import socket
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -30,6 +29,7 @@ from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.system.own_files import make_directories, require_own_directory
+from tracker_raft.system.this_machine import host_name
 from tracker_raft.system.user_dirs import APP, user_state
 
 log = logging.getLogger(__name__)
@@ -109,7 +109,7 @@ def own_name() -> str:
     user = "user"
     with suppress(OSError, KeyError):  # no entry in passwd
         user = getpass.getuser()
-    host = socket.gethostname().partition(".")[0]
+    host = host_name().partition(".")[0]
     return re.sub(r"[^A-Za-z0-9._-]", "-", f"{user}-{host}").lstrip("._-")[:63] or "user"
 
 

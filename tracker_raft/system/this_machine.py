@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 from functools import cache
 from pathlib import Path
@@ -18,6 +19,8 @@ def boot_id() -> bytes | None:
 
 
 def host_name() -> str:
-    """Its name, without what a peer id cannot have."""
-    name = "".join(c for c in socket.gethostname() if c.isascii() and c.isprintable())
+    """Its name, without what a peer id cannot have. ``P2P_HOST_NAME`` replaces that of a container,
+    which changes with each release."""
+    given = os.environ.get("P2P_HOST_NAME", "").strip() or socket.gethostname()
+    name = "".join(c for c in given if c.isascii() and c.isprintable())
     return name[:64] or "host"
