@@ -1,6 +1,7 @@
 # Three trackers and a peer on one machine, to try them. docs/deploy.md explains it.
 x-tracker: &tracker
   image: p2p-cluster
+  pull_policy: never # tracker-1 builds it; no registry has it
   restart: unless-stopped
   stop_grace_period: 30s
   # Joins with the line that the service 'invite' has written.
@@ -10,6 +11,7 @@ x-tracker: &tracker
 services:
   tracker-1:
     <<: *tracker
+    pull_policy: build
     build: {context: ../.., dockerfile: deploy/container/Containerfile}
     entrypoint: [p2p-cluster, node]
     depends_on: []
@@ -35,6 +37,7 @@ services:
   # Writes a line for trackers and one for peers, once.
   invite:
     image: p2p-cluster
+    pull_policy: never
     entrypoint:
       - sh
       - -c
@@ -49,6 +52,7 @@ services:
   # Fetches 'demo' once it is published, and serves it.
   peer:
     image: p2p-cluster
+    pull_policy: never
     restart: unless-stopped
     hostname: peer
     entrypoint:

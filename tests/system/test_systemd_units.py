@@ -55,6 +55,12 @@ def test_a_broken_in_service_can_do_little(unit: Path) -> None:
     assert float(exposure[1]) <= EXPOSURE_MAX, done.stdout
 
 
+def test_no_unit_of_a_person_removes_shared_memory() -> None:
+    """Broken: a restart of the agent deletes /dev/shm files of the user's training jobs."""
+    texts = [text for unit in UNITS if "\nUser=%i\n" in (text := unit.read_text())]
+    assert texts and not any(re.search(r"^(RemoveIPC|DynamicUser)=", text, re.M) for text in texts)
+
+
 def test_the_documented_environment_is_that_of_a_tracker(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
