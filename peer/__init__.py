@@ -18,10 +18,11 @@ The packages, in the order to read them. The docstring of each one lists its mod
 * :mod:`peer.download`: runs a download that :mod:`peer.swarm` decides.
 * :mod:`peer.upload`: serves pieces.
 * :mod:`peer.announce`: makes this peer and its contents known to the trackers.
+* :mod:`peer.local`: what the store of a host gives its programs without trackers, and its paths.
 * :mod:`peer.fetcher`: takes one request from its name to its destination.
 * :mod:`peer.node`: the composition root, :class:`Peer`. :mod:`peer.api` and :mod:`peer.following`
-  have the functions :func:`share`, :func:`fetch`, :func:`open`, :func:`list_files` and
-  :func:`follow`.
+  have the functions :func:`share`, :func:`fetch`, :func:`open`, :func:`path`, :func:`list_files`
+  and :func:`follow`.
 * :mod:`peer.cli`: the commands.
 """
 
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from peer.api import follow as follow
     from peer.api import list_files as list_files
     from peer.api import open as open
+    from peer.api import path as path
     from peer.api import share as share
     from peer.content.manifest import FileEntry as FileEntry
     from peer.content.manifest import Kind as Kind
@@ -58,7 +60,7 @@ else:
         __name__,
         {
             "announce.publishing": "Shared",
-            "api": "fetch follow list_files open share",
+            "api": "fetch follow list_files open path share",
             "content.manifest": "FileEntry Kind Manifest Symlink",
             "download.downloader": "Cancelled Download NoSource",
             "limits": "PeerLimits",

@@ -9,6 +9,7 @@ import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 from typing import BinaryIO, TypedDict, Unpack
 
 from peer import following
@@ -57,6 +58,8 @@ def fetch(
     dest: str | os.PathLike[str] | None = None,
     *,
     signed_by: str | Sequence[str] = (),
+    fresh: bool = False,
+    offline: bool | None = None,
     include: Sequence[str] = (),
     update: bool = False,
     link: bool = False,
@@ -75,6 +78,8 @@ def fetch(
             name_or_id,
             dest,
             signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
             include=include,
             update=update,
             link=link,
@@ -93,6 +98,8 @@ def open(  # meant to be used as ``peer.open``
     path: str = "",
     *,
     signed_by: str | Sequence[str] = (),
+    fresh: bool = False,
+    offline: bool | None = None,
     stall_timeout_s: float | None = None,
     deadline_s: float | None = None,
     timeout_s: float | None = None,
@@ -106,6 +113,8 @@ def open(  # meant to be used as ``peer.open``
             name_or_id,
             path,
             signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
             stall_timeout_s=stall_timeout_s,
             deadline_s=deadline_s,
             timeout_s=timeout_s,
@@ -117,11 +126,38 @@ def open(  # meant to be used as ``peer.open``
         raise
 
 
+def path(
+    name_or_id: str | bytes,
+    *,
+    signed_by: str | Sequence[str] = (),
+    fresh: bool = False,
+    offline: bool | None = None,
+    deadline_s: float | None = None,
+    progress: Callable[[Progress], None] | None = None,
+    cancel: threading.Event | None = None,
+    **own: Unpack[PeerSettings],
+) -> Path:
+    """The stable, read-only path of a version on this host. See :meth:`Peer.path`."""
+    with Peer(**own) as peer:
+        return peer.path(
+            name_or_id,
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            deadline_s=deadline_s,
+            progress=progress,
+            cancel=cancel,
+        )
+
+
 def follow(
     name: str,
     dest: str | os.PathLike[str] | None = None,
     *,
     signed_by: str | Sequence[str] = (),
+    fresh: bool = False,
+    offline: bool | None = None,
+    link: bool = False,
     seed: bool = False,
     progress: Callable[[Progress], object] | None = None,
     stall_timeout_s: float | None = None,
@@ -138,6 +174,9 @@ def follow(
             peer=peer,
             client=peer.client,
             signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            link=link,
             seed=seed,
             progress=progress,
             stall_timeout_s=stall_timeout_s,
@@ -150,6 +189,8 @@ def list_files(
     name_or_id: str | bytes,
     *,
     signed_by: str | Sequence[str] = (),
+    fresh: bool = False,
+    offline: bool | None = None,
     deadline_s: float | None = None,
     stall_timeout_s: float | None = None,
     **own: Unpack[PeerSettings],
@@ -157,5 +198,10 @@ def list_files(
     """List the files of a content without fetching them. See :meth:`Peer.list_files`."""
     with Peer(**own) as peer:
         return peer.list_files(
-            name_or_id, signed_by=signed_by, deadline_s=deadline_s, stall_timeout_s=stall_timeout_s
+            name_or_id,
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            deadline_s=deadline_s,
+            stall_timeout_s=stall_timeout_s,
         )

@@ -76,6 +76,9 @@ def follow(
     peer: Peer,
     client: TrackerClient,
     signed_by: str | Sequence[str] = (),
+    fresh: bool = False,
+    offline: bool | None = None,
+    link: bool = False,
     seed: bool = False,
     progress: Callable[[Progress], object] | None = None,
     on_failed: Callable[[FileRecord, P2PError], object] | None = None,
@@ -90,9 +93,11 @@ def follow(
     is yielded once it is complete. Ends when ``cancel`` is set. A name that is bound to an origin
     is read there, as by :meth:`Peer.fetch`.
 
-    ``signed_by``: see :meth:`Peer.fetch`. ``on_failed`` gets the error of a failed fetch, which is
-    then retried. A stalled fetch is abandoned when there is a newer version. ``on_wait``: see
-    :class:`Follow`. ``on_version`` gets each record before its version is yielded.
+    ``fresh`` and ``offline`` are for the first version; offline, it is the only one.
+    ``signed_by``, ``link``: see :meth:`Peer.fetch`.
+    ``on_failed`` gets the error of a failed fetch, which is then retried. A stalled fetch is
+    abandoned when there is a newer version. ``on_wait``: see :class:`Follow`.
+    ``on_version`` gets each record before its version is yielded.
     ``on_withdrawn`` is called when a version served by ``seed`` is withdrawn, but not replaced.
     ``stall_timeout_s`` is for each fetch, ``deadline_s`` for silence of all trackers.
 
@@ -101,6 +106,27 @@ def follow(
     """
     served: list[bytes] = []
     follower = Follow(client, name, deadline_s=deadline_s, on_wait=on_wait, cancel=cancel)
+    offline = peer.is_offline(fresh, offline)
+    if offline or (not fresh and not seed and peer.has(follower.name)):
+        first = None
+        with suppress(NotFound):
+            first = peer.resolve(
+                follower.name,
+                signed_by=signed_by,
+                fresh=fresh,
+                offline=offline,
+                deadline_s=deadline_s,
+            )
+        if first is not None and first.record is not None and first.is_local:
+            here = first.record
+            fetched = peer.fetch(
+                here.versioned, dest, update=True, offline=True, link=link, seed=seed, cancel=cancel
+            )
+            follower.fetched(here)
+            on_version(here)
+            yield fetched
+        if offline:
+            return
     binding = _Binding(client, follower.name)
     for published in _verified(follower, peer, signed_by):
         if (record := published or binding.due()) is None:
@@ -113,6 +139,8 @@ def follow(
                 dest,
                 signed_by=() if published else signed_by,
                 update=True,
+                offline=False,
+                link=link,
                 seed=seed,
                 progress=superseded,
                 stall_timeout_s=stall_timeout_s,
@@ -197,6 +225,9 @@ def _verified(
     signers = signers_of(signed_by)
     for record in follower.with_absences():
         if record is None:
+            if peer.has(follower.name):
+                with suppress(P2PError):  # the refusal ends what this host remembers of it
+                    peer.resolve(follower.name, fresh=True)
             yield None
             continue
         try:

@@ -27,11 +27,13 @@ from peer.announce.service import SharingService
 from peer.announce.tracker_location import TrackerLocation
 from peer.announce.trackers import Trackers
 from peer.content.manifest import Manifest
+from peer.content_store import ContentStore
 from peer.counters import FetchCounters
 from peer.download.downloader import Download, DownloadOptions
 from peer.download.request import FetchRequest
 from peer.fetcher.fetcher import Fetcher
-from peer.fetcher.resolver import TrackerResolver
+from peer.fetcher.host import Host
+from peer.fetcher.resolver import Resolved, Resolver
 from peer.fetcher.sources import Sources
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
@@ -49,6 +51,7 @@ from tracker_raft.protocol.commands import (
     check_new_name,
     check_peer,
     content_bytes,
+    parse_content_hex,
 )
 from tracker_raft.settings import NO_AGENT, PieceEncryption, Settings, pieces_of, trackers_meant
 from tracker_raft.system.this_machine import host_name
@@ -157,9 +160,19 @@ class Peer:
         except P2PError:
             self._close_trackers()
             raise
-        self._resolver = TrackerResolver(self._trackers, signed_by)
+        host = self._host = Host(meant.agent, self._trackers)
+        self._offline = meant.offline
+        self._resolver = Resolver(self._trackers, signed_by, host)
         sources = self.sources = Sources(
-            self.id, meant, limits, self._trackers, location, tls, self._service, self._fetches
+            self.id,
+            meant,
+            limits,
+            self._trackers,
+            location,
+            tls,
+            self._service,
+            self._fetches,
+            host,
         )
         self._fetcher = Fetcher(self._resolver, sources, self.publish_read)
 
@@ -282,6 +295,8 @@ class Peer:
         dest: str | os.PathLike[str] | None = None,
         *,
         signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
         include: Sequence[str] = (),
         update: bool = False,
         sequential: bool = False,
@@ -317,6 +332,11 @@ class Peer:
         ``local``: what need not be fetched. ``on_start`` gets the download, and ``on_manifest`` the
         manifest, before anything is written.
 
+        If no tracker answers, a name means the version that this host verified last, provided that
+        its store has it; a warning is logged. ``fresh``: fail instead. ``offline``: ask no tracker;
+        None: as in the settings. A stored content id needs no tracker. Its first 16 or more digits
+        are enough.
+
         Raises :class:`NotFound`, :class:`NotTrusted`, :class:`LocalError`, :class:`NoSource`, and
         what trackers raise.
         """
@@ -339,6 +359,8 @@ class Peer:
             progress=progress,
             on_start=on_start,
             on_withdrawn=on_withdrawn,
+            fresh=fresh,
+            offline=self.is_offline(fresh, offline),
         )
         return self._fetcher.fetch(request)
 
@@ -348,6 +370,8 @@ class Peer:
         path: str = "",
         *,
         signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
         stall_timeout_s: float | None = None,
         deadline_s: float | None = None,
         timeout_s: float | None = None,
@@ -356,11 +380,12 @@ class Peer:
     ) -> BinaryIO:
         """Open a content as a seekable file object. Pieces that are read first are fetched first.
 
-        ``path``: a file of a directory. ``signed_by`` as in :meth:`fetch`. ``deadline_s`` limits
-        the time until the file is open; ``stall_timeout_s`` also applies to its reads. ``on_close``
-        is called when the file is closed. Until then the fetched data is in the directory for
-        temporary files. ``on_demand``: fetch only the pieces that are read, and some ahead of
-        sequential reads. This method and the reads raise what :meth:`fetch` raises.
+        ``path``: a file of a directory. ``signed_by``, ``fresh`` and ``offline`` as in
+        :meth:`fetch`. ``deadline_s`` limits the time until the file is open; ``stall_timeout_s``
+        also applies to its reads. ``on_close`` is called when the file is closed. Until then the
+        fetched data is in the directory for temporary files. ``on_demand``: fetch only the pieces
+        that are read, and some ahead of sequential reads. This method and the reads raise what
+        :meth:`fetch` raises.
         """
         include = (f"/{glob.escape(path)}",) if path else ()
         request = FetchRequest(
@@ -368,6 +393,8 @@ class Peer:
             DownloadOptions(include, until_s=_until(deadline_s)),
             signed_by=signed_by,
             stall_timeout_s=timeout_s if stall_timeout_s is None else stall_timeout_s,
+            fresh=fresh,
+            offline=self.is_offline(fresh, offline),
         )
         return self._fetcher.open(request, path, on_close, on_demand=on_demand)
 
@@ -376,15 +403,84 @@ class Peer:
         name_or_id: str | bytes,
         *,
         signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
         deadline_s: float | None = None,
         stall_timeout_s: float | None = None,
     ) -> Manifest:
         """The manifest of a content, with the path and size of each file in
         :attr:`~peer.content.manifest.Manifest.files`. Nothing else is fetched. Raises what
         :meth:`fetch` raises."""
-        asked, options = asked_text(name_or_id), DownloadOptions(until_s=_until(deadline_s))
-        request = FetchRequest(asked, options, signed_by=signed_by, stall_timeout_s=stall_timeout_s)
-        return self._fetcher.list_files(request)
+        request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
+        return self._fetcher.list_files(
+            dataclasses.replace(request, stall_timeout_s=stall_timeout_s)
+        )
+
+    def path(
+        self,
+        name_or_id: str | bytes,
+        *,
+        signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
+        deadline_s: float | None = None,
+        progress: Callable[[Progress], None] | None = None,
+        cancel: threading.Event | None = None,
+    ) -> Path:
+        """The read-only path of a version on this host. The agent fetches it if the store does not
+        have it. The path stays the same when a tag moves, and lasts until the store evicts the
+        content. Arguments and errors are those of :meth:`fetch`."""
+        request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
+        return self._fetcher.path(dataclasses.replace(request, progress=progress, cancel=cancel))
+
+    def resolve(
+        self,
+        name_or_id: str | bytes,
+        *,
+        signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
+        deadline_s: float | None = None,
+    ) -> Resolved:
+        """What :meth:`fetch` would fetch. Arguments and errors are the same."""
+        request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
+        return self._resolver.resolve(request)
+
+    def resolve_first(
+        self, names: Sequence[str], *, fresh: bool = False, offline: bool | None = None
+    ) -> Resolved:
+        """As :meth:`resolve`, for the first of these names that exists. Invalid ones do not."""
+        if not names or parse_content_hex(names[0]) is not None:
+            return self.resolve("".join(names[:1]), fresh=fresh, offline=offline)
+        return self._resolver.first(self._request(names[0], (), fresh, offline, None), names)
+
+    def has(self, name: str) -> bool:
+        """Whether this host can resolve a name without trackers, to a content of its store."""
+        return self._host.binding(name) is not None
+
+    def is_offline(self, fresh: bool, offline: bool | None) -> bool:
+        """Whether a call with these arguments asks no tracker."""
+        return self._offline and not fresh if offline is None else offline
+
+    def own_store(self, store: ContentStore) -> None:
+        """This peer is the agent of ``store``, so it is never offline by a setting."""
+        self._host.own, self._offline = store, False
+
+    def _request(
+        self,
+        name_or_id: str | bytes,
+        signed_by: str | Sequence[str],
+        fresh: bool,
+        offline: bool | None,
+        deadline_s: float | None,
+    ) -> FetchRequest:
+        return FetchRequest(
+            asked_text(name_or_id),
+            DownloadOptions(until_s=_until(deadline_s)),
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=self.is_offline(fresh, offline),
+        )
 
     def read_origin(
         self,
@@ -473,7 +569,8 @@ class Peer:
 
     def verify(self, record: FileRecord, asked: str, signed_by: str | Sequence[str] = ()) -> None:
         """Raise :class:`~tracker_raft.errors.NotTrusted` unless ``record``, the answer to a look-up
-        of the name ``asked``, is signed as :meth:`fetch` requires."""
+        of the name ``asked``, is signed as :meth:`fetch` requires. The host remembers it for an
+        outage, so it must be a fresh answer."""
         self._resolver.verify(record, asked, signed_by)
 
     def verified(

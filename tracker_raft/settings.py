@@ -82,6 +82,8 @@ class Settings:
     agent: str | None = None
     """The socket of the agent that fetches for this user; ``none``: fetch without. None: that of
     the user's agent on this machine, if one runs."""
+    offline: bool = False
+    """Fetch only what the store of this host has, and ask no tracker."""
     bind_is_shared: bool = dataclasses.field(default=False, compare=False)
     """``bind`` comes from the environment or the file, which other processes of this host read too.
     If its port is in use, the peer takes one of the next ones."""
@@ -323,6 +325,7 @@ _KEYS: Final[dict[str, tuple[str, Callable[[Any], Any]]]] = {
     "pieces": ("pieces", pieces_of),
     "origins": ("origins", _urls),
     "agent": ("agent", _text),
+    "offline": ("offline", _switch),
 }
 """Keys of the file, named like the options of the commands."""
 _VARIABLES: Final = {f"P2P_{key.upper()}": field for key, field in _KEYS.items()}

@@ -18,16 +18,20 @@ import logging
 import socket
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
+from pathlib import Path
 from typing import Protocol, Self
 
 from peer.agent.bound import BoundNames
 from peer.agent.fetches import Fetches
 from peer.agent.interface import Interface
+from peer.agent.paths import PlacedPaths
 from peer.agent.placements import AgentTrackers, Placements
 from peer.agent.serving import StoreServing
 from peer.announce.trackers import FileRegistry
 from peer.boundary import BOUNDARY
 from peer.content_store import ContentStore, Upkeep
+from peer.local.directory import Readers
+from peer.local.location import advertised
 from peer.node import Peer
 from tracker_raft.http.port import DATA
 from tracker_raft.http.thread import HttpThread
@@ -45,7 +49,8 @@ class HostAgent:
     ``store`` and ``peer`` are its own (:func:`~peer.agent.ownership.owned`), and the caller closes
     ``peer`` after it. ``listener``: where programs of this user ask it. With the HTTP port of
     ``peer`` they can do so there too. ``labels``: for placements. ``on_event`` gets lines for
-    people.
+    people. ``paths``: the directory of the placed names; None: in the store. ``readers``: who else
+    may read it.
     """
 
     def __init__(
@@ -57,8 +62,15 @@ class HostAgent:
         *,
         labels: Mapping[str, str] | None = None,
         on_event: Callable[[str], object] = _log.info,
+        paths: Path | None = None,
+        readers: Readers | None = None,
     ) -> None:
         with ExitStack() as ends:
+            peer.own_store(store)
+            self.paths = PlacedPaths(store, peer, paths, readers or Readers())
+            ends.callback(self.paths.close)
+            place = Path(listener.getsockname().removesuffix(".new"))  # it was renamed since
+            ends.enter_context(advertised(store.directory, place))
             peer.listen()
             self._serving = StoreServing(store, peer)
             ends.callback(self._serving.close)

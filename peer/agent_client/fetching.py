@@ -1,4 +1,4 @@
-"""A fetch through the agent of this machine."""
+"""A fetch from the store of this machine, through its agent if the content is not there yet."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from peer.agent_client import events
 from peer.agent_client.connection import AgentFailed, LocalAgent
+from peer.content.file_filter import select_files
 from peer.content_store import ContentStore
 from peer.content_store.checked_file import HEALS_MAX, DamagedFile
 from peer.content_store.copying import copy_out
@@ -33,15 +34,20 @@ _log = logging.getLogger(__name__)
 
 class AgentFetch:
     """One fetch; :meth:`run` is called once. ``direct`` makes the download that replaces it if the
-    agent cannot help."""
+    agent cannot help. ``here``: a store that has the content. ``agent``: None if only that can."""
 
     store = None
     """Nothing is served from the destination: the agent serves its store."""
 
     def __init__(
-        self, agent: LocalAgent, wanted: ResolvedRequest, direct: Callable[[], Download]
+        self,
+        agent: LocalAgent | None,
+        wanted: ResolvedRequest,
+        direct: Callable[[], Download],
+        here: ContentStore | None = None,
     ) -> None:
         self._agent = agent
+        self._here = here
         self._wanted = wanted
         self._direct = direct
         self._bytes_done = 0
@@ -64,14 +70,15 @@ class AgentFetch:
         wanted = self._wanted
         if wanted.link:
             self._check_link()
-        for _ in range(1 + HEALS_MAX):
-            with self._agent.fetch(wanted.content, wanted.name) as told:
-                done = self._wait(told)
-            store = _store_of(done)
+        for attempt in range(1 + HEALS_MAX):
+            store, done = (self._here, {}) if self._here and not attempt else self.into_store()
             try:
                 size, verified_s = self._deliver(store)
             except Damaged as damage:
-                _log.warning("%s; the agent fetches it again", damage)
+                if wanted.offline:
+                    raise Damaged(f"{damage}, and cannot be fetched without a tracker") from damage
+                by = "it is fetched" if self._agent is None else "the agent fetches it"
+                _log.warning("%s; %s again", damage, by)
             except NotFound:
                 continue  # it was evicted, or another program has found it damaged
             else:
@@ -79,9 +86,22 @@ class AgentFetch:
                 return replace(fetched, verified_s=verified_s)
         raise AgentFailed(f"its store has lost or damaged the content {1 + HEALS_MAX} times")
 
+    def into_store(self) -> tuple[ContentStore, dict[str, Any]]:
+        """Have the agent fetch the content. Returns its store and its last event. Raises
+        :class:`AgentFailed`."""
+        with self._running().fetch(self._wanted.content, self._wanted.name) as told:
+            done = self._wait(told)
+        return _store_of(done), done
+
+    def _running(self) -> LocalAgent:
+        if self._agent is None:
+            raise AgentFailed("none runs", quiet=True)
+        return self._agent
+
     def _check_link(self) -> None:
         """Raises :class:`BadRequest` before the content is fetched, not after it."""
-        store = Path(str(self._agent.about().get("store")))
+        here = self._here
+        store = here.directory if here else Path(str(self._running().about().get("store")))
         parent = self._wanted.destination.parent
         try:
             same = store.stat().st_dev == parent.stat().st_dev
@@ -121,15 +141,16 @@ class AgentFetch:
         with ExitStack() as held:
             with _blaming_the_agent():
                 stored = held.enter_context(store.hold(wanted.content))
-                size = stored.manifest.size
+                size = select_files(stored.manifest, wanted.options.include).size
                 verified_s = store.verified_s(wanted.content) if wanted.link else None
             if wanted.link and wanted.verify:
-                self._verify(store, size)
+                self._verify(store, stored.manifest.size)
                 verified_s = None
             try:
                 copy_out(
                     stored,
                     wanted.destination,
+                    include=wanted.options.include,
                     update=wanted.options.update,
                     durable=wanted.options.durable,
                     link=wanted.link,

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, TypeVar
 from peer.agent_client import events
 from peer.agent_client.connection import AgentFailed, LocalAgent
 from peer.content_store import ContentStore
-from peer.content_store.checked_file import HEALS_MAX, DamagedFile, LastPiece
+from peer.content_store.checked_file import HEALS_MAX, DamagedFile, LastPiece, PublishedFile
+from peer.download.arriving import file_number
 from tracker_raft.errors import Damaged, LocalError
 
 if TYPE_CHECKING:
@@ -33,10 +34,14 @@ class StoredFileReader(io.FileIO):
     :class:`Damaged` if that fails.
     """
 
-    def __init__(self, agent: LocalAgent, content: bytes, path: str) -> None:
-        """Raises :class:`AgentFailed` or :class:`OSError` if the store does not have it."""
+    def __init__(self, agent: LocalAgent | ContentStore, content: bytes, path: str) -> None:
+        """``agent``: a store if none runs. Raises :class:`AgentFailed` or :class:`OSError` if the
+        store does not have it; without an agent, :class:`NotFound`."""
         self._agent, self._content, self._path = agent, content, path
-        place, self._file = agent.stored_file(content, path)
+        if isinstance(agent, ContentStore):
+            place, self._file = _file_in(agent, content, path)
+        else:
+            place, self._file = agent.stored_file(content, path)
         super().__init__(os.open(place, _FLAGS), "rb")
         self._fd = super().fileno()
         self._pieces = LastPiece(self._file, self._read_piece)
@@ -80,23 +85,34 @@ class StoredFileReader(io.FileIO):
             try:
                 return read()
             except DamagedFile as damage:
+                if isinstance(self._agent, ContentStore):
+                    self._agent.check([self._file])
+                    raise Damaged(f"{damage}, and no agent runs to fetch it again") from damage
                 _log.warning("%s; the agent fetches it again", damage)
                 try:
-                    self._replace()
+                    self._replace(self._agent)
                 except (AgentFailed, OSError, LocalError) as error:
                     raise Damaged(f"{damage}, and was not fetched again: {error}") from error
         return read()
 
-    def _replace(self) -> None:
+    def _replace(self, agent: LocalAgent) -> None:
         """Put an intact file behind the descriptor."""
-        store = Path(str(self._agent.about().get("store")))
+        store = Path(str(agent.about().get("store")))
         ContentStore(store).check([self._file])
-        with self._agent.fetch(self._content) as told:
+        with agent.fetch(self._content) as told:
             next(event for event in told if event.get("event") == events.DONE)
         with suppress(AgentFailed, FileNotFoundError):  # it has left again: the next read tells
-            fd = os.open(self._agent.stored_file(self._content, self._path)[0], _FLAGS)
+            fd = os.open(agent.stored_file(self._content, self._path)[0], _FLAGS)
             try:
                 os.lseek(fd, self.tell(), os.SEEK_SET)
                 os.dup2(fd, self._fd, inheritable=False)
             finally:
                 os.close(fd)
+
+
+def _file_in(store: ContentStore, content: bytes, path: str) -> tuple[Path, PublishedFile]:
+    with store.hold(content) as stored:
+        manifest = stored.manifest
+        number = file_number(manifest, path)
+        file = PublishedFile(manifest.files[number], manifest.piece_bytes)
+        return Path(stored.sources[number].path), file

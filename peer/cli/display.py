@@ -118,14 +118,15 @@ def print_fetched(fetched: Fetched, peer: str, as_json: bool) -> None:
     if as_json:
         emit_json({**events.of_fetched(fetched), "peer": peer})
         return
-    if fetched.already_there:
+    if fetched.already_there and fetched.verified_s is None:
         echo(f"{fetched.path}: already there, {size(fetched.bytes)}, verified")
         return
     if fetched.verified_s is not None:
         age = duration(max(time.time() - fetched.verified_s, 0))
+        already = "already " if fetched.already_there else ""
         echo(
-            f"{fetched.path}: {size(fetched.bytes)} linked from the store of this machine's agent, "
-            f"not read; last verified {age} ago (--verify hashes them now)"
+            f"{fetched.path}: {size(fetched.bytes)} {already}linked from the store of this "
+            f"machine's agent, not read; last verified {age} ago (--verify hashes them now)"
         )
         return
     if fetched.by_agent and not fetched.peers:

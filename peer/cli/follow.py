@@ -11,6 +11,7 @@ from peer.cli.checks import checked
 from peer.cli.display import ProgressDisplay, print_fetched
 from peer.cli.options import (
     agent_option,
+    freshness_options,
     make_peer,
     output_option,
     peer_options,
@@ -41,6 +42,9 @@ TRACKERS_DEADLINE_S = 60.0
     PATH as it is. The command ends with an error when no tracker answers for 60 s, when PATH cannot
     be written, or when a version is signed by somebody else than before.
 
+    Without trackers, the first version is the one that this host last verified and has in its
+    store. With --offline the command ends after that one.
+
     \b
     Examples:
       p2p-cluster follow models/a
@@ -52,6 +56,12 @@ TRACKERS_DEADLINE_S = 60.0
 @output_option
 @signed_by_option
 @agent_option
+@freshness_options
+@click.option(
+    "--link",
+    is_flag=True,
+    help="Make hard links to the store of this machine's agent. The files are read-only.",
+)
 @click.option("--seed", is_flag=True, help="Serve each version until the next one arrives.")
 @timeout_option("Retry a fetch after this many seconds without a byte.")
 @peer_options
@@ -61,6 +71,9 @@ def follow(
     name: str,
     output: str | None,
     signed_by: tuple[str, ...],
+    fresh: bool,
+    offline: bool | None,
+    link: bool,
     seed: bool,
     timeout_s: float,
     trackers: str | None,
@@ -103,6 +116,9 @@ def follow(
                     peer=peer,
                     client=client,
                     signed_by=signed_by,
+                    fresh=fresh,
+                    offline=offline,
+                    link=link,
                     seed=seed,
                     progress=show,
                     on_failed=show_failure,

@@ -11,6 +11,7 @@ from tracker_raft.cli.program import Commands, Program, Task
 
 _ROWS: Final = (
     (Task.FILES, "peer.cli.transfer", "share get"),
+    (Task.FILES, "peer.cli.path", "path"),
     (Task.FILES, "peer.cli.follow", "follow"),
     (Task.FILES, "peer.cli.origins", "publish"),
     (Task.FILES, "peer.cli.transfer", "downloads"),

@@ -86,6 +86,29 @@ agent_option = click.option(
 )
 
 
+def freshness_options(function: _Function) -> _Function:
+    """Add ``--fresh`` and ``--offline``, which is None if the settings decide."""
+
+    def given(context: click.Context, option: click.Parameter, value: bool) -> bool | None:
+        if value and (context.params.get("fresh") or context.params.get("offline")):
+            raise click.UsageError("--fresh asks the trackers, and --offline does not; give one")
+        return value if option.name == "fresh" else value or None
+
+    function = click.option(
+        "--offline",
+        is_flag=True,
+        callback=given,
+        help="Ask no tracker: use what the store of this host has. Also P2P_OFFLINE=1.",
+    )(function)
+    return click.option(
+        "--fresh",
+        is_flag=True,
+        callback=given,
+        help="Fail if no tracker answers. Default: then use the version that was last verified "
+        "on this host, if the store has it, with a warning.",
+    )(function)
+
+
 def output_option(function: _Function) -> _Function:
     """Add ``--output``, as text: a trailing slash matters (:meth:`Peer.fetch`)."""
 
@@ -109,8 +132,9 @@ signed_by_option = click.option(
     "--signed-by",
     multiple=True,
     metavar="KEY|NAME",
-    help="Fetch only what this publisher signed, and believe them for the whole namespace from now "
-    "on. 'any': whoever signed. Default: who signed the name first. Repeatable.",
+    help="Fetch only what this key signed, or the keys in a list of publishers that it signed, and "
+    "believe it for the whole namespace from now on. 'any': whoever signed. Default: who signed "
+    "the name first, or the namespace's list. Repeatable.",
 )
 
 

@@ -18,6 +18,8 @@ from peer.cli.display import progress
 from peer.cli.options import default_store, store_option
 from peer.content_store import ContentStore, StoredContent
 from peer.content_store.layout import StoreLayout
+from peer.local.bindings import Bindings
+from peer.local.location import find_store
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import settings_given
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
@@ -34,8 +36,49 @@ BARE_BYTES_MIN = 1_000_000
 
 _Choice = Callable[[str, Sequence[StoredContent]], Sequence[StoredContent]]
 
+
+class _Versions:
+    """Which versions the stored contents are, by the bindings of the store."""
+
+    def __init__(self, store: ContentStore) -> None:
+        bindings = Bindings(store.directory)
+        self._versions: dict[bytes, dict[str, None]] = {}
+        self._present: dict[str, bytes] = {}
+        for one in sorted(bindings.all(), key=lambda one: one.verified_s):
+            content = one.record.content
+            self._versions.setdefault(content, {})[one.record.versioned] = None
+            if one.reference != one.record.versioned and bindings.is_here(content):
+                self._present[one.reference] = content
+
+    def versions(self, one: StoredContent) -> list[str]:
+        """Each as ``NAME@vN``."""
+        return [*self._versions.get(one.content, ())]
+
+    def current(self, one: StoredContent) -> list[str]:
+        """The names and tags that mean it now, as far as this host knows."""
+        return sorted(text for text, content in self._present.items() if content == one.content)
+
+    def shown(self, one: StoredContent) -> str:
+        """Without the names and tags that have moved on to another stored content."""
+        unknown = [name for name in one.names if name not in self._present]
+        return " ".join(dict.fromkeys([*self.versions(one), *self.current(one), *unknown]))
+
+    def named(self, text: str, among: Sequence[StoredContent]) -> list[StoredContent]:
+        """All that ``text`` means or has meant. The one that it means now comes first. A name
+        that was only fetched with a tag or version means all of those."""
+        now = self._present.get(text)
+
+        def is_of_name(one: StoredContent) -> bool:
+            names = [*one.names, *self.versions(one)]
+            return any(text == name.partition("@")[0] for name in names)
+
+        exact = [o for o in among if o.content == now or text in (*o.names, *self.versions(o))]
+        found = exact or filter(is_of_name, among)
+        return sorted(found, key=lambda o: (o.content == now, o.placed, o.used_s), reverse=True)
+
+
 store_of_host_option = store_option(
-    "that of the agent that runs here for this user, else 'store' in the user's cache directory"
+    "that of this user's agent, which may have ended, else 'store' in the user's cache directory"
 )
 contents_argument = click.argument("contents", metavar="NAME|ID...", nargs=-1, required=True)
 
@@ -46,9 +89,9 @@ contents_argument = click.argument("contents", metavar="NAME|ID...", nargs=-1, r
     Show and change the store of this host, which 'p2p-cluster agent' fills. The agent may run or
     not.
 
-    A content is named by the name it was fetched by, or by the first 8 or more digits of its id. If
-    a name had several versions, 'pin' takes the present one, 'unpin' and 'verify' take all, and
-    'rm' needs an id.
+    A content is named by NAME, NAME@TAG, NAME@vN, or the first 8 or more digits of its id. If a
+    name or tag had several versions, 'pin' takes the one that this host verified last, 'unpin' and
+    'verify' take all, and 'rm' needs a version or an id. No tracker is asked.
 
     \b
     Examples:
@@ -68,35 +111,37 @@ def ls(store: Path | None, as_json: bool) -> None:
     """List the stored contents, the one that was used last first."""
     opened = _open(store)
     stored, unfinished = opened.contents(), opened.unfinished()
+    known = _Versions(opened)
     if as_json:
         emit_json(
             {
                 "directory": str(opened.directory),
                 "used_bytes": opened.used_bytes(),
-                "contents": [_json(one, whole=True) for one in stored]
-                + [_json(one, whole=False) for one in unfinished],
+                "contents": [_json(one, known, whole=True) for one in stored]
+                + [_json(one, known, whole=False) for one in unfinished],
             }
         )
         return
     now_s = time.time()
-    rows = [_row(one, now_s, "") for one in stored]
-    rows += [_row(one, now_s, "incomplete") for one in unfinished]
+    rows = [_row(one, known, now_s, "") for one in stored]
+    rows += [_row(one, known, now_s, "incomplete") for one in unfinished]
     print_table(("content", "size", "used", "notes", "names"), rows)
     echo(f"{size(opened.used_bytes())} in {opened.directory}, equal files counted once")
 
 
-def _json(one: StoredContent, *, whole: bool) -> dict[str, Any]:
-    return {**asdict(one), "complete": whole}
+def _json(one: StoredContent, known: _Versions, *, whole: bool) -> dict[str, Any]:
+    versions = {"versions": known.versions(one), "current": known.current(one)}
+    return {**asdict(one), "complete": whole, **versions}
 
 
-def _row(one: StoredContent, now_s: float, state: str) -> tuple[str, ...]:
+def _row(one: StoredContent, known: _Versions, now_s: float, state: str) -> tuple[str, ...]:
     marks = [state, "pinned" if one.pinned else "", "placed" if one.placed else ""]
     return (
         one.content.hex()[:ID_CHARS],
         size(one.size),
         f"{duration(max(now_s - one.used_s, 0))} ago",
         " ".join(filter(None, marks)),
-        " ".join(one.names),
+        known.shown(one),
     )
 
 
@@ -169,7 +214,9 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
     fetch gets only what was removed; the agent does so for what is placed or pinned. Exit status 1:
     there was damage."""
     opened = _open(store)
-    chosen = _chosen(opened.contents(), contents, _all) if contents else opened.contents()
+    chosen = opened.contents()
+    if contents:
+        chosen = _chosen(chosen, _Versions(opened), contents, _all)
     done, total = 0, sum(one.size for one in chosen)
     damaged = dict[str, list[str]]()
     with stopped_by_signals(), progress("verifying", quiet=as_json) as update:
@@ -201,7 +248,7 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
 
 def _open(store: Path | None) -> ContentStore:
     """Raises :class:`LocalError` if there is none: a mistyped directory is not created."""
-    directory = store or _of_the_agent() or default_store()
+    directory = store or _of_the_agent() or find_store(settings_given().agent) or default_store()
     if not StoreLayout(directory).exists():
         raise LocalError(f"there is no store in {directory}; 'p2p-cluster agent' creates one")
     return ContentStore(directory)
@@ -230,11 +277,12 @@ def _each(
     choose: _Choice,
 ) -> None:
     opened = _open(store)
-    chosen = _chosen([*opened.contents(), *opened.unfinished()], texts, choose)
+    known = _Versions(opened)
+    chosen = _chosen([*opened.contents(), *opened.unfinished()], known, texts, choose)
     for one in chosen:
         change(opened, one.content)
         if not as_json:
-            echo(f"{done} {one.content.hex()[:ID_CHARS]}  {' '.join(one.names)}")
+            echo(f"{done} {one.content.hex()[:ID_CHARS]}  {known.shown(one)}")
     if as_json:
         emit_json([one.content for one in chosen])
 
@@ -244,8 +292,7 @@ def _all(text: str, found: Sequence[StoredContent]) -> Sequence[StoredContent]:
 
 
 def _present(text: str, found: Sequence[StoredContent]) -> Sequence[StoredContent]:
-    """What the name stands for now: the trackers placed it here, or it was used last."""
-    return [max(found, key=lambda one: (one.placed, one.used_s))]
+    return found[:1]
 
 
 def _only(text: str, found: Sequence[StoredContent]) -> Sequence[StoredContent]:
@@ -256,13 +303,13 @@ def _only(text: str, found: Sequence[StoredContent]) -> Sequence[StoredContent]:
 
 
 def _chosen(
-    contents: Sequence[StoredContent], texts: Sequence[str], choose: _Choice
+    contents: Sequence[StoredContent], known: _Versions, texts: Sequence[str], choose: _Choice
 ) -> list[StoredContent]:
     """The contents that ``texts`` name; ``choose`` selects among those that had the same name.
     Raises :class:`NotFound`, :class:`BadRequest`; nothing was done then."""
     chosen = dict[bytes, StoredContent]()
     for text in map(as_text, texts):
-        if named := [one for one in contents if text in one.names]:
+        if named := known.named(text, contents):
             found = choose(text, named)
         elif len(text) >= ID_CHARS_MIN:
             starting = [one for one in contents if one.content.hex().startswith(text.lower())]

@@ -22,6 +22,7 @@ from peer.cli.checks import (
 from peer.cli.display import ProgressDisplay, print_fetched, progress
 from peer.cli.options import (
     agent_option,
+    freshness_options,
     make_peer,
     output_option,
     peer_options,
@@ -229,6 +230,7 @@ def _print_copies(copies: int, as_json: bool) -> None:
     Every piece is verified, and the content gets its final name only when it is complete. An
     interrupted fetch resumes where it stopped. Content that is already there is not fetched. If
     'p2p-cluster agent' runs here, it fetches for all programs of this user, each content once.
+    What its store has needs no tracker. The 16 digits that 'ls' prints are enough of an ID.
 
     \b
     Examples:
@@ -247,6 +249,7 @@ def _print_copies(copies: int, as_json: bool) -> None:
     help="Fetch only matching files of a directory: '*.bin', 'train/**'. Repeatable.",
 )
 @signed_by_option
+@freshness_options
 @agent_option
 @click.option(
     "--link",
@@ -282,6 +285,8 @@ def get(
     update: bool,
     include: tuple[str, ...],
     signed_by: tuple[str, ...],
+    fresh: bool,
+    offline: bool | None,
     link: bool,
     verify: bool,
     sequential: bool,
@@ -313,6 +318,8 @@ def get(
                     name_or_id,
                     output,
                     signed_by=signed_by,
+                    fresh=fresh,
+                    offline=offline,
                     include=include,
                     update=update,
                     link=link,

@@ -33,6 +33,10 @@ class FetchRequest:
     progress: Callable[[Progress], None] | None = None
     on_start: Callable[[Download], None] | None = None
     on_withdrawn: Callable[[str], object] | None = None
+    fresh: bool = False
+    offline: bool = False
+    is_local: bool = False
+    """It was resolved without a tracker, so the store comes first in any case."""
 
     def __post_init__(self) -> None:
         """An empty text usually comes from an unset variable, and must not widen the request."""
@@ -40,6 +44,9 @@ class FetchRequest:
             raise BadRequest("the destination is empty; the current directory is './'")
         if "" in signers_of(self.signed_by):
             raise BadRequest("signed_by is empty, expected a key or a name; nothing was fetched")
+        if self.offline and (self.fresh or self.seed):
+            needs = "a fresh answer" if self.fresh else "seeding"
+            raise BadRequest(f"{needs} needs the trackers, and offline none is asked")
 
     @property
     def left_s(self) -> float | None:

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import io
 import logging
 import os
 import tempfile
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
+from peer.agent_client.connection import AgentFailed
+from peer.agent_client.fetching import AgentFetch
 from peer.agent_client.reading import open_through
+from peer.agent_client.stored_file import StoredFileReader
 from peer.content.manifest import Manifest
 from peer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.download.interfaces import PieceSource
@@ -18,12 +24,14 @@ from peer.download.reader import ContentReader, buffered
 from peer.download.request import FetchRequest, ResolvedRequest
 from peer.fetcher.resolver import Resolver
 from peer.fetcher.sources import Sources
+from peer.local.linked import already_linked, looks_linked
+from peer.local.versions import VersionPaths
 from peer.progress import Fetched
 from peer.storage.destination import place_for
 from peer.storage.local_copy import LocalCopy
 from peer.storage.partial import BeingFetched, PartialChanged
 from peer.storage.scan import Scanned
-from tracker_raft.errors import LocalError, NotFound
+from tracker_raft.errors import LocalError, NotFound, Unavailable
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, FileRecord, parse_content_hex
 
 if TYPE_CHECKING:
@@ -49,18 +57,38 @@ class Fetcher:
             return place_for(request.dest, request.name, record, update=request.options.update)
 
         try:
-            content, record = self._resolver.resolve(request)
+            request, content, record = self._resolve(request)
         except NotFound:
             if (read := self.read_origin(request, place)) is not None:
                 if request.seed:
                     self._publish_read(request.name, read, read.scanned(), request.on_withdrawn)
                 return read.fetched
-            content, record = self._resolver.resolve(request)  # it may be published by now
+            request, content, record = self._resolve(request)  # it may be published by now
+        needs_name = request.dest is None or os.fspath(request.dest).endswith("/")
+        if needs_name and record is None and request.is_local and not request.offline:
+            record = self._resolver.record_of(request, content)
         files, fetched = self._obtain(request.resolved(content, record, place(content, record)))
         if request.seed and files is not None:
             self._sources.service.serve(files, request.on_withdrawn)
         self._sources.counters.found(already_there=fetched.already_there)
         return fetched
+
+    def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, bytes, FileRecord | None]:
+        """After a binding has replaced the trackers, the rest of the request does without them."""
+        found = self._resolver.resolve(replace(request, fresh=request.fresh or request.seed))
+        offline = request.offline or found.age_s is not None
+        request = replace(request, name=found.asked, offline=offline, is_local=found.is_local)
+        return request, found.content, found.record
+
+    def _find(self, request: ResolvedRequest, copy: LocalCopy) -> tuple[Scanned, Fetched] | None:
+        """The content, if the destination has it. Links to the store are not read."""
+        if request.link and not request.verify and not request.seed:
+            store = self._sources.host.store_with(request.content)
+            if store and (there := already_linked(store, request.content, request.destination)):
+                return there
+            if request.options.update and looks_linked(request.destination):
+                return None  # linking again is cheaper than comparing
+        return copy.find()
 
     def _obtain(self, request: ResolvedRequest) -> tuple[Scanned | None, Fetched]:
         """Transfer the content, unless it is there or another process brings it. Returns also the
@@ -72,7 +100,7 @@ class Fetcher:
             copy.wait_for_others()
             if request.cancelled() and not os.path.lexists(path):
                 raise Cancelled(f"cancelled; {path} was not created")
-            if whole and (there := copy.find()) is not None:
+            if whole and (there := self._find(request, copy)) is not None:
                 return there
             transfer = self._sources.choose(request)
             try:
@@ -101,7 +129,7 @@ class Fetcher:
         *,
         on_demand: bool = False,
     ) -> BinaryIO:
-        content, record = self._resolver.resolve(request)
+        request, content, record = self._resolve(request)
         # The deadline is for opening: the download lasts as long as the file is open.
         lasting = replace(request, options=replace(request.options, until_s=None, update=True))
 
@@ -111,13 +139,40 @@ class Fetcher:
         def direct() -> ContentReader:
             return ContentReader(start, path, request.options.until_s, on_demand=on_demand)
 
+        agent = None if request.offline else self._sources.agent()
+        if agent is not None:
+            return open_through(agent, content, path, direct, on_close, on_demand=on_demand)
+        if request.is_local and (store := self._sources.host.store_with(content)) is not None:
+            stored = StoredFileReader(store, content, path)
+            if on_close is not None:
+                on_close()  # the file needs nothing more
+            return io.BufferedReader(stored)
+        return buffered(direct(), on_close)
+
+    def path(self, request: FetchRequest) -> Path:
+        request, content, record = self._resolve(request)
+        if (store := self._sources.host.store_with(content)) is not None:
+            with suppress(NotFound):  # it has just left, or was found damaged
+                return VersionPaths(store).use(content)
+        missing = f"{request.name} is not in the store of this host"
+        if request.offline:
+            raise Unavailable(f"{missing}, and no tracker can be asked")
         if (agent := self._sources.agent()) is None:
-            return buffered(direct(), on_close)
-        return open_through(agent, content, path, direct, on_close, on_demand=on_demand)
+            raise LocalError(f"{missing}, and no agent runs; 'p2p-cluster agent' starts one")
+        wanted = request.resolved(content, record, Path(f"the path of {request.name}"))
+        try:
+            store, _ = AgentFetch(
+                agent, wanted, partial(self._sources.download, wanted)
+            ).into_store()
+        except AgentFailed as error:
+            raise Unavailable(f"{missing}, and the agent did not fetch it: {error}") from error
+        return VersionPaths(store).use(content)
 
     def list_files(self, request: FetchRequest) -> Manifest:
         request = replace(request, options=replace(request.options, only_manifest=True))
-        content, record = self._resolver.resolve(request)
+        request, content, record = self._resolve(request)
+        if (store := self._sources.host.store_with(content)) and (stored := store.find(content)):
+            return stored.manifest
         with tempfile.TemporaryDirectory(prefix="p2p-list-") as place:
             unused = Path(place, "content")
             return self._sources.download(request.resolved(content, record, unused)).list()
@@ -137,7 +192,7 @@ class Fetcher:
 
         def start(content: bytes, source: PieceSource) -> Download:
             unsigned = FileRecord(name, 1, content, 0, 1, PIECE_BYTES_MIN)
-            self._resolver.verify(unsigned, name, request.signed_by)
+            self._resolver.check_unsigned(unsigned, request.signed_by)
             sources.service.start()  # what is read here must reach the others
             resolved = request.resolved(content, None, Path(place(content)))
             return sources.download(resolved, source=source)

@@ -1,4 +1,4 @@
-"""Chooses where the bytes of a request come from: this machine's agent, or peers."""
+"""Chooses where the bytes of a request come from: this machine's store, its agent, or peers."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ from peer.download.interfaces import PieceSource, TrackerView
 from peer.download.neighbours import Neighbours
 from peer.download.partial_service import PartialService
 from peer.download.request import ResolvedRequest
+from peer.fetcher.host import Host
 from peer.limits import PeerLimits
 from peer.progress import Progress
 from peer.protocol.tls import PeerTls
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, Unavailable
 from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.settings import Settings
 
@@ -41,16 +42,22 @@ class Sources:
     tls: PeerTls | None
     service: SharingService
     counters: FetchCounters
+    host: Host
 
     def choose(self, request: ResolvedRequest) -> AgentFetch | Download:
         """The agent fetches, if there is one, unless this process wants to serve the content, to
-        have a part of it, or to have it in order."""
+        have a part of it, or to have it in order. What the store has needs no agent; without
+        trackers, it comes from there in those cases too."""
         options = request.options
         takes_turns = not options.include and options.local is None
-        agent = None if request.seed or options.include or options.sequential else self.agent()
-        if agent is not None:
-            return AgentFetch(agent, request, lambda: self.download(request, takes_turns))
-        if request.link:
+        by_itself = request.seed or options.include or options.sequential or self._is_limited
+        agent = None if by_itself or request.offline else self.agent()
+        store = (
+            None if by_itself and not request.is_local else self.host.store_with(request.content)
+        )
+        if agent is not None or store is not None:
+            return AgentFetch(agent, request, lambda: self.download(request, takes_turns), store)
+        if request.link and not request.offline:
             raise BadRequest(NO_LINK)
         return self.download(request, takes_turns)
 
@@ -68,6 +75,11 @@ class Sources:
     ) -> Download:
         """A download from peers, and from ``source``. ``takes_turns``: of several fetches on this
         machine one uses the network."""
+        if request.offline:
+            raise Unavailable(
+                f"the store of this host does not have all of {request.name}, and no tracker can "
+                f"be asked; nothing was fetched"
+            )
 
         def report(moment: Progress) -> None:
             if request.cancelled():
