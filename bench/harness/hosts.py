@@ -1,0 +1,133 @@
+"""Separate hosts for benchmarks: network namespaces on one bridge, each with a home of its own.
+
+Commands run as a user types them, with default settings, so pieces travel in TLS. Needs root.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+
+import click
+
+from bench.harness.measure import ROOT
+from tracker_raft.testing.namespaces import Namespace, why_unavailable
+
+LIMIT_S = 300.0
+PROGRAM = (sys.executable, "-m", "peer")
+FRAME_OVERHEAD = 1514 / 1448
+"""Bytes on an Ethernet link for each byte of TCP."""
+
+
+def wait_until(condition: Callable[[], object], what: str) -> None:
+    until_s = time.monotonic() + LIMIT_S
+    while not condition():
+        if time.monotonic() > until_s:
+            raise TimeoutError(f"not within {LIMIT_S} s: {what}")
+        time.sleep(0.02)
+
+
+class Host:
+    """One machine. What :meth:`start` starts ends with ``ends``."""
+
+    def __init__(self, name: str, address: str, home: Path, ends: ExitStack) -> None:
+        self.name, self.address, self.home = name, address, home
+        self.space = ends.enter_context(closing(Namespace()))
+        self._ends = ends
+        (home / "run").mkdir(parents=True, mode=0o700)
+        foreign = re.compile(r"P2P_|XDG_|PYTHONDONTWRITEBYTECODE|\w+_proxy$", re.IGNORECASE)
+        self.environment = {
+            **{key: value for key, value in os.environ.items() if not foreign.match(key)},
+            "HOME": str(home),
+            "XDG_RUNTIME_DIR": str(home / "run"),
+            "P2P_HOST_NAME": name,
+            "PYTHONPATH": str(ROOT),
+        }
+
+    def run(self, *command: object, more: Mapping[str, str] | None = None) -> str:
+        """Run a program in the home, and return its output. ``more``: further variables."""
+        done = subprocess.run(
+            [*self.space.enter, *map(str, command)],
+            cwd=self.home,
+            env={**self.environment, **(more or {})},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=LIMIT_S,
+        )
+        if done.returncode != 0:
+            raise RuntimeError(f"{self.name}: {command}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def p2p(self, *words: object) -> str:
+        """``p2p-cluster WORDS``."""
+        return self.run(*PROGRAM, *words)
+
+    def start(self, *command: object, ready: str = "") -> subprocess.Popen[bytes]:
+        """Start a program that stays, and wait until it has printed ``ready``."""
+        log = self.home / f"{time.monotonic_ns()}.log"
+        with log.open("wb") as output:
+            process = subprocess.Popen(
+                [*self.space.enter, *map(str, command)],
+                cwd=self.home,
+                env=self.environment,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+            )
+        self._ends.callback(process.wait)
+        self._ends.callback(process.kill)
+        wait_until(lambda: ready in log.read_text() or process.poll() is not None, f"{command}")
+        if process.poll() is not None:
+            raise RuntimeError(f"{self.name}: {command}: {log.read_text()}")
+        return process
+
+    def serve(self, *words: object) -> subprocess.Popen[bytes]:
+        """``p2p-cluster share`` or ``agent``, from the moment it serves."""
+        return self.start(*PROGRAM, *words, ready="serving")
+
+    def limit_uplink(self, mbit: float) -> None:
+        shaper = f"tbf rate {mbit}mbit burst 128k latency 20ms"
+        self.run("tc", "qdisc", "replace", "dev", "eth0", "root", *shaper.split())
+
+    def sent_bytes(self) -> int:
+        """What has left this host so far, with all headers."""
+        table = Path(f"/proc/{self.space.pid}/net/dev").read_text()
+        return int(table.partition("eth0:")[2].split()[8])
+
+
+@contextmanager
+def hosts(count: int, folder: Path) -> Iterator[list[Host]]:
+    """``count`` hosts that have joined as publishers. The first one runs the tracker."""
+    if (why := why_unavailable()) is not None:
+        raise click.UsageError(why)
+    with ExitStack() as ends:
+        hub = ends.enter_context(closing(Namespace()))
+        hub.ip("link add hub type bridge", "link set hub up")
+        made = [Host(f"h{n}", f"198.18.0.{n + 1}", folder / f"h{n}", ends) for n in range(count)]
+        for host in made:
+            cable = f"link add {host.name} type veth peer name eth0 netns {host.space.pid}"
+            hub.ip(cable, f"link set {host.name} master hub up")
+            host.space.ip(
+                "link set lo up", f"addr add {host.address}/24 dev eth0", "link set eth0 up"
+            )
+        _form_cluster(made)
+        yield made
+
+
+def _form_cluster(made: list[Host]) -> None:
+    first = made[0]
+    listen = f"{first.address}:7000"
+    first.start(
+        *PROGRAM, "node", "--id", "n1", "--data-dir", "n1", "--listen", listen, ready="leader"
+    )
+    invited = first.p2p("invite", "--as", "publisher", "--uses", len(made), "--data-dir", "n1")
+    line = re.findall(r"p2p\+join://[^\s']+", invited)[0]
+    for host in made:
+        host.p2p("join", line)
