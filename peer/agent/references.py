@@ -7,12 +7,14 @@ slashes, so without a tag there are several ways to divide them.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
-from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.commands import parse_content_hex, split_reference
 
-DIVISIONS_MAX: Final = 8
-"""Names that are looked up for one path."""
+DIVISIONS_MAX: Final = 16
+"""Without a tag, a name may have this many segments if a path follows it."""
 
 
 def divisions(text: str) -> Iterator[tuple[str, str]]:
@@ -27,7 +29,18 @@ def divisions(text: str) -> Iterator[tuple[str, str]]:
         tag, _, path = after.partition("/")
         yield f"{name}@{tag}", path
     parts = text.split("/")
-    for count in range(len(parts), max(len(parts) - DIVISIONS_MAX, 0), -1):
+    for count in (len(parts), *range(min(len(parts) - 1, DIVISIONS_MAX), 0, -1)):
         name = "/".join(parts[:count])
         if "@" not in name:
             yield name, "/".join(parts[count:])
+
+
+def meanings(text: str) -> dict[str, str]:
+    """The :func:`divisions` with a valid name or id, as the path by the name."""
+    found = {}
+    for name, path in divisions(text):
+        with suppress(BadRequest):
+            if parse_content_hex(name) is None:
+                split_reference(name)
+            found[name] = path
+    return found

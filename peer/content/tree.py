@@ -1,0 +1,60 @@
+"""The paths of a manifest as a file system sees them: directories, and links followed. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from peer.content.manifest import FileEntry, Kind, Manifest
+from peer.content.pieces import HASH_BYTES
+from tracker_raft.protocol.commands import FileRecord
+
+LINKS_MAX: Final = 40
+"""Followed for one path, as by Linux."""
+
+
+class FileTree:
+    """``""`` is the top: a directory, or the file of a content that is one."""
+
+    def __init__(self, manifest: Manifest) -> None:
+        self.sizes = {entry.path: entry.size for entry in manifest.files}
+        """By the path of each file."""
+        self.children: dict[str, list[str]] = {"": []} if manifest.kind is Kind.TREE else {}
+        """The names in each directory."""
+        self.links = {link.path: link.target for link in manifest.links}
+        self.children.update((path, []) for path in manifest.directories)
+        for path in (*self.sizes, *manifest.directories, *self.links):
+            self._add(path)
+
+    def _add(self, path: str) -> None:
+        while path:
+            path, _, name = path.rpartition("/")
+            is_known = path in self.children
+            self.children.setdefault(path, []).append(name)
+            if is_known:
+                return
+
+    def find(self, path: str) -> str | None:
+        """The file or directory that ``path`` leads to, without links; None: there is none."""
+        left, here, followed = path.split("/")[::-1], "", 0
+        while left:
+            name = left.pop()
+            if name in ("", "."):
+                continue
+            if here not in self.children or (name == ".." and not here):
+                return None
+            there = here.rpartition("/")[0] if name == ".." else f"{here}/{name}".lstrip("/")
+            if there not in self.links:
+                here = there
+            elif (followed := followed + 1) > LINKS_MAX:
+                return None
+            else:
+                left += self.links[there].split("/")[::-1]
+        return here if here in self.sizes or here in self.children else None
+
+
+def is_one_file(record: FileRecord) -> bool:
+    """Whether a content that is not empty is a single file, without its manifest. The manifest of a
+    directory of the same size is longer: it has at least as many hashes, and a path."""
+    hashes = bytes(-(-record.size // record.piece_bytes) * HASH_BYTES)
+    alone = Manifest(Kind.FILE, record.piece_bytes, (FileEntry("", record.size, False, hashes),))
+    return record.manifest_bytes == len(alone.encode())

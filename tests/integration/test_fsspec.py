@@ -1,0 +1,310 @@
+"""``p2p://`` with the real fsspec, pandas and pyarrow, against a tracker in its own process."""
+
+import errno
+import io
+import multiprocessing
+import os
+import pickle
+import random
+import secrets
+import subprocess
+import sys
+from contextlib import ExitStack
+from types import SimpleNamespace
+
+import pytest
+from agent_world import running_agent, socket_directory
+from waiting import wait_until
+
+from peer import Peer
+from tracker_raft import TrackerClient
+from tracker_raft.cluster import Cluster
+from tracker_raft.errors import NoTracker
+
+fsspec = pytest.importorskip("fsspec")
+abstract = pytest.importorskip("fsspec.tests.abstract")
+
+pytestmark = pytest.mark.full
+
+DATA = random.Random(3).randbytes(3_000_000)
+
+
+@pytest.fixture(scope="module")
+def trackers(tmp_path_factory):
+    with Cluster.up(1, data_dir=tmp_path_factory.mktemp("trackers")) as cluster:
+        yield list(cluster.endpoints)
+
+
+@pytest.fixture
+def giver(trackers):
+    with Peer(trackers, agent=False) as peer:
+        yield peer
+
+
+def file_system(trackers, **options):
+    options = {"agent": False, "stall_timeout_s": 30, **options}
+    return fsspec.filesystem("p2p", trackers=trackers, skip_instance_cache=True, **options)
+
+
+@pytest.fixture
+def fs(trackers):
+    made = file_system(trackers)
+    yield made
+    made.close()
+
+
+@pytest.fixture
+def name():
+    return f"sets/{secrets.token_hex(4)}"
+
+
+@pytest.fixture
+def tree(giver, name, tmp_path):
+    top = tmp_path / "tree"
+    (top / "a/b").mkdir(parents=True)
+    (top / "void").mkdir()
+    (top / "a/b/data").write_bytes(DATA)
+    (top / "a/empty").touch()
+    (top / "ü [1]@2x.txt").write_text("one\ntwo\n")
+    (top / "link").symlink_to("a/b")
+    (top / "a/b/up").symlink_to("..")
+    (top / "nowhere").symlink_to("missing")
+    giver.share(top, name)
+    return name
+
+
+@pytest.fixture(params=["no agent", "empty agent", "stored"])
+def host(request, trackers, tmp_path):
+    """The options of a program, and what prepares the store of its agent."""
+    with ExitStack() as ends:
+        options, prepare = {"trackers": trackers, "agent": False}, lambda name: None
+        if request.param != "no agent":
+            socket = ends.enter_context(socket_directory()) / "s"
+            client = ends.enter_context(TrackerClient(trackers))
+            ends.enter_context(running_agent(tmp_path / "store", client, socket))
+            options["agent"] = str(socket)
+        if request.param == "stored":
+            program = ends.enter_context(Peer(**options))
+            prepare = lambda name: program.fetch(name, tmp_path / "copy")  # noqa: E731
+        ends.callback(fsspec.get_filesystem_class("p2p").clear_instance_cache)
+        yield SimpleNamespace(options=options, prepare=prepare, stored=request.param == "stored")
+
+
+class TestGet(abstract.AbstractGetTests, abstract.AbstractFixtures):
+    """The library's own tests. Their scenarios are made on disk, and published."""
+
+    test_get_directory_recursive = None  # it writes to the file system under test
+
+    @pytest.fixture
+    def fs(self, trackers):
+        made = file_system(trackers)
+        yield made
+        made.close()
+
+    @pytest.fixture
+    def fs_path(self, name):
+        return name
+
+    @pytest.fixture
+    def published(self, giver, name, local_fs, tmp_path):
+        def publish(scenario):
+            scenario(local_fs, os.path.join, str(tmp_path / "made"))
+            giver.share(tmp_path / "made", name)
+            return f"{name}/source"
+
+        return publish
+
+    @pytest.fixture
+    def fs_bulk_operations_scenario_0(self, published):
+        return published(self._bulk_operations_scenario_0)
+
+    @pytest.fixture
+    def fs_glob_edge_cases_files(self, published):
+        return published(self._glob_edge_cases_files)
+
+    @pytest.fixture
+    def fs_dir_and_file_with_same_name_prefix(self, published):
+        return published(self._dir_and_file_with_same_name_prefix)
+
+    @pytest.fixture
+    def fs_10_files_with_hashed_names(self, published):
+        return published(self._10_files_with_hashed_names)
+
+    @pytest.fixture
+    def local_path(self, tmp_path):
+        return str(tmp_path / "local")
+
+
+def test_names_and_their_files_are_one_tree(fs, giver, tree, tmp_path):
+    (tmp_path / "one").write_bytes(b"12345")
+    (tmp_path / "none").touch()
+    giver.share(tmp_path / "one", f"{tree}-more/one")
+    giver.share(tmp_path / "none", f"{tree}-more/none")
+    assert "sets" in fs.ls("p2p://", detail=False)
+    listed = {one["name"]: one["type"] for one in fs.ls("sets")}
+    assert listed[tree] == listed[f"{tree}-more"] == "directory"
+    assert [(one["type"], one["size"]) for one in fs.ls(f"{tree}-more")] == [
+        ("file", 0),
+        ("file", 5),
+    ]
+    assert fs.ls(f"p2p://{tree}@v1/", detail=False) == [
+        f"{tree}@v1/{one}" for one in ("a", "link", "void", "ü [1]@2x.txt")
+    ]
+    assert fs.ls(f"{tree}/void") == []
+    assert fs.glob(f"{tree}/a/**/data") == [f"{tree}/a/b/data"]  # a link upward ends the walk
+    assert fs.size(f"{tree}/link/up/b/data") == len(DATA)
+    assert fs.cat_file(f"{tree}/a/empty") == b""
+    assert fs.cat_file(f"{fs.info(tree)['content']}/link/data", 0, 9) == DATA[:9]
+    with fs.open(f"{tree}/ü [1]@2x.txt", "rt") as text:
+        assert list(text) == ["one\n", "two\n"]
+
+
+def test_ranges(fs, tree):
+    path = f"{tree}/a/b/data"
+    ranges = [(None, None), (5, 9), (-7, None), (-9, -2), (9, 5), (len(DATA), None), (3, 10**10)]
+    parts = [DATA[start:end] for start, end in ranges]
+    assert [fs.cat_file(path, *one) for one in ranges] == parts
+    starts, ends = (list(one) for one in zip((0, 1), *ranges, strict=True))
+    missing, *found = fs.cat_ranges([f"{tree}/no", *[path] * len(ranges)], starts, ends)
+    assert isinstance(missing, FileNotFoundError)
+    assert found == parts
+
+
+def test_errors_are_those_of_a_file_system(fs, giver, tree, name):
+    for path in (f"{tree}/no", f"{tree}/nowhere", f"{tree}@v9/a", "no such/näme", f"{tree}/../x"):
+        assert not fs.exists(path)
+        for call in (fs.open, fs.info, fs.ls, fs.cat_file):
+            with pytest.raises(FileNotFoundError):
+                call(path)
+    for path in (tree, f"{tree}/a", "sets"):
+        with pytest.raises(IsADirectoryError):
+            fs.open(path)
+    giver.client.bind_origin(f"{name}-bound", "https://models.invalid/a")
+    with pytest.raises(FileNotFoundError, match="still at its origin"):
+        fs.open(f"{name}-bound")
+    path = f"{tree}/a/empty"
+    for write in (
+        lambda: fs.open(path, "wb"),
+        lambda: fs.pipe(path, b"x"),
+        lambda: fs.rm(path),
+        lambda: fs.mkdir("new"),
+        lambda: fs.cp(path, "new"),
+        lambda: fs.put(__file__, "new"),
+    ):
+        with pytest.raises(OSError, match="read-only") as refused:
+            write()
+        assert refused.value.errno == errno.EROFS
+    with pytest.raises(TypeError, match="no option 'tracker'"):
+        fsspec.filesystem("p2p", tracker="x")
+
+
+def test_an_outage_is_not_an_empty_data_set(fs, monkeypatch):
+    def down(*args, **options):
+        raise NoTracker("no tracker answers")
+
+    monkeypatch.setattr(TrackerClient, "call", down)
+    for call in (fs.exists, fs.isdir, fs.isfile, fs.find, fs.glob):
+        with pytest.raises(ConnectionError, match="no tracker answers"):
+            call("sets/x")
+
+
+def test_a_failed_get_keeps_the_local_file(trackers, giver, tree, tmp_path):
+    fs, local = file_system(trackers, stall_timeout_s=0.3), tmp_path / "out/data"
+    wait_until(lambda: _succeeds(fs.get_file, f"{tree}/a/b/data", local), "it has arrived")
+    giver.close()
+    with pytest.raises(ConnectionError):
+        fs.get_file(f"{tree}/a/b/data", local)
+    assert list(local.parent.iterdir()) == [local]
+    assert local.read_bytes() == DATA
+
+
+def _succeeds(call, *arguments):
+    try:
+        call(*arguments)
+    except ConnectionError:
+        return False
+    return True
+
+
+def test_an_open_file_stays_at_its_version(trackers, giver, name, tmp_path):
+    fs = file_system(trackers, listings_expiry_time=None)
+    (tmp_path / "old").write_bytes(b"old bytes")
+    (tmp_path / "new").write_bytes(b"new")
+    giver.share(tmp_path / "old", name)
+    with fs.open(name) as file:
+        key = fs.ukey(name)
+        giver.share(tmp_path / "new", name, replace=True)
+        assert fs.cat(name) == b"old bytes"
+        fs.invalidate_cache()
+        assert (fs.cat(name), fs.ukey(name) == key) == (b"new", False)
+        assert file.read(4) == b"old "
+        with pickle.loads(pickle.dumps(file)) as copy:  # noqa: S301
+            assert copy.read() == b"bytes"
+
+
+@pytest.mark.parametrize("inside", ["", "/t.parquet"])
+def test_a_column_costs_far_less_than_its_file(host, giver, name, tmp_path, inside):
+    pandas, parquet = pytest.importorskip("pandas"), pytest.importorskip("pyarrow.parquet")
+    numbers = pytest.importorskip("numpy").random.default_rng(1)
+    table = pandas.DataFrame({f"c{n}": numbers.random(100_000) for n in range(30)})
+    (tmp_path / "d").mkdir()
+    table.to_parquet(source := tmp_path / "d/t.parquet", use_dictionary=False)
+    giver.share(source.parent if inside else source, name)
+    host.prepare(name)
+    limit = 0 if host.stored else source.stat().st_size // 5
+    before = giver.bytes_served
+    url = f"p2p://{name}{inside}"
+    read = pandas.read_parquet(url, columns=["c7"], storage_options=host.options)
+    assert read.equals(table[["c7"]])
+    assert giver.bytes_served - before <= limit
+    before = giver.bytes_served
+    read = parquet.read_table(name, columns=["c9"], filesystem=file_system(**host.options))
+    assert read.to_pandas().equals(table[["c9"]])
+    assert giver.bytes_served - before <= limit
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_worker_and_its_parent_both_read(host, tree):
+    host.prepare(tree)
+    fs, path = file_system(**host.options), f"{tree}/a/b/data"
+
+    def work():
+        assert file.read(1_000_000) == DATA[10:1_000_010]
+        assert fs.cat_file(path, -5) == DATA[-5:]
+        file.close()
+
+    with fs.open(path) as file:
+        assert file.read(10) == DATA[:10]
+        worker = multiprocessing.get_context("fork").Process(target=work, daemon=True)
+        worker.start()
+        worker.join(60)
+        assert worker.exitcode == 0
+        assert file.read() == DATA[10:]
+
+
+def test_a_pickled_file_system_works_in_another_process(fs, tree, tmp_path):
+    fs.ls(tree)
+    code = "import pickle, sys; fs, p = pickle.load(sys.stdin.buffer); print(fs.open(p).read(4))"
+    (temporary := tmp_path / "tmp").mkdir()
+    done = subprocess.run(
+        [sys.executable, "-c", code],
+        input=pickle.dumps((fs, f"{tree}/a/b/data")),
+        env={**os.environ, "TMPDIR": str(temporary)},
+        capture_output=True,
+        timeout=60,
+        check=False,
+    )
+    assert (done.stdout.decode(), done.stderr) == (f"{DATA[:4]}\n", b"")
+    assert not any(temporary.iterdir())
+
+
+@pytest.mark.filterwarnings("ignore:unclosed file .*/cache/:ResourceWarning")  # of blockcache
+@pytest.mark.parametrize("cache", ["simplecache", "blockcache"])
+def test_behind_the_caches_of_fsspec(trackers, tree, tmp_path, cache):
+    options = {
+        "p2p": {"trackers": ",".join(trackers), "agent": False, "skip_instance_cache": True},
+        cache: {"cache_storage": str(tmp_path / "cache"), "skip_instance_cache": True},
+    }
+    with fsspec.open(f"{cache}::p2p://{tree}/a/b/data", **options) as file:
+        file.seek(-100_000, io.SEEK_END)
+        assert file.read() == DATA[-100_000:]
