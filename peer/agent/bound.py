@@ -234,8 +234,8 @@ class BoundNames:
     def _keep(self, name: str, read: Read, draft: bytes) -> None:
         """Move what was read to its content, serve it from there, and publish it."""
         store, content = self._store, bytes(read.fetched.content)
-        store.room_for(content, read.manifest, replaces=draft)
-        read.fetched.path.replace(store.incoming(content))
+        if store.room_for(content, read.manifest, replaces=draft):  # else another name has it
+            read.fetched.path.replace(store.incoming(content))
         self._peer.publish_read(name, read, store.adopt(content, name))
         with self._lock:
             self._contents[name, draft] = content

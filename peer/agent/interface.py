@@ -33,13 +33,14 @@ from typing import Any, Final, TypeVar
 from peer.agent.bound import BoundNames, BoundRead
 from peer.agent.fetches import Fetches
 from peer.agent.opening import Files
-from peer.agent.references import divisions
+from peer.agent.references import meanings
 from peer.agent.responses import BYTES, Responder, Unread, unmet
 from peer.agent_client import events
 from peer.announce.trackers import FileRegistry
 from peer.content.manifest import Kind, Manifest
 from peer.content_store import ContentStore
 from peer.download.arriving import file_number
+from peer.fetcher.resolver import Resolved
 from peer.node import Peer
 from peer.origin.fetching import Read
 from peer.origin.interfaces import OriginTrackers
@@ -111,7 +112,7 @@ class Interface:
             case ["fetch", reference]:
                 return self._fetch(reference, request)
             case ["stored", reference]:
-                return _json(self._stored_file(reference))
+                return _json(self._stored_file(reference, request))
             case ["content", reference]:
                 return self._content(reference, request)
         return said(404, "nothing is here; try /contents, or /content/NAME")
@@ -159,10 +160,10 @@ class Interface:
 
     def _fetch(self, reference: str, request: Request) -> Response:
         try:
-            content = parse_content_hex(reference) or self._look_up(reference)
+            content = parse_content_hex(reference) or self._look_up(reference, request)
         except NotFound:
             if (draft := self._draft_of(reference)) is None:
-                content = self._look_up(reference)  # it may be published by now
+                content = self._look_up(reference, request)  # it may be published by now
             elif not (content := self._bound.content_of(reference, draft) or b""):
                 return self._fetch_bound(reference)
         if self._store.find(content) is not None:
@@ -192,9 +193,9 @@ class Interface:
                 return self._trackers.origin(name).origin.draft
         return None
 
-    def _look_up(self, name: str) -> bytes:
+    def _look_up(self, name: str, request: Request) -> bytes:
         """Raises also :class:`~tracker_raft.errors.NotTrusted`, as for any fetch of this user."""
-        return self._peer.verified(self._trackers.lookup(name), name).content
+        return self._peer.resolve_first([name], fresh=_is_fresh(request)).content
 
     def _place(self) -> dict[str, str]:
         return {"store": str(self._store.directory)}
@@ -230,9 +231,9 @@ class Interface:
 
     # -- files ------------------------------------------------------------------------------------
 
-    def _stored_file(self, reference: str) -> dict[str, Any]:
-        content, path = self._find(reference)
-        if (found := self.files.stored.open(content, path)) is None:
+    def _stored_file(self, reference: str, request: Request) -> dict[str, Any]:
+        resolved, path = self._find(reference, request)
+        if (found := self.files.stored.open(resolved.content, path)) is None:
             raise NotFound("it is not in the store")
         fd, source, file = found
         os.close(fd)
@@ -247,16 +248,23 @@ class Interface:
     def _content(self, reference: str, request: Request) -> Response:
         found = None
         try:
-            return self._published(*(found := self._find(reference)), request)
+            return self._resolved(*(found := self._find(reference, request)), request)
         except NotFound:
-            for name, path in divisions(reference):
-                if parse_content_hex(name) or (found and len(path) >= len(found[1])):
+            for name, path in meanings(reference).items():
+                if parse_content_hex(name) or (found and name == found[0].asked):
                     break  # the longest name is meant, and that is published
                 if (response := self._at_origin(name, path, request)) is not None:
                     return response
-            if found == (now := self._find(reference)):
+            now = self._find(reference, request)
+            if found and found[0].content == now[0].content:
                 raise
-        return self._published(*now, request)  # it was published meanwhile
+        return self._resolved(*now, request)  # it was published meanwhile
+
+    def _resolved(self, found: Resolved, path: str, request: Request) -> Response:
+        response = self._published(found.content, path, request)
+        if found.age_s is None:
+            return response
+        return replace(response, headers=(*response.headers, ("Age", f"{found.age_s:.0f}")))
 
     def _published(self, content: bytes, path: str, request: Request) -> Response:
         tag, files = f'"{content.hex()}"', self.files
@@ -268,7 +276,10 @@ class Interface:
             if "here" in request.query:  # the caller would rather fetch a part by itself
                 raise NotFound("the content is not here")
             manifest = files.manifest(content)
-            if request.method == "HEAD" and (path or manifest.kind is Kind.FILE):
+            if not path and manifest.kind is Kind.TREE:
+                if not files.has_all_files(manifest):  # else opening stores it, at no cost
+                    return _listed(manifest, tag)
+            elif request.method == "HEAD":
                 size = manifest.files[file_number(manifest, path)].size
                 return self.responder.file(request, Unread(size), tag=tag, kind=_kind_of(path))
         try:
@@ -291,14 +302,22 @@ class Interface:
             return None
         return self.responder.file(request, file, tag=f'"{file.draft.hex()}"', kind=_kind_of(path))
 
-    def _find(self, reference: str) -> tuple[bytes, str]:
+    def _find(self, reference: str, request: Request) -> tuple[Resolved, str]:
         """The content and the file that are meant. Raises :class:`NotFound`."""
-        for name, path in divisions(reference):
+        paths = meanings(reference)
+        for name, path in paths.items():
             if (content := parse_content_hex(name)) is not None:
-                return content, path
-            with suppress(NotFound, BadRequest):
-                return self._look_up(name), path
+                return Resolved(name, content, None), path
+        with suppress(NotFound):
+            if paths:
+                found = self._peer.resolve_first(list(paths), fresh=_is_fresh(request))
+                return found, paths[found.asked]
         raise NotFound(f"nothing is published as {reference[:200]!a}, nor as a part of it")
+
+
+def _is_fresh(request: Request) -> bool:
+    """Whether the client wants an error rather than the last known version of a name."""
+    return "no-cache" in request.headers.get("cache-control", "").lower()
 
 
 def _listed(manifest: Manifest, tag: str = "") -> Response:

@@ -45,6 +45,11 @@ class Files:
         """Whether it is in the store, or on its way there."""
         return self._fetches.is_running(content) or self.stored.has(content)
 
+    def has_all_files(self, manifest: Manifest) -> bool:
+        """Whether other contents of the store have them."""
+        find = self._store.pieces.find_file
+        return all(find(entry, manifest.piece_bytes) for entry in manifest.files)
+
     def open(self, content: bytes, path: str) -> OpenedFile:
         """A single file is fetched into the store. A file of a directory that is not here is
         fetched alone. Raises :class:`~tracker_raft.errors.NotFound`, and what a fetch raises."""

@@ -16,7 +16,7 @@ from tracker_raft.errors import NotFound
 from tracker_raft.http import connection, port
 from tracker_raft.http.connection import HEAD_BYTES_MAX, HttpConnection
 from tracker_raft.http.messages import EVENTS, Request, Response, said
-from tracker_raft.http.port import TURN_EVERY_S, HttpPort
+from tracker_raft.http.port import DATA, TURN_EVERY_S, HttpPort
 from tracker_raft.http.streams import UNREAD_BYTES_MAX, EventStream, event
 from tracker_raft.net import sockets
 
@@ -358,5 +358,31 @@ def test_thousands_of_connections() -> None:
         assert len(served.port.connections) <= port.CONNECTIONS_MAX + port.PENDING_MAX
         for one in held:
             one.close()
+
+    run(story)
+
+
+def test_a_port_for_files_takes_small_bodies() -> None:
+    def post(length: int, more: bytes = b"") -> bytes:
+        return b"POST /a%%2Fb HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n%b\r\n" % (length, more)
+
+    async def story(served: Served) -> None:
+        served.port.set_limits(DATA)
+        reader, writer = await served.connect()
+        writer.write(post(2, b"X: 1\r\nx: 2\r\n") + b"hi" + GET)
+        assert await response(reader) == b"answer to /a/b\n"
+        assert await response(reader) == b"answer to /a\n"
+        writer.write(post(3, b"Expect: 100-continue\r\n"))
+        assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 100")
+        writer.write(b"yes")
+        await response(reader)
+        assert [(one.method, one.body) for one in served.asked] == [
+            ("POST", b"hi"),
+            ("GET", b""),
+            ("POST", b"yes"),
+        ]
+        assert (served.asked[0].target, served.asked[0].headers["x"]) == ("/a%2Fb", "1, 2")
+        too_long = DATA.body_bytes_max + 1
+        assert (await served.ask(post(too_long) + bytes(too_long))).split()[1] == b"413"
 
     run(story)
