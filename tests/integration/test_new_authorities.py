@@ -19,7 +19,7 @@ from waiting import wait_until
 from peer.protocol.channel import Channel
 from peer.protocol.tls import PeerTls
 from tracker_raft import Cluster, Conflict, Forbidden, RotateMode, TrackerClient
-from tracker_raft.client.trust.joining import join_cluster
+from tracker_raft.client.trust.joining import Joined, ensure_joined, join_cluster
 from tracker_raft.client.trust.verification import Verification
 from tracker_raft.errors import P2PError
 from tracker_raft.identity import credentials
@@ -71,6 +71,21 @@ def test_clients_and_join_lines_go_on_through_a_replacement(
         with pytest.raises(Forbidden, match="has replaced its authorities"):
             join_cluster(line, tmp_path / "eve", "eve")
         assert ann.is_of(line.authority)  # so 'join' and 'node --join' with it change nothing
+
+
+@pytest.mark.full
+def test_a_host_that_was_off_joins_with_a_line_of_the_new_authority(tmp_path: Path) -> None:
+    """Broken: its service never starts, because the line seems to be of another cluster."""
+    with Cluster.up(1, secure=True, deadline_s=WAIT_S) as cluster, operator(cluster) as boss:
+        ann = join_cluster(JoinLine.parse(boss.join_line()), tmp_path / "ann", "ann")
+        boss.rotate_authorities(RotateMode.NOW, deadline_s=WAIT_S)
+        line = JoinLine.parse(boss.join_line())
+        again, how = ensure_joined(line, ann.directory, "ann")
+        assert (how, again.principal) == (Joined.RENEWED, ann.principal)
+        assert again.authority == line.authority
+        stranger = Authorities(tmp_path).credentials(AccessRole.READER, "eve")
+        with pytest.raises(Conflict, match="another cluster"):
+            ensure_joined(line, stranger.directory, "eve")
 
 
 def test_signatures_hold_through_a_replacement(cluster: Cluster, tmp_path: Path) -> None:

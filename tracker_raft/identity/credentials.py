@@ -14,8 +14,8 @@
 While the cluster replaces its authorities (:mod:`tracker_raft.identity.rollover`), the new
 certificate of an authority comes first in its file, and those behind it are accepted too.
 
-The directory may be read-only (:mod:`tracker_raft.identity.mounted`). It is replaced only
-under its lock (:mod:`tracker_raft.identity.locking`).
+The directory may be read-only (:mod:`tracker_raft.identity.mounted`). A join replaces it
+under a lock (:mod:`tracker_raft.identity.locking`).
 
 Rules
 -----
@@ -429,13 +429,8 @@ def staging(directory: Path) -> Path:
 def install(directory: Path, files: Mapping[str, bytes]) -> None:
     """Replace ``directory`` by one that has ``files`` alone: completely or not at all.
 
-    Raises :class:`LocalError`.
+    The caller keeps other writers out, as :func:`locked` does. Raises :class:`LocalError`.
     """
-    with locked(directory):
-        _install(directory, files)
-
-
-def _install(directory: Path, files: Mapping[str, bytes]) -> None:
     new, old = staging(directory), _replaced(directory)
     for name, content in files.items():
         write(new / name, content)

@@ -94,7 +94,7 @@ def _certified(place: Path, tracker: Path, own: Credentials | None) -> Credentia
 
     issuer = Issuer.load(tracker)
     if own is None:
-        with locked(place):
+        with locked(tracker):  # so that the lock file goes with the tracker's directory
             if not credentials.are_in(place):  # another command may have been faster
                 issuer.admit(place, own_name(), AccessRole.OPERATOR)
         return Credentials(place)
