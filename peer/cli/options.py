@@ -12,6 +12,7 @@ from peer.cli.checks import check_seconds, checked, rate
 from peer.node import Peer
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant
+from tracker_raft.config import is_loopback
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.output.printing import echo
 from tracker_raft.settings import PieceEncryption, pieces_of
@@ -182,5 +183,6 @@ def make_peer(
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
     if peer.http is not None:
-        echo(f"metrics at http://{peer.http}/metrics", err=True)
+        scheme = "http" if is_loopback(peer.http.host) else "https"
+        echo(f"metrics at {scheme}://{peer.http}/metrics", err=True)
     return peer

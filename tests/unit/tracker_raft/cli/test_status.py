@@ -71,6 +71,24 @@ def test_a_pipe_gets_all_columns(
     assert capsys.readouterr().out.splitlines()[0].split() == list(ALL)
 
 
+def test_the_page_is_named_where_this_machine_reaches_it() -> None:
+    """Broken: 'status --data-dir' names no page, one on another machine's loopback, or plain HTTP
+    for a port that refuses it."""
+
+    def at(*ports: str) -> list[NodeReport]:
+        said = ({"http": port, "certificate_ends": "2030-01-01"} for port in ports)
+        return [
+            NodeReport(one.place, None, False, more)
+            for one, more in zip(reports(), said, strict=False)
+        ]
+
+    local = at("127.0.0.1:7080", "127.0.0.1:7081")
+    assert status.live_page(local, is_here=False) == ""
+    assert status.live_page(local, is_here=False, own="n2") == "live page: http://127.0.0.1:7081"
+    remote = status.live_page(at("n1:7080"), is_here=False)
+    assert remote.startswith("live page: https://n1:7080; 'p2p-cluster page'")
+
+
 def _no_terminal(descriptor: int) -> None:
     raise OSError("not a terminal")
 
