@@ -196,6 +196,7 @@ held = {**claims, "part": st.integers(0, 3), "fence": st.integers(1, 4)}
 origin_words = st.one_of(
     body("bind_origin", name=names, url=st.sampled_from(["s3://a", "s3://b"])),
     body("unbind_origin", name=names),
+    body("bind_hash", digest=contents, size=st.integers(1, 2)),
     body("claim_part", **claims, draft=st.just(b"") | contents, lost=st.integers(0, 2)),
     body(
         "describe_origin",
@@ -218,6 +219,11 @@ placement_words = st.one_of(
     body("place", name=references, on=selectors, copies=st.integers(0, 2)),
     body("place", name=references, on=selectors, ttl_ms=st.just(1_000)),
     body("unplace", name=references, on=selectors),
+    body("register_agent", peer=peers, host=st.just("h"), lease_ms=lease_ms, run=st.integers(1, 2)),
+    body("report_copies", peer=peers, revision=st.sampled_from([1, 2]), held=st.tuples(contents)),
+    body("release_copies", peer=peers, contents=st.tuples(contents)),
+    body("keep", name=references, copies=st.integers(0, 2), on=selectors, or_fewer=st.booleans()),
+    body("drain", host=peers | st.just("h"), undo=st.booleans()),
     body("report_agent", peer=peers, host=st.just("h"), lease_ms=lease_ms),
     body(
         "report_agent",
@@ -302,13 +308,16 @@ ANN, BOB = (
     Logged(0, ((0, 0, 0, {"op": "open_session", "by": ("reader", name, key.hex(), "h")}),))
     for name, key in zip(("ann", "bob"), CONTENTS, strict=False)
 )
-RISE, RISE_3 = (Logged(0, ((0, 0, 0, {"op": "raise_version", "version": n}),)) for n in (2, 3))
+RISE, RISE_3, RISE_4 = (
+    Logged(0, ((0, 0, 0, {"op": "raise_version", "version": n}),)) for n in (2, 3, 4)
+)
 
 
 @st.composite
 def logs(draw: st.DrawFn) -> list[Logged]:
     """A log as a cluster may make it: two sessions, mostly sane, time that stutters and jumps."""
     first = [[OPEN, OPEN], [OPEN, OPEN, RISE], [OPEN, OPEN, RISE_3], [RISE_3, ANN, BOB]]
+    first += [[OPEN, OPEN, RISE_4], [RISE_4, ANN, BOB]]
     entries = [*draw(st.sampled_from(first))]
     seqs, time_ms = {1: 0, 2: 0}, 0
     for _ in range(draw(st.integers(1, 12))):

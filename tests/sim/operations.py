@@ -83,7 +83,10 @@ def draw_placement_write(random: Random, client: str, step: int) -> Operation:
             report = AgentReport(wanted, percent=step % 101)
             return commands.ReportAgent(client, client, lease_ms=LEASE_MS, reports=(report,))
         case _:
-            return commands.NoteBackup(made_s=1 + step)
+            kept = commands.KeepVersion(newest(client), step % 3)
+            released = commands.ReleaseCopies(client, (content_of(f"{client}/{step - 1}"),))
+            registered = commands.RegisterAgent(client, client, lease_ms=LEASE_MS)
+            return (kept, released, registered, commands.NoteBackup(made_s=1 + step))[step % 4]
 
 
 def actor_of(client: str) -> Actor:
@@ -177,10 +180,13 @@ def draw_read(
 def draw_rare_read(random: Random, client: str, name: str) -> Operation:
     reads = commands.Retention(), commands.Origins(), commands.NextVersions((name, newest(client)))
     placed = commands.ReadAgents(), commands.ReadPlacements(), commands.ReadRollout(newest(client))
-    return random.choice((*reads, *placed, commands.AwaitAssignments(client)))
+    copies = commands.ReadCopies(newest(client)), commands.ReadMissingCopies()
+    drawn = random.choice((*reads, *placed, commands.AwaitAssignments(client)))
+    return (drawn, drawn, *copies)[content_of(name)[0] % 4]
 
 
 _BY_ITSELF = "a tracker answers it by itself, in :mod:`tracker_raft.server`, which is not simulated"
+_OF_STORES = "it needs an agent with a store: :mod:`tests.sim.fleet`"
 NOT_DRAWN: dict[type[Operation], str] = {
     commands.OpenSession: "a client without a session asks it: :mod:`tests.sim.workload`",
     commands.CloseSession: "as for :class:`OpenSession`",
@@ -193,6 +199,10 @@ NOT_DRAWN: dict[type[Operation], str] = {
     commands.RenewCertificate: "logged as :class:`RenewKey`, with --identity",
     commands.RotateAuthorities: "logged as :class:`BeginRollover`, with --identity",
     commands.ObtainIdentity: "it makes files and TLS connections, which are not simulated",
+    commands.Drain: _OF_STORES,
+    commands.ReportCopies: _OF_STORES,
+    commands.ReadHeldCopies: _OF_STORES,
+    commands.ReadNeededCopies: _OF_STORES,
     commands.ReadAuthority: _BY_ITSELF,
     commands.Status: _BY_ITSELF,
     commands.ReadStats: _BY_ITSELF,

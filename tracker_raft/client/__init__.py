@@ -15,6 +15,9 @@ from typing import TYPE_CHECKING
 from tracker_raft import exports
 
 if TYPE_CHECKING:
+    from tracker_raft.client.calls.copies import Draining as Draining
+    from tracker_raft.client.calls.copies import MissingCopies as MissingCopies
+    from tracker_raft.client.calls.copies import VersionCopies as VersionCopies
     from tracker_raft.client.calls.membership import MemberState as MemberState
     from tracker_raft.client.calls.watch import Watch as Watch
     from tracker_raft.client.results import AgentRecord as AgentRecord
@@ -48,6 +51,7 @@ else:
         __name__,
         {
             "transport.call": "Reply",
+            "calls.copies": "Draining MissingCopies VersionCopies",
             "calls.membership": "MemberState",
             "results": "AgentRecord Assignment Assignments AuditedChange AuthorityState KeyState "
             "NamespaceMember NamespaceState OpenJoinLine OriginState OriginUpdate Page "

@@ -86,6 +86,7 @@ class AgentRecord:
     state: AgentState
     seen_s: float
     """How long ago its last heartbeat was."""
+    draining: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +106,11 @@ class Assignments:
     revision: str
     """Equal for equal assignments, on every tracker."""
     assignments: tuple[Assignment, ...]
+    kept: tuple[Assignment, ...] = ()
+    """The next kept versions that it is chosen for and does not hold."""
+    run: int = 0
+    """With which it is registered; 0: it is not."""
+    copies_revision: int = 0
 
 
 @dataclass(frozen=True, slots=True)

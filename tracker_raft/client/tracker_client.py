@@ -39,6 +39,7 @@ from typing import Any, Self
 
 from tracker_raft.client.calls import leadership
 from tracker_raft.client.calls.authorities import AuthorityCalls
+from tracker_raft.client.calls.copies import CopyCalls
 from tracker_raft.client.calls.decode import (
     address_of,
     count_of,
@@ -96,6 +97,7 @@ class TrackerClient(
     OriginCalls,
     UserCalls,
     PlacementCalls,
+    CopyCalls,
 ):
     """A client of a tracker cluster. Use it as a context manager, or call :meth:`close`.
 

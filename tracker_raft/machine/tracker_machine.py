@@ -67,6 +67,7 @@ from tracker_raft.protocol.entries import ROWS_SINCE, LoggedOperation, operation
 from tracker_raft.protocol.operation import Kind, names_written
 from tracker_raft.protocol.quotas import UNLIMITED
 from tracker_raft.versions import (
+    COPIES_SINCE,
     KEYS_RENEWABLE_SINCE,
     NEWEST,
     OLDEST,
@@ -146,6 +147,7 @@ class TrackerMachine:
         outcomes = self._run(operations, positions or range(end), together)
         tables.audit.end_entry(index, time_ms)
         tables.sweep.run(time_ms, (index, end))
+        self.placements.end_entry(time_ms)
         changes.trim()
         if self._changed and (len(changes) != kept or changes.horizon != horizon):
             self._changed()
@@ -266,6 +268,8 @@ class TrackerMachine:
         self.changes.in_runs = version >= RUNS_SINCE
         self._sessions.guard(version >= SESSIONS_GUARDED)
         self._tables.swarm.bounded = version >= SWARMS_BOUNDED
+        if version >= COPIES_SINCE:
+            self.placements.count_copies()
         self._tables.access.keeps_long = version >= KEYS_RENEWABLE_SINCE
 
     def on_changes(self, changed: Callable[[], None] | None) -> None:

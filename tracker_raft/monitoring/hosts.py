@@ -131,7 +131,6 @@ class PlacedHosts:
         if key not in placements:
             return None
         row, due = placements.row(key, self._now_ms()), placements.due(key)
-        content = b"" if due.file is None else due.file["content"]
         states: Counter[str] = Counter()
         percent = rate_bytes_s = 0
         shown, peers = list[Row](), list(due.peers)
@@ -139,15 +138,15 @@ class PlacedHosts:
             if start:
                 yield
             progress = self._machine().placements.progress
-            has, lacks = progress.divide(peers[start : start + SLICE], content)
-            lacking = [progress.row(peer, content) for peer in lacks]
+            has, lacks = progress.divide(peers[start : start + SLICE], due)
+            lacking = [progress.row(peer, due) for peer in lacks]
             states.update(one["state"] for one in lacking)
             states[RolloutState.HAS] += len(has)
             percent += sum(one["percent"] for one in lacking)
             rate_bytes_s += sum(one["rate_bytes_s"] for one in lacking)
             failing.update(one["peer"] for one in lacking if one["state"] == RolloutState.FAILED)
             shown = sorted([*shown, *lacking], key=_host_order)[:HOSTS_SHOWN]
-            shown += [progress.row(peer, content) for peer in has[: HOSTS_SHOWN - len(shown)]]
+            shown += [progress.row(peer, due) for peer in has[: HOSTS_SHOWN - len(shown)]]
         copies = states.total() - states[RolloutState.GONE] + due.unassigned
         return {
             **row,

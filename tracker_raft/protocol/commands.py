@@ -31,6 +31,7 @@ from tracker_raft.protocol.agents import *
 from tracker_raft.protocol.audit import *
 from tracker_raft.protocol.backups import *
 from tracker_raft.protocol.batches import *
+from tracker_raft.protocol.copies import *
 from tracker_raft.protocol.fields import *
 from tracker_raft.protocol.fields import brief as brief
 from tracker_raft.protocol.files import *

@@ -67,7 +67,7 @@ class PlacementCalls:
         if on == "" and on is not OMITTED:  # release 0.2.0 documents it as all agents
             deprecated.warn('place(on=""), which means all agents,', "place() without on=")
             on = OMITTED
-        selector = _ordered(narrowing("on", on, "for all agents"))
+        selector = ordered_selector(narrowing("on", on, "for all agents"))
         operation = commands.AddPlacement(name, selector, copies or 0, ttl_ms)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(
@@ -87,7 +87,7 @@ class PlacementCalls:
             placed = self.placements(name.partition("@")[0], deadline_s=deadline_s)
             if not any(one.name == name and one.on for one in placed):
                 on = OMITTED
-        selector = _ordered(narrowing("on", on, f"to end all placements of {name!r}"))
+        selector = ordered_selector(narrowing("on", on, f"to end all placements of {name!r}"))
         self.call(commands.EndPlacement(name, selector), deadline_s=deadline_s)
 
     def placements(
@@ -115,7 +115,7 @@ class PlacementCalls:
         make = partial(commands.ReadRollout, name, limit=PAGE)
         hosts: list[RolloutHost] = []
         found = Rollout(name, None, ())
-        for reply, page in pages(call, make, "hosts", _host, _peer_of):
+        for reply, page in pages(call, make, "hosts", rollout_host, _peer_of):
             hosts += page
             file = read_reply(make(), reply, _file)
             unassigned = read_reply(make(), reply, lambda body: count_of(body, "unassigned"))
@@ -133,6 +133,7 @@ class PlacementCalls:
         store_limit_bytes: int | None = None,
         lease_s: float = 60.0,
         reports: Sequence[AgentReport] = (),
+        run: int = 0,
         deadline_s: float | None = None,
     ) -> float:
         """Say that agent ``peer`` is there, and how far it is; returns the duration of its lease in
@@ -140,8 +141,11 @@ class PlacementCalls:
 
         Repeat it every third of that: one that says nothing new costs the trackers almost nothing.
         ``reports``: one for each content that it fetches, or cannot get. They replace those before.
+        ``run``: register it with this random number, as one that reports its copies. That needs
+        cluster version 4.
         """
-        operation = commands.ReportAgent(
+        make = partial(commands.RegisterAgent, run=run) if run else commands.ReportAgent
+        operation = make(
             peer,
             host,
             join_labels(labels or {}),
@@ -169,7 +173,7 @@ class PlacementCalls:
         return read_reply(operation, reply, _assignments)
 
 
-def _ordered(on: str) -> str:
+def ordered_selector(on: str) -> str:
     """A selector as people write it, in the order of its keys."""
     return join_labels(parse_labels(on))
 
@@ -198,10 +202,11 @@ def _agent(row: dict[str, Any]) -> AgentRecord:
         count_of(row, "store_limit_bytes") or None,
         AgentState(row["state"]),
         count_of(row, "seen_ms") / 1000,
+        row.get("draining") is True,
     )
 
 
-def _host(row: dict[str, Any]) -> RolloutHost:
+def rollout_host(row: dict[str, Any]) -> RolloutHost:
     return RolloutHost(
         commands.check_peer(row["peer"]),
         str(row["host"]),
@@ -217,5 +222,9 @@ def _file(body: dict[str, Any]) -> FileRecord | None:
 
 
 def _assignments(body: dict[str, Any]) -> Assignments:
-    found = (Assignment(str(one["name"]), _file(one)) for one in body["assignments"])
-    return Assignments(str(body["revision"]), tuple(found))
+    placed, kept = (
+        tuple(Assignment(str(one["name"]), _file(one)) for one in rows)
+        for rows in (body["assignments"], body.get("kept", ()))
+    )
+    counts = (count_of(body, key) for key in ("run", "copies") if "run" in body)
+    return Assignments(str(body["revision"]), placed, kept, *counts)

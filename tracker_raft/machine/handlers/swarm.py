@@ -1,8 +1,7 @@
-"""Which peers serve a content, and which agents should have a name. Pure."""
+"""Which peers serve a content. Pure."""
 
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.handlers.dispatch import Call, handler
-from tracker_raft.machine.handlers.names import require_seen
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
@@ -38,34 +37,3 @@ def _is_hidden(tables: Tables, content: bytes, sees: View) -> bool:
     if drafts := tables.origins.names_of(content):
         return not any(map(sees, drafts))
     return tables.registry.is_hidden(content, sees)
-
-
-@handler
-def place(op: ops.AddPlacement, tables: Tables, call: Call) -> Reply:
-    return tables.placements.place(op, call.actor, call.time_ms)
-
-
-@handler
-def unplace(op: ops.EndPlacement, tables: Tables, call: Call) -> Reply:
-    return tables.placements.unplace(op, call.time_ms)
-
-
-@handler
-def report_agent(op: ops.ReportAgent, tables: Tables, call: Call) -> Reply:
-    return tables.placements.report(op, call.actor, call.time_ms)
-
-
-@handler
-def agents(op: ops.ReadAgents, tables: Tables, call: Call) -> Reply:
-    return tables.placements.agents_after(op.after, op.limit, call.now_ms)
-
-
-@handler
-def placements(op: ops.ReadPlacements, tables: Tables, call: Call) -> Reply:
-    return tables.placements.page(op, tables.namespaces.view(call.actor), call.now_ms)
-
-
-@handler
-def rollout(op: ops.ReadRollout, tables: Tables, call: Call) -> Reply:
-    require_seen(op.name, tables, call)
-    return tables.origins.explain(op.name, tables.placements.rollout(op))

@@ -8,6 +8,7 @@ Rules
   table is full, the one that went first is dropped for a new one. If a key has as many as it may,
   that is the first one of this key.
 * One entry ends at most :data:`ENDED_MAX` leases. The next entries end the rest.
+* A drain names a host or one agent. It lasts until it is undone, also while they are gone.
 """
 
 from __future__ import annotations
@@ -18,21 +19,24 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 import msgpack
-from sortedcontainers import SortedDict, SortedList
+from sortedcontainers import SortedDict, SortedList, SortedSet
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.errors import LimitReached
+from tracker_raft.errors import LimitReached, NotFound
+from tracker_raft.machine.placement.rendezvous import number_of
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.machine.snapshot.table import Row, Table
+from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.protocol.access import Actor, check_actor
 from tracker_raft.protocol.agents import (
     HOST_LABEL,
     AgentReport,
     AgentState,
+    FetchState,
     ReportAgent,
     parse_labels,
 )
+from tracker_raft.protocol.copies import Drain
 
 ENDED_MAX: Final = 100
 """Leases that one entry ends, which takes up to 30 ms with many placements."""
@@ -89,6 +93,17 @@ class AgentRow:
         """With that of the host."""
         return {HOST_LABEL: self.about.host, **parse_labels(self.about.labels)}
 
+    @cached_property
+    def number(self) -> int:
+        return number_of(self.peer)
+
+    def has_failed(self, content: bytes) -> bool:
+        return any(one[:2] == (content, FetchState.FAILED) for one in self.about.reports)
+
+    def is_like(self, other: AgentRow) -> bool:
+        """Whether both may be chosen for the same copies."""
+        return self.labels == other.labels and self.has_rights_of(other)
+
     def repeats(self, said: ReportAgent, actor: Actor | None) -> bool:
         """Whether this report says what is known."""
         return said.lease_ms == self.ttl_ms and About.of(said, actor) == self.about
@@ -105,7 +120,7 @@ class AgentRow:
 
     def renewed(self, now_ms: int) -> AgentRow:
         agent = AgentRow(self.peer, self.ttl_ms, now_ms + self.ttl_ms, False, self.packed)
-        agent.__dict__.update(about=self.about, labels=self.labels)
+        agent.__dict__.update(about=self.about, labels=self.labels, number=self.number)
         return agent
 
     def seen_ms(self, now_ms: int) -> int:
@@ -126,6 +141,7 @@ class AgentTable:
         """(time, peer): when a live one is gone, and one that went is forgotten."""
         self._gone: SortedList[tuple[int, str]] = SortedList()
         """Those of them that went."""
+        self._drains: SortedSet[str] = SortedSet()
 
     def __len__(self) -> int:
         return len(self._agents)
@@ -176,6 +192,24 @@ class AgentTable:
                 ended.append(agent.peer)
         return ended
 
+    def drain(self, host: str, *, undo: bool) -> list[AgentRow]:
+        """Returns the agents that ``host`` means. Raises :class:`NotFound` or
+        :class:`LimitReached`."""
+        meant = [one for one in self.after("") if host in (one.peer, one.about.host)]
+        if undo:
+            if host not in self._drains:
+                others = ", ".join(self._drains.islice(0, 3)) or "none"
+                raise NotFound(f"{host!r} is not drained; drained: {others}. Nothing was done")
+            self._drains.remove(host)
+            self._digest.remove("drain", host)
+        elif host not in self._drains:
+            if not meant:
+                raise NotFound(f"no agent has the host name or peer id {host!r}; nothing was done")
+            if len(self._drains) >= (limit := self._limits.agents_max):
+                raise LimitReached(f"{limit} hosts are drained, which is the limit; undo some")
+            self._load_drains([(host,)])
+        return meant
+
     def _end_of(self, agent: AgentRow) -> tuple[int, str]:
         return agent.expires_ms + agent.gone * self._limits.agent_gone_ms, agent.peer
 
@@ -213,6 +247,13 @@ class AgentTable:
         agent = self.get(peer)
         return None if agent is None or agent.gone else agent
 
+    def peers(self) -> Iterable[str]:
+        peers: Iterable[str] = self._agents
+        return peers
+
+    def is_draining(self, agent: AgentRow) -> bool:
+        return agent.peer in self._drains or agent.about.host in self._drains
+
     def gone(self) -> Iterator[AgentRow]:
         """Those that went, the first one first."""
         return (self._agents[peer] for _, peer in self._gone)
@@ -236,6 +277,20 @@ class AgentTable:
         for agent in self.after(peer or ""):
             yield agent.peer, agent.row
 
+    def drains_table(self) -> Table:
+        """``drains``: (host name or peer id,)."""
+        rows = self._drains_after, row_checks.each(_check_drain), self._load_drains
+        return Table("drains", "drain", itemgetter(1), *rows, all_rows)
+
+    def _drains_after(self, host: str | None) -> Iterator[tuple[str, Row]]:
+        for found in self._drains.irange(host, inclusive=(False, True)):
+            yield found, (found,)
+
+    def _load_drains(self, rows: Iterable[tuple[str]]) -> None:
+        for (host,) in rows:
+            self._drains.add(host)
+            self._digest.add("drain", host)
+
     def load(self, rows: Iterable[tuple[str, int, int, bool, bytes]]) -> list[AgentRow]:
         """Returns the live ones."""
         loaded = [AgentRow(*row) for row in rows]
@@ -244,7 +299,7 @@ class AgentTable:
         return [agent for agent in loaded if not agent.gone]
 
 
-def shown(agent: AgentRow, now_ms: int) -> dict[str, Any]:
+def shown(agent: AgentRow, now_ms: int, *, is_draining: bool) -> dict[str, Any]:
     """As in the reply to ``agents``."""
     about = agent.about
     return {
@@ -255,7 +310,12 @@ def shown(agent: AgentRow, now_ms: int) -> dict[str, Any]:
         "store_limit_bytes": about.store_limit_bytes,
         "state": (AgentState.GONE if agent.gone else AgentState.LIVE).value,
         "seen_ms": agent.seen_ms(now_ms),
+        **({"draining": True} if is_draining else {}),
     }
+
+
+def _check_drain(host: str) -> None:
+    Drain(host)
 
 
 def _check_agent(peer: str, ttl_ms: int, expires_ms: int, gone: bool, packed: bytes) -> None:

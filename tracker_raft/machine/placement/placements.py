@@ -5,14 +5,15 @@ Rules
 * Whoever may write a name may place it. An agent gets only what its owner may see.
 * A placement follows its name: a new version or a moved tag changes what its agents should have. It
   outlives the name. While nothing has the name, nothing is assigned.
-* Who has all of a content is known from the swarm, how far the others are from their reports.
+* From cluster version 4 on, a placement with a number of copies is a demand
+  (:mod:`~machine.placement.copies`). Before, its agents follow from their weights alone.
 * What an agent should have is its *assignments*. Their *revision* is a hash of them. So all
   trackers agree on it, and an agent can change to another one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from hashlib import blake2b
 from itertools import islice
 from operator import itemgetter
@@ -28,6 +29,8 @@ from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.placement import agents
 from tracker_raft.machine.placement.agents import AgentTable
+from tracker_raft.machine.placement.copies import CopyTable
+from tracker_raft.machine.placement.demands import Demand
 from tracker_raft.machine.placement.progress import AgentProgress, DueVersion
 from tracker_raft.machine.placement.rendezvous import (
     SLICE_WEIGHTS,
@@ -42,7 +45,9 @@ from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.access import Actor, check_key
 from tracker_raft.protocol.agents import ReportAgent
 from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.copies import RegisterAgent, ready_mark
 from tracker_raft.protocol.namespaces import namespace_of
+from tracker_raft.protocol.placed_repos import is_repo, mark_of
 from tracker_raft.protocol.placements import (
     COPIES_MAX,
     AddPlacement,
@@ -92,7 +97,12 @@ class PlacementTable(TimedPart):
         self._namespaces = namespaces
         self._show = show
         self._agents = AgentTable(limits, digest)
-        self.progress = AgentProgress(self._agents, swarm)
+        sources = registry, swarm, namespaces, self._agents
+        self.copies = CopyTable(digest, *sources, self._placed, self._wake)
+        self.progress = AgentProgress(self._agents, swarm, self.copies.holders)
+        self._counts_copies = False
+        self._entry_rights = namespaces.generation
+        """As the present entry began."""
         self._rows: dict[PlacementKey, PlacementRow] = {}
         """There are few, so that they are put in order when that is needed."""
         self._by_name: dict[str, dict[PlacementKey, None]] = {}
@@ -116,6 +126,10 @@ class PlacementTable(TimedPart):
         if before is not None and not before.has_rights_of(agent):
             self._chosen.leave(agent.peer)  # and choose it again only for what it may have
         self._chosen.enter(agent.peer, agent.labels)
+        if isinstance(said, RegisterAgent):
+            self.copies.register(said.peer, said.run, now_ms)
+        if self._counts_copies:
+            self.copies.agent_reported(before, agent, now_ms)
         return {"lease_ms": agent.ttl_ms}
 
     def says_nothing_new(self, said: ReportAgent, actor: Actor | None) -> bool:
@@ -128,16 +142,55 @@ class PlacementTable(TimedPart):
 
     def expire(self, now_ms: int) -> None:
         """End leases of agents, and placements."""
+        self._entry_rights = self._namespaces.generation
         for peer in self._agents.expire(now_ms):
             self._chosen.leave(peer)
+            self.copies.agent_gone(peer, now_ms)
         if self._next_end_ms is not None and self._next_end_ms <= now_ms:
             for key, row in [*self._rows.items()]:
                 if row.ends_ms and row.ends_ms <= now_ms:
                     self._drop(key)
 
     def next_expiry_ms(self, time_ms: int) -> int | None:
-        times = self._agents.next_expiry_ms(), self._next_end_ms
+        times = self._agents.next_expiry_ms(), self._next_end_ms, self.copies.repair.due_ms
         return min((time_ms for time_ms in times if time_ms is not None), default=None)
+
+    # -- copies -----------------------------------------------------------------------------------
+
+    def count_copies(self) -> None:
+        """The cluster is at version 4. Each placement keeps the agents that it has."""
+        if self._counts_copies:
+            return
+        self._update()
+        self._counts_copies = True
+        self._changes.named = self.names_changed
+        for row in self.rows():
+            if row.copies:
+                peers = self._chosen.of(row[:2])
+                self._chosen.unplace(row[:2])
+                self.copies.demands.choose(self._demand(row), peers)
+
+    def _demand(self, row: PlacementRow) -> Demand:
+        self._chosen.watch(row[:2])
+        return self.copies.demands.put(Demand(row[:2], row.on, row.copies, row.copies))
+
+    def end_entry(self, now_ms: int) -> None:
+        """Called after the operations of each entry."""
+        if self._counts_copies:
+            self.copies.follow_names(now_ms)
+            if self._entry_rights != self._namespaces.generation:
+                self.copies.rights_changed(now_ms)
+            self.copies.repair.run(now_ms)
+
+    def _placed(self, name: str) -> list[str]:
+        return [reference for reference, _ in self._by_name.get(name, ())]
+
+    def _wake(self, peer: str) -> None:
+        self._chosen.affected[peer] = None
+
+    def _agents_of(self, key: PlacementKey) -> Collection[str]:
+        demand = self.copies.demands.all.get(key)
+        return self._chosen.of(key) if demand is None else self.copies.chosen(demand)
 
     # -- placements -------------------------------------------------------------------------------
 
@@ -157,10 +210,16 @@ class PlacementTable(TimedPart):
         ends_ms = now_ms + wanted.ttl_ms if wanted.ttl_ms else 0
         owner = "" if actor is None else actor.key
         row = PlacementRow(*key, wanted.copies, ends_ms, owner)
+        before = self.copies.demands.all.get(key)
+        peers = [] if before is None else [*before.chosen]
         if present is not None:
             self._drop(key)
         self._put(row)
-        return {"placement": _shown(row, now_ms), "hosts": self._chosen.count(key)}
+        if (demand := self.copies.demands.all.get(key)) is not None:
+            self.copies.demands.choose(demand, peers)
+            self.copies.repair.repair(demand)
+        hosts = self._chosen.count(key) if demand is None else min(len(demand.chosen), row.copies)
+        return {"placement": _shown(row, now_ms), "hosts": hosts}
 
     def _require_room(self, actor: Actor | None) -> None:
         own = 0
@@ -198,7 +257,10 @@ class PlacementTable(TimedPart):
         self._rows[key] = row
         self._by_name.setdefault(split_reference(row.name)[0], {})[key] = None
         self._note_ends()
-        self._chosen.place(key, row.copies)
+        if row.copies and self._counts_copies:
+            self._demand(row)
+        else:
+            self._chosen.place(key, row.copies)
         self._digest.add("placement", *row)
         self._changes.named = self.names_changed
 
@@ -210,11 +272,12 @@ class PlacementTable(TimedPart):
             del self._by_name[name]
         self._note_ends()
         self._chosen.unplace(key)
+        self.copies.demands.drop(key)
         self._touched.pop(key, None)
         self._moved.pop(key, None)
         self._files.pop(row.name, None)
         self._digest.remove("placement", *row)
-        if not self._rows:
+        if not self._rows and not self._counts_copies:
             self._changes.named = None
 
     def _note_ends(self) -> None:
@@ -225,8 +288,10 @@ class PlacementTable(TimedPart):
 
     def names_changed(self, names: Iterable[str]) -> None:
         """These names have other versions or tags."""
-        for name in names:
-            self._touched.update(self._by_name.get(name, {}))
+        if self._rows or self.copies.kept:
+            for name in names:
+                self._touched.update(self._by_name.get(name, {}))
+                self.copies.name_changed(name)
 
     @property
     def has_changed(self) -> bool:
@@ -248,7 +313,7 @@ class PlacementTable(TimedPart):
         while self._moved and left > 0 and self._chosen.is_settled:
             key = next(iter(self._moved))
             del self._moved[key]
-            agents = self._chosen.of(key)
+            agents = self._agents_of(key)
             self._chosen.affected.update(dict.fromkeys(agents))
             left -= max(self._cost(key), len(agents))
         affected, self._chosen.affected = self._chosen.affected, {}
@@ -263,7 +328,7 @@ class PlacementTable(TimedPart):
         names = dict.fromkeys(name for name, _ in touched)
         before = {name: self._files.pop(name, None) for name in names}
         for key in touched:
-            if _version_of(before[key[0]]) != _version_of(self._file(key[0])):
+            if _signed(before[key[0]]) != _signed(self._file(key[0])):
                 self._moved[key] = None
 
     def _who_may_have(self, name: str) -> MayHave | None:
@@ -280,20 +345,31 @@ class PlacementTable(TimedPart):
 
     def assignments(self, peer: str) -> dict[str, Any]:
         """The reply to ``assignments``. Raises :class:`NotFound`."""
-        if self._agents.live(peer) is None:
+        if (agent := self._agents.live(peer)) is None:
             raise NotFound(f"agent {peer!r} has no lease here; report it again")
         self._update()
         found = list[dict[str, Any]]()
-        for name in sorted(dict.fromkeys(name for name, _ in self._chosen.placed_on(peer))):
+        placed = [*self._chosen.placed_on(peer), *self.copies.demands.placed_on(peer)]
+        for name in sorted(dict.fromkeys(name for name, _ in placed if self._sees(agent, name))):
             file = self._file(name)
-            if file is not None:  # without tags all of them fit into a frame
-                shown = {key: value for key, value in file.items() if key != "tags"}
-                found.append({"name": name, "file": shown})
+            if file is not None:
+                found.append({"name": name, "file": _signed(file)})
             elif self.is_bound(name):
                 found.append({"name": name})
-        versions = [(one["name"], *_version_of(one.get("file"))) for one in found]
-        revision = blake2b(msgpack.packb(versions), digest_size=REVISION_BYTES)
-        return {"revision": revision.hexdigest(), "assignments": found}
+        if (holder := self.copies.holders.get(peer)) is None:
+            versions = [(one["name"], *_version_of(one.get("file"))) for one in found]
+            return {"revision": _revision(versions), "assignments": found}
+        kept = [
+            {"name": name, "file": _signed(self._show(self._registry.by_name(name)))}
+            for name in self.copies.to_fetch(peer)
+            if self._sees(agent, name)
+        ]
+        reply = {"assignments": found, "kept": kept, "run": holder.run}
+        return {"revision": _revision(reply), **reply, "copies": holder.revision}
+
+    def _sees(self, agent: agents.AgentRow, reference: str) -> bool:
+        """An agent that has lost a right stays chosen until the next pass."""
+        return self._namespaces.sees(agent.about.actor, reference.partition("@")[0])
 
     def _file(self, name: str) -> dict[str, Any] | None:
         """The record that ``name`` refers to now; None: there is none."""
@@ -330,7 +406,10 @@ class PlacementTable(TimedPart):
     def agents_after(self, peer: str, limit: int, now_ms: int) -> dict[str, Any]:
         """The reply to ``agents``."""
         found = [*islice(self._agents.after(peer), limit + 1)]
-        rows = [agents.shown(agent, now_ms) for agent in found[:limit]]
+        rows = [
+            agents.shown(agent, now_ms, is_draining=self._agents.is_draining(agent))
+            for agent in found[:limit]
+        ]
         return {"agents": rows, "more": len(found) > limit}
 
     def rollout(self, wanted: ReadRollout) -> dict[str, Any]:
@@ -341,9 +420,8 @@ class PlacementTable(TimedPart):
         placed = [self.due((row.name, row.on)) for row in rows]
         peers = {peer: None for one in placed for peer in one.peers}
         unassigned, file = sum(one.unassigned for one in placed), placed[0].file
-        content = b"" if file is None else file["content"]
         due = sorted(peer for peer in peers if peer > wanted.after)
-        hosts = [self.progress.row(peer, content) for peer in due[: wanted.limit]]
+        hosts = [self.progress.row(peer, placed[0]) for peer in due[: wanted.limit]]
         found = {"hosts": hosts, "unassigned": unassigned, "more": len(due) > wanted.limit}
         if file is None:
             return {**found, "bound": placed[0].is_bound}
@@ -359,12 +437,15 @@ class PlacementTable(TimedPart):
     def due(self, key: PlacementKey) -> DueVersion:
         """What the agents of a placement should have."""
         self._update()
-        row, chosen = self._rows[key], self._chosen.of(key)
+        row, chosen = self._rows[key], self._agents_of(key)
         peers = dict.fromkeys(chosen)
         if not row.copies:  # else another host took the place of one that is gone
             peers.update(dict.fromkeys(self.progress.gone_from(row.on)))
         file, unassigned = self._file(row.name), max(0, row.copies - len(chosen))
-        return DueVersion(file, file is None and self.is_bound(row.name), peers, unassigned)
+        record = None if file is None else FileRecord.from_wire(file)
+        content = mark_of(row.name) if is_repo(row.name) else _version_of(file)[1]
+        is_bound, mark = file is None and self.is_bound(row.name), ready_mark(row.name, record)
+        return DueVersion(file, is_bound, peers, unassigned, content, mark)
 
     # -- snapshot ---------------------------------------------------------------------------------
 
@@ -372,7 +453,8 @@ class PlacementTable(TimedPart):
         """``agents``, and ``placements``: the fields of :class:`PlacementRow`, in their order."""
         key, check = itemgetter(1, 2), row_checks.each(_check_placement)
         rows = Table("placements", "placement", key, self._rows_after, check, self.load, all_rows)
-        return self._agents.table(self.load_agents), rows
+        before = self._agents.table(self.load_agents), rows, self._agents.drains_table()
+        return *before, *self.copies.tables()
 
     def _rows_after(self, key: PlacementKey | None) -> Iterator[tuple[PlacementKey, Row]]:
         for row in self.rows():
@@ -394,8 +476,17 @@ class PlacementTable(TimedPart):
 
 
 def _version_of(file: dict[str, Any] | None) -> tuple[int, bytes]:
-    """What a revision depends on, besides the name."""
+    """What the revision of an agent that is not registered depends on, besides the name."""
     return (0, b"") if file is None else (file["version"], file["content"])
+
+
+def _signed(file: dict[str, Any] | None) -> dict[str, Any] | None:
+    """All that an agent verifies of a record. Without the tags, all assignments fit a frame."""
+    return None if file is None else {key: value for key, value in file.items() if key != "tags"}
+
+
+def _revision(of: object) -> str:
+    return blake2b(msgpack.packb(of), digest_size=REVISION_BYTES).hexdigest()
 
 
 def _shown(row: PlacementRow, now_ms: int) -> dict[str, Any]:

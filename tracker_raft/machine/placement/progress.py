@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from tracker_raft.machine.placement.agents import AgentRow, AgentTable
+from tracker_raft.machine.placement.holders import HolderTable
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.agents import parse_labels
 from tracker_raft.protocol.placements import RolloutState
@@ -22,12 +23,17 @@ class DueVersion(NamedTuple):
     """The agents, also those that are gone and were not replaced."""
     unassigned: int
     """Copies for which no agent is there."""
+    content: bytes
+    """Under which agents report how far they are."""
+    mark: bytes
+    """What an agent reports once its jobs get this version."""
 
 
 class AgentProgress:
     """Compares what agents should have with what they have."""
 
-    def __init__(self, agents: AgentTable, swarm: SwarmTable) -> None:
+    def __init__(self, agents: AgentTable, swarm: SwarmTable, holders: HolderTable) -> None:
+        self._holders = holders
         self._agents = agents
         self._swarm = swarm
 
@@ -38,37 +44,44 @@ class AgentProgress:
             if selector.items() <= agent.labels.items():
                 yield agent.peer
 
-    def divide(self, peers: Iterable[str], content: bytes) -> tuple[list[str], list[str]]:
-        """Those of ``peers`` that have all of ``content``, and the others. Agents that
-        were forgotten meanwhile are left out."""
+    def divide(self, peers: Iterable[str], due: DueVersion) -> tuple[list[str], list[str]]:
+        """Those of ``peers`` whose jobs get the version now, and the others. Agents that were
+        forgotten meanwhile are left out."""
         has, lacks = list[str](), list[str]()
         for peer in peers:
             agent = self._agents.get(peer)
             if agent is not None:
-                is_there = not agent.gone and self._swarm.has_all(peer, content)
-                (has if is_there else lacks).append(peer)
+                (has if self._has(agent, due) else lacks).append(peer)
         return has, lacks
 
-    def row(self, peer: str, content: bytes) -> dict[str, Any]:
+    def row(self, peer: str, due: DueVersion) -> dict[str, Any]:
         """How far a known agent is, as in the reply to ``rollout``."""
         agent = self._agents.get(peer)
         assert agent is not None  # the caller took it from this table
-        return progress_of(agent, content, self._swarm.has_all(peer, content))
+        return progress_of(agent, due.content, self._has(agent, due), self._swarm)
+
+    def _has(self, agent: AgentRow, due: DueVersion) -> bool:
+        if (holder := self._holders.get(agent.peer)) is not None:
+            return holder.is_ready(due.mark)
+        # Without marks, an agent that has the content and refuses its signer reports a failure.
+        has_all = not agent.gone and self._swarm.has_all(agent.peer, due.content)
+        return bool(has_all) and not agent.has_failed(due.content)
 
 
-def progress_of(agent: AgentRow, content: bytes, has_all: bool | None) -> dict[str, Any]:
-    """``has_all``: whether the swarm knows it with all of ``content``; None: with nothing."""
+def progress_of(agent: AgentRow, content: bytes, has: bool, swarm: SwarmTable) -> dict[str, Any]:
     said = next((one for one in agent.about.reports if one.content == content), None)
     percent = rate_bytes_s = 0
     state, message = RolloutState.FETCHING.value, ""
     if agent.gone:
         state = RolloutState.GONE.value
-    elif has_all:
+    elif has:
         state, percent = RolloutState.HAS.value, 100
     elif said is not None:
         _, state, percent, rate_bytes_s, message = said
-    elif has_all is None:
+    elif (has_all := swarm.has_all(agent.peer, content)) is None:
         state = RolloutState.WAITING.value
+    elif has_all:  # it is being synced to disk
+        percent = 100
     return {
         "peer": agent.peer,
         "host": agent.about.host,

@@ -11,6 +11,9 @@ snapshots nor in the digest.
 Choosing anew takes 1 to 10 ms for 10,000 agents. That is needed for a new placement, after rights
 have changed, and after many of its agents have gone. So it is put off until somebody asks, and
 :meth:`ChosenAgents.settle` does it in slices.
+
+From cluster version 4 on, this module chooses only for placements on all matching agents. The
+others are demands (:mod:`~machine.placement.demands`), which use the same weights.
 """
 
 from __future__ import annotations
@@ -42,6 +45,10 @@ def number_of(text: str) -> int:
     return int.from_bytes(blake2b(text.encode(), digest_size=8).digest()) | 1
 
 
+def weight_of(agent_number: int, name_number: int) -> int:
+    return agent_number * name_number & _MASK
+
+
 @dataclass(slots=True, eq=False)
 class _Choice:
     """The agents of one placement with a number of copies."""
@@ -67,7 +74,7 @@ class _Choice:
         return self.is_all or len(self.best) >= self.copies
 
     def rank(self, peer: str, number: int) -> tuple[int, str]:
-        return number * self.number & _MASK, peer
+        return weight_of(number, self.number), peer
 
     def has(self, peer: str, number: int) -> bool:
         at = self._find(self.rank(peer, number))
@@ -118,6 +125,7 @@ class _Group:
     whole: dict[PlacementKey, None] = field(default_factory=dict)
     """Placements on all of them."""
     some: dict[PlacementKey, _Choice] = field(default_factory=dict)
+    watched: dict[PlacementKey, None] = field(default_factory=dict)
 
 
 class ChosenAgents:
@@ -137,12 +145,7 @@ class ChosenAgents:
 
     def place(self, key: PlacementKey, copies: int) -> None:
         """Add a placement, which must be new. ``copies`` 0: on all matching agents."""
-        name, on = key
-        group = self._groups.get(on)
-        if group is None:
-            group = self._groups[on] = _Group(parse_labels(on))
-            matching = (peer for peer, labels in self._labels.items() if _match(group, labels))
-            group.agents = {peer: number_of(peer) for peer in matching}
+        name, group = key[0], self._group(key[1])
         if copies:
             group.some[key] = _Choice(name, copies, number_of(name))
             self._stale[key] = None
@@ -150,13 +153,27 @@ class ChosenAgents:
             group.whole[key] = None
             self.affected.update(dict.fromkeys(group.agents))
 
+    def watch(self, key: PlacementKey) -> None:
+        """Add a placement only for :meth:`count_possible`."""
+        self._group(key[1]).watched[key] = None
+
+    def _group(self, on: str) -> _Group:
+        group = self._groups.get(on)
+        if group is None:
+            group = self._groups[on] = _Group(parse_labels(on))
+            matching = (peer for peer, labels in self._labels.items() if _match(group, labels))
+            group.agents = {peer: number_of(peer) for peer in matching}
+        return group
+
     def unplace(self, key: PlacementKey) -> None:
         group = self._groups[key[1]]
         self._stale.pop(key, None)
-        self.affected.update(dict.fromkeys(self.of(key)))
+        if key not in group.watched:
+            self.affected.update(dict.fromkeys(self.of(key)))
+        group.watched.pop(key, None)
         group.some.pop(key, None)
         group.whole.pop(key, None)
-        if not group.some and not group.whole:
+        if not group.some and not group.whole and not group.watched:
             del self._groups[key[1]]
 
     def enter(self, peer: str, labels: Mapping[str, str]) -> None:

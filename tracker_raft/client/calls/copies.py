@@ -1,0 +1,259 @@
+"""Copies: which agents hold a version, and which must."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
+from tracker_raft.client.calls.omitted import OMITTED, narrowing
+from tracker_raft.client.calls.pages import check_advance, pages
+from tracker_raft.client.calls.placements import ordered_selector, rollout_host
+from tracker_raft.client.results import AgentRecord, RolloutHost
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.errors import NotFound
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import AgentState, FileRecord, RolloutState, check_content
+
+PAGE = 500
+
+
+@dataclass(frozen=True, slots=True)
+class VersionCopies:
+    """Who holds one version, verified and synced to disk."""
+
+    file: FileRecord
+    wanted: int
+    """0: it is not kept."""
+    held: int
+    """How many of :attr:`hosts` hold it."""
+    hosts: tuple[RolloutHost, ...]
+    """The agents that are chosen to keep it. One that fails stays until others hold it."""
+    holders: tuple[str, ...]
+    """Peer ids of the first 100 agents that hold it, chosen or not."""
+    apart: str = ""
+
+    @property
+    def is_complete(self) -> bool:
+        return 0 < self.wanted <= self.held
+
+    @property
+    def obstacle(self) -> str:
+        """Why it will not be complete if nothing changes; empty: it is, or it will."""
+        failed = sum(host.state is RolloutState.FAILED for host in self.hosts)
+        if not self.wanted:
+            return "it is not kept"
+        if not self.hosts:
+            return "no agent matches"
+        if len(self.hosts) < self.wanted:
+            return f"{self.wanted} copies are wanted, and there are agents for {len(self.hosts)}"
+        if len(self.hosts) - failed < self.wanted:
+            return f"{failed} of {len(self.hosts)} hosts failed"
+        return ""
+
+
+@dataclass(frozen=True, slots=True)
+class MissingCopies:
+    """A kept version with fewer copies than wanted."""
+
+    name: str
+    version: int
+    wanted: int
+    held: int
+
+
+@dataclass(frozen=True, slots=True)
+class HeldCopies:
+    """The copies of one agent, as the trackers count them."""
+
+    revision: int
+    run: int
+    contents: frozenset[bytes]
+    needed: frozenset[bytes]
+    """Those that it may not evict now."""
+
+
+@dataclass(frozen=True, slots=True)
+class Draining:
+    """How far a drain is."""
+
+    host: str
+    agents: tuple[str, ...]
+    """Peer ids of its live agents."""
+    needed: tuple[str, ...]
+    """The versions that would have too few copies without them, as ``NAME@vN``."""
+    unknown: tuple[str, ...]
+    """Agents whose copies are not known: they have just started, or run release 0.2.0."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the host can be switched off. Nothing is known of one that is gone already."""
+        return bool(self.agents) and not self.needed and not self.unknown
+
+
+class CopyCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for copies. They need cluster
+    version 4: until all trackers run release 0.3.0, writes are refused."""
+
+    call: Callable[..., Reply]
+    agents: Callable[..., Iterator[AgentRecord]]
+
+    def keep(
+        self,
+        name: str,
+        copies: int = 2,
+        on: str = OMITTED,
+        *,
+        apart: str = "",
+        or_fewer: bool = False,
+        deadline_s: float | None = None,
+    ) -> VersionCopies:
+        """Make agents keep ``copies`` of the version that ``name`` refers to now, for as long as it
+        exists. Replaces what was asked for it before; 0 ends that.
+
+        ``on``: labels that they must have. ``apart``: the peer id of an agent that gets a copy only
+        if no other can. ``or_fewer``: want only as many as there are agents now, at least one; the
+        others are made when agents come.
+        """
+        selector = ordered_selector(narrowing("on", on, "for any agents"))
+        operation = commands.KeepVersion(name, copies, selector, apart, or_fewer)
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
+
+    def copies(self, name: str, *, deadline_s: float | None = None) -> VersionCopies:
+        """Who holds the version that ``name`` refers to. Raises :class:`NotFound`."""
+        operation = commands.ReadCopies(name)
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
+
+    def missing_copies(
+        self, prefix: str = "", *, deadline_s: float | None = None
+    ) -> Iterator[MissingCopies]:
+        """The kept versions with too few copies. ``deadline_s`` applies to each page."""
+        call = partial(self.call, deadline_s=deadline_s)
+        make = partial(commands.ReadMissingCopies, prefix, limit=PAGE)
+        for _, page in pages(call, make, "versions", _missing, _key_of):
+            yield from page
+
+    def drain(self, host: str, *, undo: bool = False, deadline_s: float | None = None) -> Draining:
+        """Move the needed copies of ``host``, a host name or peer id, to other agents, and give it
+        no new ones until ``undo``. Returns at once. Raises :class:`NotFound`.
+
+        ``deadline_s`` applies to each request.
+        """
+        self.call(commands.Drain(host, undo), deadline_s=deadline_s)
+        return self.draining(host, rescue=not undo, deadline_s=deadline_s)
+
+    def draining(
+        self, host: str, *, rescue: bool = False, deadline_s: float | None = None
+    ) -> Draining:
+        """What the cluster still needs of ``host``. ``rescue``: :meth:`keep` one copy of each
+        tagged or placed version that only this host has."""
+        live = (one for one in self.agents(deadline_s=deadline_s) if one.state is AgentState.LIVE)
+        peers = tuple(one.peer for one in live if host in (one.peer, one.host))
+        needed, unknown = dict[str, bool](), list[str]()
+        for peer in peers:
+            try:
+                needed.update(self._needed(peer, deadline_s))
+            except NotFound:
+                unknown.append(peer)
+        for name, is_planned in needed.items():
+            if rescue and not is_planned:
+                with suppress(NotFound):  # removed a moment ago
+                    self.keep(name, 1, deadline_s=deadline_s)
+        return Draining(host, peers, tuple(sorted(needed)), tuple(unknown))
+
+    def _needed(self, peer: str, deadline_s: float | None) -> Iterator[tuple[str, bool]]:
+        after = b""
+        while True:
+            operation = commands.ReadNeededCopies(peer, after)
+            reply = self.call(operation, deadline_s=deadline_s)
+            rows, after = read_reply(operation, reply, _needed_page)
+            yield from rows
+            if not after:
+                return
+            check_advance(operation, reply, (operation.after,), (after,))
+
+    # -- for agents -------------------------------------------------------------------------------
+
+    def held_copies(self, peer: str, *, deadline_s: float | None = None) -> HeldCopies:
+        """The copies of an agent of this user. Raises :class:`NotFound` unless it is registered."""
+
+        def make(after: str = "") -> commands.ReadHeldCopies:
+            return commands.ReadHeldCopies(peer, bytes.fromhex(after))
+
+        call = partial(self.call, deadline_s=deadline_s)
+        found = [*pages(call, make, "copies", _held, lambda row: (row[0].hex(),))]
+        rows = dict(row for _, page in found for row in page)
+        # That of the first page: a report is refused if the list has changed since.
+        revision, run = read_reply(
+            make(), found[0][0], lambda body: (count_of(body, "revision"), count_of(body, "run"))
+        )
+        return HeldCopies(revision, run, frozenset(rows), frozenset(filter(rows.get, rows)))
+
+    def report_copies(
+        self,
+        peer: str,
+        revision: int,
+        held: Sequence[bytes],
+        lost: Sequence[bytes],
+        room_bytes: int,
+        ready: bytes,
+        *,
+        deadline_s: float | None = None,
+    ) -> tuple[int, frozenset[bytes]]:
+        """Returns the next revision, and those of ``held`` that are beyond a limit. Raises
+        :class:`Conflict` at another revision, and :class:`NotFound`."""
+        fields = tuple(held), tuple(lost), room_bytes, ready
+        operation = commands.ReportCopies(peer, revision, *fields)
+        return read_reply(
+            operation,
+            self.call(operation, deadline_s=deadline_s),
+            lambda body: (count_of(body, "revision"), _contents(body["refused"])),
+        )
+
+    def release_copies(
+        self, peer: str, contents: Collection[bytes], *, deadline_s: float | None = None
+    ) -> frozenset[bytes]:
+        """Ask whether an agent may evict these contents. Returns those that must stay."""
+        asked, needed = sorted(contents), set[bytes]()
+        for start in range(0, len(asked), commands.CONTENTS_MAX):
+            some = tuple(asked[start : start + commands.CONTENTS_MAX])
+            operation = commands.ReleaseCopies(peer, some)
+            reply = self.call(operation, deadline_s=deadline_s)
+            needed |= read_reply(operation, reply, lambda body: _contents(body["needed"]))
+        return frozenset(needed)
+
+
+def _contents(values: Sequence[object]) -> frozenset[bytes]:
+    return frozenset(check_content("content", value) for value in values)
+
+
+def _copies(body: dict[str, Any]) -> VersionCopies:
+    return VersionCopies(
+        FileRecord.from_wire(body["file"]),
+        count_of(body, "wanted"),
+        count_of(body, "held"),
+        tuple(map(rollout_host, body["hosts"])),
+        tuple(map(commands.check_peer, body["holders"])),
+        str(body["apart"]),
+    )
+
+
+def _missing(row: dict[str, Any]) -> MissingCopies:
+    counts = (count_of(row, key) for key in ("version", "wanted", "held"))
+    return MissingCopies(str(row["name"]), *counts)
+
+
+def _key_of(one: MissingCopies) -> tuple[str]:
+    return (f"{one.name}@v{one.version}",)
+
+
+def _held(row: dict[str, Any]) -> tuple[bytes, bool]:
+    return check_content("content", row["content"]), flag_of(row, "needed")
+
+
+def _needed_page(body: dict[str, Any]) -> tuple[list[tuple[str, bool]], bytes]:
+    rows = [(str(row["name"]), flag_of(row, "planned")) for row in body["copies"]]
+    return rows, check_content("after", body["after"]) if body["after"] else b""

@@ -1,0 +1,84 @@
+"""Which agents should have a name, and which hold a copy. Pure."""
+
+from tracker_raft.machine.handlers.dispatch import Call, handler
+from tracker_raft.machine.handlers.names import require_seen
+from tracker_raft.machine.tables import Tables
+from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.operation import Reply
+
+
+@handler
+def place(op: ops.AddPlacement, tables: Tables, call: Call) -> Reply:
+    return tables.placements.place(op, call.actor, call.time_ms)
+
+
+@handler
+def unplace(op: ops.EndPlacement, tables: Tables, call: Call) -> Reply:
+    return tables.placements.unplace(op, call.time_ms)
+
+
+@handler
+def report_agent(op: ops.ReportAgent, tables: Tables, call: Call) -> Reply:
+    return tables.placements.report(op, call.actor, call.time_ms)
+
+
+@handler
+def agents(op: ops.ReadAgents, tables: Tables, call: Call) -> Reply:
+    return tables.placements.agents_after(op.after, op.limit, call.now_ms)
+
+
+@handler
+def placements(op: ops.ReadPlacements, tables: Tables, call: Call) -> Reply:
+    return tables.placements.page(op, tables.namespaces.view(call.actor), call.now_ms)
+
+
+@handler
+def rollout(op: ops.ReadRollout, tables: Tables, call: Call) -> Reply:
+    require_seen(op.name, tables, call)
+    return tables.origins.explain(op.name, tables.placements.rollout(op))
+
+
+@handler
+def register_agent(op: ops.RegisterAgent, tables: Tables, call: Call) -> Reply:
+    return tables.placements.report(op, call.actor, call.time_ms)
+
+
+@handler
+def report_copies(op: ops.ReportCopies, tables: Tables, call: Call) -> Reply:
+    return tables.placements.copies.report(op, call.time_ms)
+
+
+@handler
+def release_copies(op: ops.ReleaseCopies, tables: Tables, call: Call) -> Reply:
+    return tables.placements.copies.release(op, call.time_ms)
+
+
+@handler
+def held_copies(op: ops.ReadHeldCopies, tables: Tables, call: Call) -> Reply:
+    return tables.placements.copies.held(op)
+
+
+@handler
+def needed_copies(op: ops.ReadNeededCopies, tables: Tables, call: Call) -> Reply:
+    return tables.placements.copies.needed(op)
+
+
+@handler
+def keep(op: ops.KeepVersion, tables: Tables, call: Call) -> Reply:
+    return tables.placements.copies.keep(op, call.time_ms)
+
+
+@handler
+def copies(op: ops.ReadCopies, tables: Tables, call: Call) -> Reply:
+    require_seen(op.name, tables, call)
+    return tables.placements.copies.copies_of(op.name)
+
+
+@handler
+def missing_copies(op: ops.ReadMissingCopies, tables: Tables, call: Call) -> Reply:
+    return tables.placements.copies.missing_page(op, tables.namespaces.view(call.actor))
+
+
+@handler
+def drain(op: ops.Drain, tables: Tables, call: Call) -> Reply:
+    return tables.placements.copies.drain(op, call.time_ms)

@@ -1,0 +1,325 @@
+"""Counted copies: what agents report, what is kept, and who may evict what. Pure.
+
+Rules
+-----
+* An agent may evict a copy unless it is *needed*: the agent is chosen for it, or too few others
+  hold it. A demand needs its number of copies, any other placed or tagged version one.
+* A release ends the copy in the same step. So of two agents that ask at once, the second one in the
+  log is refused.
+* Copies on a draining host are needed like any other, but allow nobody else to evict.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from heapq import nsmallest
+from itertools import islice, takewhile
+from typing import Any, Final, NamedTuple
+
+from tracker_raft.errors import Conflict, LimitReached, NotFound
+from tracker_raft.machine.access.namespaces import NamespaceTable, View
+from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.placement.agents import AgentRow, AgentTable
+from tracker_raft.machine.placement.demands import KEPT, Demand, DemandTable
+from tracker_raft.machine.placement.holders import Holder, HolderTable
+from tracker_raft.machine.placement.progress import progress_of
+from tracker_raft.machine.placement.repair import ALL, SLICE_AGENTS, Repair
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Table
+from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.protocol import copies as ops
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.records import FileRecord
+
+KEPT_MAX: Final = 100_000
+"""Kept versions of a cluster."""
+TO_FETCH_MAX: Final = 32
+"""Kept versions in the assignments of an agent. The next follow when it holds these."""
+PEERS_SHOWN: Final = 100
+NAMES_MAX: Final = 16
+"""Names of a content that are searched for tags. With more, it counts as tagged."""
+
+
+class Need(NamedTuple):
+    """Why a copy must stay."""
+
+    name: str
+    is_planned: bool
+    """A demand replaces it."""
+
+
+class CopyTable:
+    """A method that raises has changed nothing.
+
+    ``placed`` returns the placed references of a name. ``wake`` is called with each agent whose
+    assignments may have changed.
+    """
+
+    def __init__(
+        self,
+        digest: Digest,
+        registry: Registry,
+        swarm: SwarmTable,
+        namespaces: NamespaceTable,
+        agents: AgentTable,
+        placed: Callable[[str], Iterable[str]],
+        wake: Callable[[str], None],
+    ) -> None:
+        self.holders = HolderTable(digest)
+        self.demands = DemandTable(digest, registry, self.holders, wake)
+        self.repair = Repair(digest, agents, self.holders, self.demands, swarm, namespaces)
+        self._registry = registry
+        self._swarm = swarm
+        self._agents = agents
+        self._placed = placed
+        self._wake = wake
+        self._touched: dict[str, None] = {}
+        """Names that this entry has changed."""
+
+    def tables(self) -> tuple[Table, ...]:
+        return *self.holders.tables(), *self.demands.tables(), self.repair.table()
+
+    # -- agents -----------------------------------------------------------------------------------
+
+    def register(self, peer: str, run: int, now_ms: int) -> None:
+        holder = self.holders.get(peer)
+        if holder is None or holder.run != run:
+            self._forget_copies(peer)
+            self.holders.revise(Holder(peer, run, holder.revision if holder else 0), now_ms)
+            self._wake(peer)
+            self.repair.begin(now_ms)
+
+    def agent_reported(self, before: AgentRow | None, agent: AgentRow, now_ms: int) -> None:
+        if before is None or before.gone or not before.is_like(agent):
+            self._dismiss_unfit(agent)
+            self.repair.begin(now_ms)
+            return
+        self.follow_names(now_ms)
+        work = 0
+        for report in agent.about.reports:
+            if agent.has_failed(report.content) and not before.has_failed(report.content):
+                # At once: nobody is to see that all have failed while another agent could try.
+                for demand in self.demands.of_content(report.content):
+                    if agent.peer in demand.chosen and work < SLICE_AGENTS:
+                        work += self.repair.repair(demand)
+                self.repair.begin(now_ms)
+
+    def agent_gone(self, peer: str, now_ms: int) -> None:
+        chosen = self.demands.of_peer(peer)
+        for demand in chosen:
+            self.demands.dismiss(demand, peer)
+        self._forget_copies(peer)
+        self.holders.drop(peer)
+        if chosen:
+            self.repair.begin(now_ms)
+
+    def rights_changed(self, now_ms: int) -> None:
+        self.repair.begin(now_ms, ALL)
+
+    def _forget_copies(self, peer: str) -> None:
+        for content in [*self.holders.contents(peer)]:
+            self.demands.set_held(peer, content, held=False)
+
+    def _dismiss_unfit(self, agent: AgentRow) -> None:
+        for demand in self.demands.of_peer(agent.peer):
+            if not self.repair.eligibility(demand)(agent):
+                self.demands.dismiss(demand, agent.peer)
+
+    def drain(self, wanted: ops.Drain, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound` or :class:`LimitReached`."""
+        meant = self._agents.drain(wanted.host, undo=wanted.undo)
+        for agent in meant:
+            self._dismiss_unfit(agent)
+        self.repair.begin(now_ms)
+        return {"agents": [agent.peer for agent in meant[:PEERS_SHOWN]]}
+
+    # -- their copies -----------------------------------------------------------------------------
+
+    def report(self, said: ops.ReportCopies, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound` or :class:`Conflict`."""
+        peer, holder = said.peer, self.holders.require(said.peer)
+        if said.revision != holder.revision:
+            raise Conflict(
+                f"the copies of {peer!r} are at revision {holder.revision}, not {said.revision}; "
+                f"nothing was changed"
+            )
+        self.follow_names(now_ms)
+        for content in said.lost:
+            self.demands.set_held(peer, content, held=False)
+        refused = list[bytes]()
+        for content in said.held:
+            is_chosen = any(peer in one.chosen for one in self.demands.of_content(content))
+            if is_chosen or peer in self.holders.of(content) or not self.holders.is_full(peer):
+                self.demands.set_held(peer, content, held=True)
+            else:
+                refused.append(content)
+        self.repair.begin(now_ms)
+        holder = holder._replace(has_reported=True, room_bytes=said.room_bytes, ready=said.ready)
+        return {"revision": self.holders.revise(holder, now_ms), "refused": refused}
+
+    def release(self, wanted: ops.ReleaseCopies, now_ms: int) -> dict[str, Any]:
+        self.follow_names(now_ms)
+        peer, holder, needed = wanted.peer, self.holders.get(wanted.peer), list[bytes]()
+        for content in wanted.contents:
+            is_foreign = holder is None and not self._registry.names_of(content, 1)
+            if is_foreign or self.need(peer, content) is not None:
+                needed.append(content)
+            else:
+                self.demands.set_held(peer, content, held=False)
+        if holder is not None and len(needed) < len(wanted.contents):
+            self.holders.revise(holder, now_ms)
+            self._wake(peer)
+        return {"needed": needed}
+
+    def need(self, peer: str, content: bytes) -> Need | None:
+        """Why ``peer`` must keep its copy; None: it may evict it."""
+        demands = self.demands.of_content(content)
+        others = self._count_others(peer, content, max((one.least for one in demands), default=1))
+        for demand in demands:
+            if peer in demand.chosen or others < demand.least:
+                return Need(_versioned(self._registry.by_name(demand.name)), is_planned=True)
+        name = "" if others else self._tagged_or_placed(content)
+        return Need(name, is_planned=False) if name else None
+
+    def _count_others(self, peer: str, content: bytes, enough: int) -> int:
+        others = (self._agents.live(one) for one in self.holders.of(content) if one != peer)
+        staying = (one for one in others if one is not None and not self._agents.is_draining(one))
+        return len([*islice(staying, enough)])
+
+    def _tagged_or_placed(self, content: bytes) -> str:
+        """Such a version with this content, as ``NAME@vN``; empty: there is none."""
+        for count, name in enumerate(self._registry.names_of(content, NAMES_MAX + 1)):
+            records = self._registry.records_of(name)
+            tags = dict(records[-1].tags)
+            meant: list[int | None] = [*tags.values()]
+            for reference in self._placed(name):
+                which = split_reference(reference)[1]
+                meant.append(tags.get(which) if isinstance(which, str) else which)
+                if which is None:
+                    meant.append(records[-1].version)
+            for record in records:
+                if record.content == content and (record.version in meant or count == NAMES_MAX):
+                    return _versioned(record)
+        return ""
+
+    def held(self, wanted: ops.ReadHeldCopies) -> dict[str, Any]:
+        """Raises :class:`NotFound`."""
+        holder = self.holders.require(wanted.peer)
+        contents, more = self._page(wanted.peer, wanted.after)
+        rows = [{"content": one, "needed": bool(self.need(wanted.peer, one))} for one in contents]
+        return {"revision": holder.revision, "run": holder.run, "copies": rows, "more": more}
+
+    def needed(self, wanted: ops.ReadNeededCopies) -> dict[str, Any]:
+        """Raises :class:`NotFound`."""
+        if not self.holders.require(wanted.agent).has_reported:
+            raise NotFound(f"agent {wanted.agent!r} has not reported its copies yet")
+        contents, more = self._page(wanted.agent, wanted.after)
+        needs = filter(None, (self.need(wanted.agent, content) for content in contents))
+        rows = [{"name": one.name, "planned": one.is_planned} for one in needs]
+        return {"copies": rows, "after": contents[-1] if more else b""}
+
+    def _page(self, peer: str, after: bytes) -> tuple[list[bytes], bool]:
+        contents = [*islice(self.holders.contents(peer, after), ops.CONTENTS_MAX + 1)]
+        return contents[: ops.CONTENTS_MAX], len(contents) > ops.CONTENTS_MAX
+
+    # -- kept versions ----------------------------------------------------------------------------
+
+    def keep(self, wanted: ops.KeepVersion, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound` or :class:`LimitReached`."""
+        self.follow_names(now_ms)
+        key = _versioned(self._registry.by_name(wanted.name)), KEPT
+        if not wanted.copies:
+            self.demands.drop(key)
+            return self.copies_of(wanted.name)
+        if key not in self.demands.all and self.kept >= KEPT_MAX:
+            raise LimitReached(
+                f"{self.kept} versions are kept, limit {KEPT_MAX}; {key[0]!r} is not. Remove old "
+                f"versions first"
+            )
+        on, copies, apart = wanted.on, wanted.copies, wanted.apart
+        demand = self.demands.put(Demand(key, on, copies, copies, apart))
+        self.repair.repair(demand)
+        others = sum(peer != apart for peer in demand.chosen)
+        if wanted.or_fewer and others < copies:
+            self.demands.put(Demand(key, on, copies, max(others, 1), apart))
+        return self.copies_of(wanted.name)
+
+    def name_changed(self, name: str) -> None:
+        if self.demands.concern(name):
+            self._touched[name] = None
+
+    def follow_names(self, now_ms: int) -> None:
+        """Let placements follow their names, and end the demands for versions that are gone."""
+        if not self._touched:
+            return
+        touched, self._touched = self._touched, {}
+        for name in touched:
+            for one in self.demands.of_name(name):
+                if self.demands.resolve(one.name) == (one.content, one.size):
+                    continue
+                if one.is_kept:
+                    self.demands.drop(one.key)
+                else:
+                    self.demands.put(Demand(one.key, one.on, one.copies, one.least))
+                self.repair.begin(now_ms)
+
+    @property
+    def kept(self) -> int:
+        """The number of kept versions."""
+        return self.demands.kept
+
+    @property
+    def missing(self) -> int:
+        """The number of those with fewer copies than wanted."""
+        return len(self.demands.missing)
+
+    def chosen(self, demand: Demand) -> list[str]:
+        """The agents of a demand in order, without those that the next pass dismisses."""
+        peers = sorted(demand.chosen)
+        if len(peers) <= demand.copies:
+            return peers
+        holding = [peer for peer in peers if self.repair.holds(peer, demand.content)]
+        return holding if sum(peer != demand.apart for peer in holding) >= demand.copies else peers
+
+    def to_fetch(self, peer: str) -> list[str]:
+        """Kept versions that an agent lacks; those that nobody serves come last."""
+        lacking = (one for one in self.demands.of_peer(peer) if peer not in one.holding)
+        order = ((not self._swarm.has(one.content), one.name) for one in lacking if one.is_kept)
+        return sorted(name for _, name in nsmallest(TO_FETCH_MAX, order))
+
+    def copies_of(self, name: str) -> dict[str, Any]:
+        """The reply to ``copies``. Raises :class:`NotFound`."""
+        record = self._registry.by_name(name)
+        key, content = (_versioned(record), KEPT), record.content
+        demand = self.demands.all.get(key) or Demand(key, "", 0, 0)
+        agents = filter(None, map(self._agents.get, self.chosen(demand)))
+        return {
+            "file": record.to_wire(),
+            "wanted": demand.least,
+            "held": len(demand.holding),
+            "hosts": [
+                progress_of(one, content, one.peer in demand.holding, self._swarm) for one in agents
+            ],
+            "holders": nsmallest(PEERS_SHOWN, self.holders.of(content)),
+            "apart": demand.apart,
+        }
+
+    def missing_page(self, wanted: ops.ReadMissingCopies, sees: View | None) -> dict[str, Any]:
+        """The reply to ``missing_copies``."""
+        start = max(wanted.prefix, wanted.after)
+        after = self.demands.missing.irange(start, inclusive=(start != wanted.after, True))
+        names: Iterator[str] = takewhile(lambda name: name.startswith(wanted.prefix), after)
+        if sees is not None:
+            names = (name for name in names if sees(name.partition("@")[0]))
+        found = [self.demands.all[name, KEPT] for name in islice(names, wanted.limit + 1)]
+        rows = [*map(_missing_row, found[: wanted.limit])]
+        return {"versions": rows, "more": len(found) > wanted.limit}
+
+
+def _versioned(record: FileRecord) -> str:
+    return f"{record.name}@v{record.version}"
+
+
+def _missing_row(demand: Demand) -> dict[str, Any]:
+    name, version = split_reference(demand.name)
+    return {"name": name, "version": version, "wanted": demand.least, "held": len(demand.holding)}

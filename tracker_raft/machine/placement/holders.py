@@ -1,0 +1,153 @@
+"""Which agents hold which contents, verified and synced to disk. Pure.
+
+Rules
+-----
+* A *holder* is a live agent that reports its copies. Its rows end with its lease.
+* Each change of a holder gives it a higher revision, and a report names the one that it builds on.
+  Revisions are at least the logical time, so those of an earlier lease never fit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from operator import itemgetter
+from typing import Any, Final, NamedTuple
+
+from sortedcontainers import SortedDict, SortedList
+
+from tracker_raft.errors import NotFound
+from tracker_raft.machine.snapshot import row_checks
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table
+from tracker_raft.protocol.copies import READY_MARK_BYTES, ReportCopies
+from tracker_raft.protocol.fields import check_peer
+
+HELD_MAX: Final = 1_000_000
+HELD_PER_AGENT_MAX: Final = 20_000
+"""Beyond these only the copies count that an agent was chosen for."""
+_LAST: Final = b"\xff" * 33
+"""After every content id."""
+
+
+class Holder(NamedTuple):
+    """A row of ``holders``."""
+
+    peer: str
+    run: int
+    revision: int
+    has_reported: bool = False
+    room_bytes: int = 0
+    ready: bytes = b""
+
+    def is_ready(self, mark: bytes) -> bool:
+        at = self.ready.find(mark)
+        while at > 0 and at % READY_MARK_BYTES:
+            at = self.ready.find(mark, at + 1)
+        return at >= 0
+
+
+class HolderTable:
+    """All holders and their copies."""
+
+    def __init__(self, digest: Digest) -> None:
+        self._digest = digest
+        self._holders: SortedDict[str, Holder] = SortedDict()
+        self._copies: SortedList[tuple[str, bytes]] = SortedList()
+        self._of: dict[bytes, dict[str, None]] = {}
+        """The holders of each content."""
+
+    def get(self, peer: str) -> Holder | None:
+        holder: Holder | None = self._holders.get(peer)
+        return holder
+
+    def require(self, peer: str) -> Holder:
+        """Raises :class:`NotFound`."""
+        if (holder := self.get(peer)) is None:
+            raise NotFound(f"agent {peer!r} is not registered here")
+        return holder
+
+    def of(self, content: bytes) -> Collection[str]:
+        """The holders of a content, in no order."""
+        return self._of.get(content, ())
+
+    def contents(self, peer: str, after: bytes = b"") -> Iterator[bytes]:
+        """The copies of a holder, in order."""
+        for _, content in self._copies.irange((peer, after), (peer, _LAST), (False, True)):
+            yield content
+
+    def is_full(self, peer: str) -> bool:
+        own = self._copies.bisect_left((peer, _LAST)) - self._copies.bisect_left((peer, b""))
+        return own >= HELD_PER_AGENT_MAX or len(self._copies) >= HELD_MAX
+
+    def put(self, holder: Holder) -> None:
+        self.drop(holder.peer)
+        self._holders[holder.peer] = holder
+        self._digest.add("holder", *holder)
+
+    def revise(self, holder: Holder, now_ms: int) -> int:
+        """Store it with its next revision, which is returned."""
+        revision = max(holder.revision + 1, now_ms)
+        self.put(holder._replace(revision=revision))
+        return revision
+
+    def drop(self, peer: str) -> None:
+        """Its copies stay."""
+        if (holder := self._holders.pop(peer, None)) is not None:
+            self._digest.remove("holder", *holder)
+
+    def add(self, peer: str, content: bytes) -> None:
+        if peer not in self.of(content):
+            self._of.setdefault(content, {})[peer] = None
+            self._copies.add((peer, content))
+            self._digest.add("copy", peer, content)
+
+    def remove(self, peer: str, content: bytes) -> None:
+        if peer in self.of(content):
+            del self._of[content][peer]
+            if not self._of[content]:
+                del self._of[content]
+            self._copies.remove((peer, content))
+            self._digest.remove("copy", peer, content)
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``holders``: the fields of :class:`Holder` by peer. ``copies``: (peer, content)."""
+        holders = self._holders_after, row_checks.each(_check_holder), self._load_holders
+        copies = self._copies_after, row_checks.each(_check_copy), self._load_copies
+        return (
+            Table("holders", "holder", itemgetter(1), *holders, None),
+            Table("copies", "copy", itemgetter(1, 2), *copies, None),
+        )
+
+    def _holders_after(self, peer: str | None) -> Iterator[tuple[str, Row]]:
+        for found in self._holders.irange(peer, inclusive=(False, True)):
+            yield found, self._holders[found]
+
+    def _copies_after(self, key: tuple[str, bytes] | None) -> Iterator[tuple[Row, Row]]:
+        for found in self._copies.irange(key, inclusive=(False, True)):
+            yield found, found
+
+    def _load_holders(self, rows: Iterable[Any]) -> None:
+        for row in rows:
+            self.put(Holder(*row))
+
+    def _load_copies(self, rows: Iterable[tuple[str, bytes]]) -> None:
+        for peer, content in rows:
+            if peer not in self._holders:
+                raise ValueError("a copy without a holder")
+            self.add(peer, content)
+
+
+def _check_holder(
+    peer: str, run: int, revision: int, has_reported: bool, room_bytes: int, ready: bytes
+) -> None:
+    ReportCopies(peer, 0, (), (), room_bytes, ready)
+    row_checks.numbers(run, revision)
+    if type(has_reported) is not bool:
+        raise ValueError("a holder that has neither reported nor not")
+
+
+def _check_copy(peer: str, content: bytes) -> None:
+    check_peer(peer)
+    row_checks.content(content)

@@ -1,0 +1,230 @@
+"""Operations on copies: which agents hold a content, which must, and who may let go. Pure.
+
+A copy counts while an agent with a lease says that it holds the content verified and synced to
+disk. Agents of release 0.2.0 say nothing of the kind, so their copies never count.
+"""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+from typing import Final
+
+import msgpack
+
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.agents import ReportAgent, check_labels
+from tracker_raft.protocol.fields import (
+    INTEGER_MAX,
+    LABEL_BYTES_MAX,
+    NAME_BYTES_MAX,
+    brief,
+    check_bool,
+    check_content,
+    check_int,
+    check_peer,
+    check_text,
+    split_reference,
+)
+from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, write
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.roles import OPERATOR, PUBLISHER, READER
+
+KEPT_COPIES_MAX: Final = 100
+"""Of one kept version. A placement can have more."""
+CONTENTS_MAX: Final = 250
+"""In one list of a request, and in a page of a reply."""
+READY_MARK_BYTES: Final = 8
+READY_MAX: Final = 1_000
+"""More than there can be placements."""
+
+
+def ready_mark(reference: str, record: FileRecord | None) -> bytes:
+    """Stands for one assignment with all that an agent verifies of it."""
+    fields: list[object] = [reference]
+    if record is not None:
+        fields += record.version, bytes(record.content), record.signature, record.pointer
+    return blake2b(msgpack.packb(fields), digest_size=READY_MARK_BYTES).digest()
+
+
+def _check_contents(what: str, value: object) -> None:
+    if not isinstance(value, tuple) or len(value) > CONTENTS_MAX:
+        raise BadRequest(f"{what} is {brief(value)}, expected {CONTENTS_MAX} content ids at most")
+    for content in value:
+        check_content(what, content)
+
+
+def _check_after(value: object) -> None:
+    if value != b"":
+        check_content("after", value)
+
+
+@write("register_agent", since=4, role=READER, names=None, phrase=None)
+class RegisterAgent(ReportAgent):
+    """``report_agent`` of an agent that reports its copies. It begins each lease with this.
+
+    Another ``run`` than before means another process, whose copies are not known yet.
+    """
+
+    run: int = 1
+    """A random number that the process keeps."""
+
+    def __post_init__(self) -> None:
+        ReportAgent.__post_init__(self)
+        check_int("run", self.run, 1, INTEGER_MAX)
+
+
+@write("report_copies", since=4, role=READER, names=None, phrase=None)
+class ReportCopies(Operation):
+    """Change the list of an agent's copies, if that is still at ``revision``.
+
+    Reply: ``{"revision": int, "refused": [content...]}``; those are beyond a limit and do not
+    count. ``conflict`` at another revision, so that a late report cannot undo a release.
+    ``not_found`` unless the agent is registered.
+    """
+
+    peer: str
+    revision: int
+    held: tuple[bytes, ...] = ()
+    lost: tuple[bytes, ...] = ()
+    room_bytes: int = 0
+    """What its store could take if it evicted all that is not pinned, placed or in use."""
+    ready: bytes = b""
+    """The :func:`ready_mark` of each placed name that a job on its host gets now."""
+
+    def __post_init__(self) -> None:
+        check_peer(self.peer)
+        check_int("revision", self.revision, 0, INTEGER_MAX)
+        _check_contents("held", self.held)
+        _check_contents("lost", self.lost)
+        check_int("room_bytes", self.room_bytes, 0, INTEGER_MAX)
+        size = len(self.ready) if isinstance(self.ready, bytes) else -1
+        if not 0 <= size <= READY_MAX * READY_MARK_BYTES or size % READY_MARK_BYTES:
+            raise BadRequest(f"ready is {brief(self.ready)}, expected {READY_MAX} marks at most")
+
+
+@write("release_copies", since=4, role=READER, names=None, phrase=None)
+class ReleaseCopies(Operation):
+    """Ask whether a store may evict these contents. Those that it may do not count any more.
+
+    Reply: ``{"needed": [content...]}``, those that must stay. For an agent that is not registered
+    they include all that have no name here: its store may belong to another cluster.
+    """
+
+    peer: str
+    contents: tuple[bytes, ...]
+
+    def __post_init__(self) -> None:
+        check_peer(self.peer)
+        _check_contents("contents", self.contents)
+
+
+@read("held_copies", role=READER)
+class ReadHeldCopies(Operation):
+    """The copies of the sender's agent, in the order of contents.
+
+    Reply: ``{"revision": int, "run": int, "copies": [{"content", "needed": bool}...], "more":
+    bool}``. ``not_found`` unless the agent is registered.
+    """
+
+    peer: str
+    after: bytes = b""
+
+    def __post_init__(self) -> None:
+        check_peer(self.peer)
+        _check_after(self.after)
+
+
+@read("needed_copies", role=OPERATOR)
+class ReadNeededCopies(Operation):
+    """What the cluster would lack without this agent.
+
+    Reply: ``{"copies": [{"name", "planned": bool}...], "after": content}``. ``name`` is
+    ``NAME@vN``. ``planned``: the trackers replace the copy by themselves. ``after`` is for the next
+    page, and empty on the last. ``not_found`` unless the agent is registered and has reported.
+    """
+
+    agent: str
+    after: bytes = b""
+
+    def __post_init__(self) -> None:
+        check_peer(self.agent)
+        _check_after(self.after)
+
+
+@write("keep", since=4, role=PUBLISHER, names="name", phrase="keeps {detail} of {name}")
+class KeepVersion(Operation):
+    """Keep copies of the version that ``name`` refers to now, for as long as it exists.
+
+    Reply: as for ``copies``. Replaces what was asked for this version before.
+    """
+
+    name: str
+    copies: int = 2
+    """0: keep it no longer."""
+    on: str = ""
+    apart: str = ""
+    """The peer id of an agent that gets a copy only if no other can."""
+    or_fewer: bool = False
+    """No copy is missing while there are as many as agents can be chosen now."""
+
+    def __post_init__(self) -> None:
+        split_reference(self.name)
+        check_int("copies", self.copies, 0, KEPT_COPIES_MAX)
+        check_labels("on", self.on)
+        check_text("apart", self.apart, LABEL_BYTES_MAX)
+        check_bool("or_fewer", self.or_fewer)
+
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.name, f"{self.copies} copies on {self.on or 'any hosts'}"
+
+
+@read("copies", role=READER)
+class ReadCopies(Operation):
+    """Who holds the version that ``name`` refers to.
+
+    Reply: ``{"file": FileRecord, "wanted": int, "held": int, "hosts": [...], "holders": [peer...],
+    "apart": text}``. ``wanted`` is 0 unless it is kept. ``hosts``: the agents chosen for that, as
+    in ``rollout``; ``held`` of them hold it. ``holders``: the first 100 agents that hold it.
+    """
+
+    name: str
+
+    def __post_init__(self) -> None:
+        split_reference(self.name)
+
+
+@read("missing_copies", role=READER)
+class ReadMissingCopies(Operation):
+    """The kept versions with fewer copies than wanted, in the order of ``NAME@vN`` as text.
+
+    Reply: ``{"versions": [{"name", "version", "wanted", "held"}...], "more": bool}``.
+    """
+
+    prefix: str = ""
+    after: str = ""
+    """Only those after this ``NAME@vN``."""
+    limit: int = 100
+
+    def __post_init__(self) -> None:
+        check_text("prefix", self.prefix, NAME_BYTES_MAX)
+        check_text("after", self.after, NAME_BYTES_MAX + LABEL_BYTES_MAX)
+        check_int("limit", self.limit, 1, 1_000)
+
+
+@write("drain", since=4, role=OPERATOR, names=None, phrase="{detail}")
+class Drain(Operation):
+    """Choose the agents of ``host`` for no copies, and replace those that they have.
+
+    ``host``: the name of a host, or the peer id of one agent. Reply: ``{"agents": [peer...]}``, the
+    first 100 that it means. ``not_found`` if there is none; with ``undo``, if it is not drained.
+    """
+
+    host: str
+    undo: bool = False
+
+    def __post_init__(self) -> None:
+        check_text("host", self.host, NAME_BYTES_MAX, empty=False)
+        check_bool("undo", self.undo)
+
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, "", f"{'ended the drain of' if self.undo else 'drained'} {self.host}"
