@@ -333,3 +333,22 @@ def test_a_damaged_pin_is_no_first_use(team):
     path.write_text(path.read_text()[:-9])
     with pytest.raises(Damaged, match="the line of 'models'"):
         team.host.get()
+
+
+def test_an_owner_recovers_from_a_stolen_key(team):
+    ann, host, stable = team.ann, team.host, f"{NAME}@stable"
+    ann.sign(team.bob.key, team.forger.id)
+    team.bob.client.tag(NAME, "stable", ann.publish())
+    true = team.cluster.record(NAME)
+    signature = team.forger.publication(NAME, 2, bytes(32), LATE_MS)
+    team.cluster.lies[NAME] = replace(true, version=2, content=bytes(32), signature=signature)
+    assert (host.get(stable), host.get()) == (1, 2)
+    team.cluster.lies.clear()
+    ann.sign(void=[team.bob.key, team.forger.id])
+    assert host.get() == 1
+    with pytest.raises(NotTrusted, match="must untag and tag it again"):
+        host.get(stable)
+    assert "was removed" in ann.client.tag_warning(NAME, "stable", 1)  # it would not be signed anew
+    ann.client.untag(NAME, "stable")
+    ann.client.tag(NAME, "stable", 1)
+    assert host.get(stable) == 1

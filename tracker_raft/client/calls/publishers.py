@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -123,7 +122,7 @@ class PublisherCalls:
             among += self.unlisted_keys(namespace, deadline_s=_left_s(end))
         change = ListChange(*([listing.whole_key(one, among) for one in keys] for keys in given))
         stored_ms = stored[-1].time_ms if stored else 0
-        keys = listing.changed(before, change, _now_ms(), cluster)
+        keys = listing.changed(before, change, self._signed.unsigned(0).time_ms, cluster)
         new = self._signed.list_of(keys, before.version + 1, max(before.time_ms, stored_ms))
         anew = bool(stored) and (base is None or own not in stored[-1].owners)
         self.call(
@@ -183,8 +182,10 @@ class PublisherCalls:
         except P2PError:
             return ""
         if chain and not target.signature:
-            return f"hosts will refuse {reference}: v{version} is not signed. Publish it again"
+            return f"hosts will refuse {reference}: v{version} is not signed. Remove it and publish again"
         before = listing.signatures_of(seen)
+        if dict(target.tags).get(tag) == version:  # the tag keeps its signature
+            new = before
         return listing.tag_warning(reference, new, before, chain, clusters_of(self.identity))
 
 
@@ -194,10 +195,6 @@ def _newer(new: Pinned, pinned: Pinned | None) -> Pinned:
     return (
         pinned if pinned is not None and is_later and new.vouchers[-1] in pinned.vouchers else new
     )
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000
 
 
 def _left_s(deadline: Deadline) -> float:

@@ -138,6 +138,8 @@ def judge(
     believed = [one for one in known if one.name in (name, space)]
     if pinned is not None and not _governs(pinned, keys, believed if here else ()):
         pinned = None
+    if pinned is not None:  # or a thief's signature from the far future would stay the newest
+        here = [one for one in here if pinned.verdict(one.signer, one.time_ms) is not False]
     for one in found:
         verdict = None if pinned is None else pinned.verdict(one.signer, one.time_ms)
         if verdict:
@@ -242,8 +244,9 @@ def _unlisted(one: Known, pinned: Pinned, offered: Pinned | None) -> NotTrusted:
     if is_unrelated and (refusal := _by_owner(what, one, offered)):
         return refusal
     grant = f"'p2p-cluster namespace grant {listed.namespace} {one.signer[:KEY_CHARS_MIN]}'"
+    again = "untag and tag it" if "@" in one.reference else "remove this version and publish"
     advice = (
-        "A listed key must publish or tag it again"
+        f"A listed key must {again} again"
         if is_former
         else f"An owner who knows the key can add it: {grant}"
     )

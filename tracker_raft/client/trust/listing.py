@@ -136,8 +136,14 @@ def tag_warning(
             f"namespace, 'p2p-cluster namespace grant {namespace} {strangers[0]}' tells them all"
         )
     for one in new:
-        if not pinned.verdict(signer_of(one, clusters), one.time_ms):
-            key = one.signer[:KEY_CHARS_MIN]
+        verdict = pinned.verdict(signer_of(one, clusters), one.time_ms)
+        key = one.signer[:KEY_CHARS_MIN]
+        if verdict is False:
+            return (
+                f"hosts will refuse {reference}: key {key} signs it, and was removed from the list "
+                f"of {namespace!r}. Remove the version or tag that it signed, and make it again"
+            )
+        if verdict is None:
             return (
                 f"hosts will refuse {reference}: key {key} signs it, and is not in the list of "
                 f"{namespace!r}. An owner can add it: "

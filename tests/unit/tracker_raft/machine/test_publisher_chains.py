@@ -13,6 +13,7 @@ from test_audit import Audited
 from tracker_raft.client.trust.delegation import end_of, to_pin
 from tracker_raft.client.trust.listing import ListChange, changed
 from tracker_raft.errors import BadRequest, LimitReached
+from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import Lookup, PublisherList, ReadPublishers, SignPublishers
 from tracker_raft.protocol.publishers import CHAIN_BYTES_MAX, LISTED_MAX
@@ -82,6 +83,9 @@ def test_every_list_leads_to_the_newest_one(driver, seed):
         driver.ok(signing(signed[-1], time_ms - 1))
     chain = chain_of(driver.machine)
     assert len(chain) < len(signed)
+    loader = TrackerMachine.loader()
+    loader.feed(b"".join(driver.machine.snapshot()))
+    assert chain_of(loader.finish()) == chain
     assert {*end_of(chain, CLUSTERS).vouchers} == {*end_of(signed, CLUSTERS).vouchers}
     for seen in signed:
         pinned = to_pin(end_of([seen], CLUSTERS), chain, CLUSTERS, (), lambda signer: False)
