@@ -85,12 +85,13 @@ def test_a_host_that_knows_the_owner_accepts_a_colleague(team):
     assert host.get(f"{NAME}@stable") == 1
     bob.publish()
     assert f"grant models {bob.key[:16]}" in bob.client.tag_warning(NAME, "stable", 2)
+    bob.client.tag(NAME, "stable", 2)
+    assert ann.key[:16] in bob.client.tag_warning(NAME, "stable", bob.publish())  # each time
     with pytest.raises(NotTrusted, match="so far"):
         host.get()
     ann.sign(bob.key[:16])
     assert bob.client.tag_warning(NAME, "stable", 2) == ""
-    assert "is not in the list" in team.eve.client.tag_warning(NAME, "stable", 2)
-    bob.client.tag(NAME, "stable", 2)
+    assert "is not in the list" in team.eve.client.tag_warning(NAME, "stable", 3)
     assert host.get(f"{NAME}@stable") == 2
 
 

@@ -170,10 +170,9 @@ class PublisherCalls:
         end, reference = self._deadline(deadline_s), f"{name}@{tag}"
         try:
             target = self.lookup(f"{name}@v{version}", deadline_s=_left_s(end))
+            seen = [*self.versions(name, deadline_s=_left_s(end))[:1]]
             if tag in dict(target.tags):
-                seen = self.lookup(reference, deadline_s=_left_s(end))
-            else:
-                seen = self.versions(name, deadline_s=_left_s(end))[0]
+                seen.append(self.lookup(reference, deadline_s=_left_s(end)))
             chain: Sequence[PublisherList] = ()
             if target.publishers_ms:
                 chain = self.publisher_lists(namespace_of(name), deadline_s=_left_s(end))
@@ -182,10 +181,10 @@ class PublisherCalls:
         except P2PError:
             return ""
         if chain and not target.signature:
-            return f"hosts will refuse {reference}: v{version} is not signed. Remove it and publish again"
-        before = listing.signatures_of(seen)
+            return f"hosts will refuse {reference}: v{version} is not signed"
+        before = [listing.signatures_of(one) for one in seen]
         if dict(target.tags).get(tag) == version:  # the tag keeps its signature
-            new = before
+            new = before[-1]
         return listing.tag_warning(reference, new, before, chain, clusters_of(self.identity))
 
 

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.client.trust.delegation import Pinned, end_of, signer_of, to_pin
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, NotTrusted
-from tracker_raft.protocol.commands import FileRecord, brief
+from tracker_raft.protocol.commands import FileRecord, brief, namespace_of
 from tracker_raft.protocol.publishers import EARLIER_CLUSTERS_MAX, LISTED_MAX, PublisherList
 from tracker_raft.protocol.signatures import Signature
 
@@ -115,25 +115,26 @@ def signatures_of(record: FileRecord) -> list[Signature]:
 def tag_warning(
     reference: str,
     new: Sequence[Signature],
-    before: Sequence[Signature],
+    before: Sequence[Sequence[Signature]],
     chain: Sequence[PublisherList],
     clusters: Collection[str],
 ) -> str:
     """Why hosts would refuse ``reference`` with the ``new`` signatures; empty: they should not.
 
-    ``before``: signatures of that name which hosts are likely to have seen.
+    ``before``: the signatures of records that hosts may have begun with, the newest record last.
     """
     pinned = end_of(chain, clusters)
-    known = {one.signer for one in before}
-    strangers = [one.signer[:KEY_CHARS_MIN] for one in new if one.signer not in known]
-    namespace = re.split("[/@]", reference)[0]
+    namespace = namespace_of(reference)
+    known = [{one.signer for one in seen} for seen in before]
+    pairs = (
+        (min(keys), one.signer) for keys in known for one in new if keys and one.signer not in keys
+    )
+    first, stranger = (key[:KEY_CHARS_MIN] for key in next(pairs, ("", "")))
     if pinned is None:
-        if not known or not strangers:
-            return ""
-        return (
-            f"hosts that know only key {min(known)[:KEY_CHARS_MIN]} for this name will refuse "
-            f"{reference}, which key {strangers[0]} signs. With that first key as owner of the "
-            f"namespace, 'p2p-cluster namespace grant {namespace} {strangers[0]}' tells them all"
+        return stranger and (
+            f"hosts that know only key {first} for this name will refuse {reference}, which key "
+            f"{stranger} signs. As owner of the namespace, that first key can tell them all: "
+            f"'p2p-cluster namespace grant {namespace} {stranger}'"
         )
     for one in new:
         verdict = pinned.verdict(signer_of(one, clusters), one.time_ms)
@@ -149,12 +150,12 @@ def tag_warning(
                 f"{namespace!r}. An owner can add it: "
                 f"'p2p-cluster namespace grant {namespace} {key}'"
             )
-    is_older = any(one.time_ms < chain[0].time_ms for one in before)
-    if strangers and is_older and not pinned.vouching([*known]):
+    is_older = any(one.time_ms < chain[0].time_ms for seen in before[-1:] for one in seen)
+    if stranger and is_older and not pinned.vouching([key for keys in known for key in keys]):
         owner = pinned.vouchers[-1][:KEY_CHARS_MIN]
         return (
-            f"hosts that knew only key {min(known)[:KEY_CHARS_MIN]} for this name before "
-            f"{namespace!r} had a list will refuse {reference}, until they get --signed-by {owner} "
-            f"once, or that first key signs the list as an owner"
+            f"hosts that knew only key {first} for this name before {namespace!r} had a list will "
+            f"refuse {reference}, until they get --signed-by {owner} once, or that first key signs "
+            f"the list as an owner"
         )
     return ""
