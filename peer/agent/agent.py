@@ -19,7 +19,7 @@ import socket
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Protocol, Self
+from typing import TYPE_CHECKING, Protocol, Self
 
 from peer.agent.bound import BoundNames
 from peer.agent.fetches import Fetches
@@ -30,11 +30,15 @@ from peer.agent.serving import StoreServing
 from peer.announce.trackers import FileRegistry
 from peer.boundary import BOUNDARY
 from peer.content_store import ContentStore, Upkeep
+from peer.hub.options import MirrorOptions
 from peer.local.directory import Readers
 from peer.local.location import advertised
 from peer.node import Peer
 from tracker_raft.http.port import DATA
 from tracker_raft.http.thread import HttpThread
+
+if TYPE_CHECKING:
+    from peer.hub.mirror import Mirror
 
 _log = logging.getLogger(__name__)
 
@@ -50,8 +54,10 @@ class HostAgent:
     ``peer`` after it. ``listener``: where programs of this user ask it. With the HTTP port of
     ``peer`` they can do so there too. ``labels``: for placements. ``on_event`` gets lines for
     people. ``paths``: the directory of the placed names; None: in the store. ``readers``: who else
-    may read it.
+    may read it. ``mirror``: also mirror the Hugging Face Hub.
     """
+
+    mirror: Mirror | None = None
 
     def __init__(
         self,
@@ -64,6 +70,7 @@ class HostAgent:
         on_event: Callable[[str], object] = _log.info,
         paths: Path | None = None,
         readers: Readers | None = None,
+        mirror: MirrorOptions | None = None,
     ) -> None:
         with ExitStack() as ends:
             peer.own_store(store)
@@ -86,6 +93,13 @@ class HostAgent:
             port = HttpThread(listener, interface.answer, BOUNDARY, limits=DATA)
             ends.callback(port.close)
             peer.add_pages(interface.answer_web)
+            if mirror is not None:
+                # Imported here: it loads urllib3, which other agents may never need.
+                from peer.hub.mirror import Mirror
+
+                parts = peer, store, self._serving, fetches, self.files, self.responder
+                self.mirror = Mirror(mirror, *parts, on_event)
+                ends.callback(self.mirror.close)
             self._placements = Placements(peer, store, fetches, trackers, labels or {}, bound)
             ends.callback(self._placements.close)
             self._serving.on_gone = self._placements.changed

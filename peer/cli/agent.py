@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from peer.cli.checks import byte_limit
+from peer.cli.hub import mirror_meant, mirror_options
 from peer.cli.options import (
     default_store,
     make_peer,
@@ -17,6 +18,7 @@ from peer.cli.options import (
     store_option,
 )
 from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo
 from tracker_raft.output.units import size
@@ -62,6 +64,7 @@ def _limit(context: click.Context, option: click.Parameter, value: str | None) -
     \b
     Examples:
       p2p-cluster agent
+      p2p-cluster agent --hf
       p2p-cluster agent --store /scratch/p2p --limit 2T --label gpu=h200 --label zone=a
     """,
 )
@@ -81,6 +84,7 @@ def _limit(context: click.Context, option: click.Parameter, value: str | None) -
     metavar="KEY=VALUE",
     help="Describes this host to 'place --on': gpu=h200. Its name is the label 'host'. Repeatable.",
 )
+@mirror_options
 @signed_by_option
 @peer_options
 @trackers_option
@@ -88,6 +92,8 @@ def agent(
     store: Path | None,
     limit: int | None,
     labels: dict[str, str],
+    hf: Address | None,
+    hf_names: list[str],
     trackers: str | None,
     **settings: Any,
 ) -> None:
@@ -97,6 +103,7 @@ def agent(
     from peer.content_store import ContentStore
 
     meant = cluster_meant(trackers)  # before anything is created
+    mirror = mirror_meant(hf, hf_names)
     raise_limit()
     contents = ContentStore(store or default_store(), limit_bytes=limit)
     with (
@@ -111,7 +118,8 @@ def agent(
             listener,
             labels=labels,
             on_event=lambda line: echo(line, err=True),
-        ),
+            mirror=mirror,
+        ) as running,
     ):
         of = f" of {size(limit)}" if limit else ""
         echo(f"agent    {peer.id}")
@@ -119,6 +127,9 @@ def agent(
         echo(f"store    {contents.directory}")
         echo(f"size     {size(contents.used_bytes())}{of}")
         echo(f"socket   {place}")
+        if running.mirror is not None:
+            echo(f"mirror   of {running.mirror.upstream}, for programs after:")
+            echo(f"         export HF_ENDPOINT={running.mirror.endpoint}")
         echo("serving; Ctrl-C stops")
         try:
             threading.Event().wait()

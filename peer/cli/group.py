@@ -17,6 +17,7 @@ _ROWS: Final = (
     (Task.FILES, "peer.cli.transfer", "downloads"),
     (Task.NAMES, "peer.cli.names", "ls peers rm"),
     (Task.HOSTS, "peer.cli.agent", "agent"),
+    (Task.HOSTS, "peer.cli.hub", "hf-cache"),
     (Task.HOSTS, "peer.cli.store", "store"),
     (Task.OTHER, "peer.cli.demo", "demo"),
     (Task.OTHER, "tracker_raft.testing.command", "chaos"),

@@ -22,6 +22,7 @@ from tracker_raft.protocol.commands import (
     parse_content_hex,
 )
 from tracker_raft.protocol.origins import READERS, READERS_MAX
+from tracker_raft.protocol.placed_repos import is_repo, repo_url
 from tracker_raft.system.streams import as_text
 
 
@@ -141,7 +142,9 @@ def bound_names(client: TrackerClient, prefix: str, level: Level) -> list[Origin
 
 def origin_row(state: OriginState) -> tuple[str, str, str, str, str]:
     """A row of ``ls`` with notes."""
-    if state.reason:
+    if is_repo(state.name):
+        notes = f"stands for {repo_url(state.name)} in placements"
+    elif state.reason:
         notes = f"cannot be read: {state.reason}"
     elif not state.draft:
         notes = f"at {state.url}, not read yet"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Any, TypeVar
 
@@ -13,11 +14,12 @@ from tracker_raft.cli.common import APP, check_no_path, emit_json, json_option, 
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, size
 from tracker_raft.protocol.agents import join_labels, parse_labels
 from tracker_raft.protocol.commands import split_reference
+from tracker_raft.protocol.placed_repos import BOUND_TO, SCHEME, is_repo, repo_name, repo_url
 from tracker_raft.protocol.placements import COPIES_MAX
 from tracker_raft.system.streams import as_text
 
@@ -41,6 +43,8 @@ class Copies(click.ParamType):  # type: ignore[type-arg]  # no generic before cl
 def checked_reference(ctx: click.Context, param: click.Parameter, value: str) -> str:
     """The callback of a name that is given as for a placement."""
     try:
+        if value.startswith(SCHEME):
+            return repo_name(as_text(value))
         check_no_path(value)
         split_reference(as_text(value))
     except BadRequest as error:
@@ -78,11 +82,15 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
     Make hosts fetch NAME and keep it. Each host needs an agent, and '--on' selects them by their
     labels. NAME and NAME@TAG follow: a new version, or a moved tag, goes to all of them by itself.
 
+    hf://[datasets/]ORG/NAME[@REVISION][/PATH] places a repository of the Hugging Face Hub in the
+    mirror of each host ('agent --hf').
+
     \b
     Examples:
       p2p-cluster place models/a@stable --on gpu=h200,zone=a
       p2p-cluster place models/a --copies 3
       p2p-cluster place tools --on host=worker-7
+      p2p-cluster place hf://org/model
     """,
 )
 @reference_argument
@@ -134,11 +142,13 @@ def _place(
     as_json: bool,
 ) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
+        if is_repo(name):
+            client.bind_origin(name, BOUND_TO)
         done = client.place(name, on, copies if isinstance(copies, int) else None, ttl_s)
     if as_json:
         emit_json(asdict(done))
         return
-    where = f" with {done.on}" if done.on else ""
+    name, where = repo_url(name), f" with {done.on}" if done.on else ""
     end = f" for {duration(done.left_s)}" if done.left_s else ""
     if not done.hosts:
         echo(f"{name} is placed{end}, but no host{where} has an agent now; those to come fetch it")
@@ -170,7 +180,10 @@ def _hosts(count: int) -> str:
 def unplace(name: str, on: str, trackers: str | None) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.unplace(name, on)
-    echo(f"{name} is not placed{f' on {on}' if on else ''} any more")
+        if is_repo(name) and all(one.name != name for one in client.placements(name)):
+            with suppress(NotFound):
+                client.unbind_origin(name)
+    echo(f"{repo_url(name)} is not placed{f' on {on}' if on else ''} any more")
 
 
 @click.command(
@@ -197,7 +210,7 @@ def placements(prefix: str, trackers: str | None, as_json: bool) -> None:
 
 def _row(one: Placement) -> tuple[object, ...]:
     left = duration(one.left_s) if one.left_s else "-"
-    return one.name, one.on or "all hosts", one.copies or ALL, one.hosts, left
+    return repo_url(one.name), one.on or "all hosts", one.copies or ALL, one.hosts, left
 
 
 @click.command(

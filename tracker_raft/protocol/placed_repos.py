@@ -40,5 +40,5 @@ def repo_url(name: str) -> str:
 
 
 def mark_of(name: str) -> bytes:
-    """Stands for the content id in agents' reports. Its swarm is those that have all files."""
+    """Stands for the content id in agents' reports."""
     return hashlib.sha256(f"placed\0{name}".encode()).digest()

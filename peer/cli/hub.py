@@ -1,0 +1,131 @@
+"""The Hugging Face mirror on the command line: the options of ``agent``, and ``hf-cache``."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+
+from peer.announce.service import parse_bind
+from peer.hub.options import DEFAULT_BIND, MirrorOptions
+from tracker_raft.config import Address, is_loopback
+from tracker_raft.errors import BadRequest
+from tracker_raft.output.printing import echo
+from tracker_raft.protocol.commands import check_name
+from tracker_raft.system.streams import as_text
+
+_Function = TypeVar("_Function", bound=Callable[..., Any])
+
+
+def _address(context: click.Context, option: click.Parameter, value: str | None) -> Address | None:
+    if value is None:
+        return None
+    text = value.removeprefix("http://").rstrip("/")
+    port = text.removeprefix(":")
+    try:
+        return parse_bind(f"{DEFAULT_BIND.host}:{port}" if port.isdigit() else text)
+    except BadRequest as error:
+        raise click.BadParameter(error.message.removeprefix("listen: ")) from None
+
+
+def _names(context: click.Context, option: click.Parameter, value: tuple[str, ...]) -> list[str]:
+    try:
+        return [check_name(as_text(one).removesuffix("/")) for one in value]
+    except BadRequest as error:
+        raise click.BadParameter(str(error)) from None
+
+
+def mirror_options(function: _Function) -> _Function:
+    """``hf`` and ``hf_names``, for :func:`mirror_meant`."""
+    function = click.option(
+        "--hf-names",
+        multiple=True,
+        callback=_names,
+        metavar="PREFIX",
+        help="Give these names of the cluster to everybody who reaches the mirror, not only to "
+        "this user: models/. Repeatable.",
+    )(function)
+    return click.option(
+        "--hf",
+        is_flag=False,
+        flag_value=str(DEFAULT_BIND),
+        callback=_address,
+        metavar="[HOST:PORT]",
+        help=f"Mirror the Hugging Face Hub, so that all hosts together read each file there once. "
+        f"Programs need the HF_ENDPOINT that is printed. Default address: {DEFAULT_BIND}.",
+    )(function)
+
+
+def mirror_meant(hf: Address | None, hf_names: list[str]) -> MirrorOptions | None:
+    if hf is None and hf_names:
+        raise click.UsageError("--hf-names needs --hf")
+    return None if hf is None else MirrorOptions(hf, hf_names)
+
+
+@click.command(
+    "hf-cache",
+    short_help="Link a repository into the Hugging Face cache.",
+    help="""\
+    Fetch REPOSITORY through the mirror of this user ('agent --hf'), and put it into the Hugging
+    Face cache as hard links to the agent's store. So it is on disk once. This also works for files
+    over 50 GB, which the Hub's clients refuse to take from a mirror. Prints the snapshot directory.
+
+    REPOSITORY is [hf://][datasets/]ORG/NAME[@REVISION][/PATH], or a name of the cluster.
+
+    \b
+    Examples:
+      p2p-cluster hf-cache hf://org/model --exclude '*.bin'
+      p2p-cluster hf-cache models/a@stable
+    """,
+)
+@click.argument("repository")
+@click.option("--include", multiple=True, metavar="PATTERN", help="Only such files. Repeatable.")
+@click.option("--exclude", multiple=True, metavar="PATTERN", help="Not such files. Repeatable.")
+@click.option(
+    "--cache-dir",
+    type=click.Path(file_okay=False, path_type=Path),
+    metavar="DIR",
+    help="On the file system of the store. Default: HF_HUB_CACHE, else 'hub' in HF_HOME.",
+)
+@click.option(
+    "--hf",
+    callback=_address,
+    metavar="HOST:PORT",
+    help=f"The mirror. Default: HF_ENDPOINT if that is on loopback, else {DEFAULT_BIND}.",
+)
+def hf_cache(
+    repository: str,
+    include: tuple[str, ...],
+    exclude: tuple[str, ...],
+    cache_dir: Path | None,
+    hf: Address | None,
+) -> None:
+    # Imported here: they load libraries that other commands do not need.
+    from peer.hub.cache import default_cache, link_snapshot
+    from peer.origin.credentials import hub_credentials
+    from peer.origin.hub import HubPath
+
+    text = as_text(repository)
+    if text.startswith("models/") and text.partition("@")[0].count("/") == 1:
+        text = f"models/{text}"  # the first segment of a name, not the kind of a repository
+    snapshot = link_snapshot(
+        HubPath.parse(f"hf://{text.removeprefix('hf://')}"),
+        cache_dir or default_cache(),
+        hf or _mirror_of_environment(),
+        hub_credentials(),
+        include=include,
+        exclude=exclude,
+        on_file=lambda path: echo(f"linked {path}", err=True),
+    )
+    echo(str(snapshot))
+
+
+def _mirror_of_environment() -> Address:
+    try:
+        named = Address.parse(os.environ.get("HF_ENDPOINT", "").removeprefix("http://").rstrip("/"))
+    except BadRequest:
+        return DEFAULT_BIND
+    return named if is_loopback(named.host) else DEFAULT_BIND

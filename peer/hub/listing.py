@@ -1,0 +1,129 @@
+"""Repositories and their files, as the Hub's JSON describes them. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+from urllib.parse import quote
+
+from tracker_raft.errors import P2PError
+
+COMMIT: Final = re.compile("[0-9a-f]{40}")
+_DIGEST: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")
+
+Row = Mapping[str, Any]
+"""A file or folder in the reply to ``tree``."""
+
+
+class HubRefusal(P2PError):
+    """An error reply in the Hub's terms. ``reason``: its ``X-Error-Code``, or empty."""
+
+    def __init__(self, message: str, status: int, reason: str = "", commit: str = "") -> None:
+        super().__init__(message)
+        self.status, self.reason, self.commit = status, reason, commit
+
+
+@dataclass(frozen=True, slots=True)
+class Repo:
+    kind: str
+    """``models``, ``datasets``..."""
+    name: str
+
+    def __str__(self) -> str:
+        """As in the URLs of its files."""
+        return self.name if self.kind == "models" else f"{self.kind}/{self.name}"
+
+    @property
+    def api(self) -> str:
+        return f"/api/{self.kind}/{self.name}"
+
+
+@dataclass(frozen=True, slots=True)
+class Revision:
+    """One commit, as one caller may see it."""
+
+    repo: Repo
+    commit: str
+    info: Mapping[str, Any] = field(repr=False)
+    """The reply to ``revision``."""
+    is_restricted: bool = False
+    """Private or gated."""
+    authorization: str = field(default="", repr=False)
+    """The caller's header."""
+
+    def target(self, path: str) -> str:
+        """Where a file is, below the address of the Hub or of the mirror."""
+        return f"/{self.repo}/resolve/{self.commit}/{quote(path)}"
+
+    def lacks(self, path: str) -> HubRefusal:
+        """With the commit, so that clients remember it."""
+        text = f"{path!r} does not exist in {self.repo} at {self.commit}"
+        return HubRefusal(text, 404, "EntryNotFound", self.commit)
+
+
+@dataclass(frozen=True, slots=True)
+class HubFile:
+    path: str
+    size: int
+    digest: bytes
+    """The SHA-256 of a large file, else the id of its git blob. It is the ETag."""
+
+    @classmethod
+    def of(cls, path: str, size: Any, digest: Any) -> HubFile:
+        """Raises :class:`HubRefusal` for a file that could not be checked."""
+        if not _DIGEST.fullmatch(str(digest)) or not re.fullmatch("[0-9]{1,18}", str(size)):
+            raise HubRefusal(f"the Hub names no hash or no size for {path!r}", 502)
+        return cls(path, int(size), bytes.fromhex(digest))
+
+    @classmethod
+    def of_row(cls, row: Row) -> HubFile:
+        return cls.of(row["path"], row.get("size"), (row.get("lfs") or row).get("oid"))
+
+
+class Tree:
+    """All files and folders of one commit."""
+
+    def __init__(self, rows: Iterable[Row]) -> None:
+        self._rows = {row["path"]: row for row in rows}
+        for path in [*self._rows]:
+            while (path := path.rpartition("/")[0]) and path not in self._rows:
+                self._rows[path] = {"type": "directory", "oid": "0" * 40, "size": 0, "path": path}
+
+    def file(self, path: str) -> HubFile | None:
+        row = self._rows.get(path)
+        return HubFile.of_row(row) if row is not None and row["type"] == "file" else None
+
+    def rows(self, paths: Iterable[str]) -> list[Row]:
+        """Of those that exist."""
+        return [self._rows[path] for path in paths if path in self._rows]
+
+    def below(self, folder: str, *, recursive: bool) -> list[Row] | None:
+        """None: there is no such folder."""
+        prefix = f"{folder}/" if folder else ""
+        rows = [
+            row
+            for path, row in self._rows.items()
+            if path.startswith(prefix) and (recursive or "/" not in path[len(prefix) :])
+        ]
+        return rows if rows or not folder else None
+
+
+def is_within(path: str, folder: str) -> bool:
+    """Whether ``path`` is ``folder``, or lies below it."""
+    return not folder or f"{path}/".startswith(f"{folder}/")
+
+
+def is_restricted(info: Mapping[str, Any], *, with_token: bool) -> bool:
+    """Whether a repository is private or gated. What was seen with a token is, unless the Hub
+    denies both."""
+    return any(info.get(key, with_token) for key in ("private", "gated"))
+
+
+def without_xet(value: Any) -> Any:
+    """A client that sees a trace of Xet would fetch from there, and not from the mirror."""
+    if isinstance(value, dict):
+        hidden = ("xetHash", "xetEnabled")
+        return {key: without_xet(one) for key, one in value.items() if key not in hidden}
+    return [*map(without_xet, value)] if isinstance(value, list) else value
