@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, replace
 from typing import Any
 
 import click
@@ -11,8 +12,9 @@ from peer.cli.checks import check_name_or_id, checked
 from peer.cli.origins import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import TrackerClient
-from tracker_raft.errors import NotFound
+from tracker_raft.client import Placement, TrackerClient
+from tracker_raft.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import (
@@ -37,9 +39,10 @@ level_option = click.option(
 @click.command(
     short_help="List what is published.",
     help="""\
-    List the newest version of each name that starts with PREFIX, with its tags. With 'retention'
-    set, also names that no peer has served for a long time. Names whose files are still at their
-    origin follow.
+    List the newest version of each name that starts with PREFIX, with its tags. The notes say
+    'no copy' if no peer has it, and '1 of 2 copies' if a pushed or placed version lacks some. With
+    'retention' set, they say for how long no peer has served it. Names whose files are still at
+    their origin follow.
 
     \b
     Examples:
@@ -58,8 +61,10 @@ def ls(prefix: str, versions: bool, trackers: str | None, level: Level, as_json:
         if versions:
             records = [each for file in records for each in _versions(client, file.name, level)]
         bound = bound_names(client, prefix, level)
+        copies = _Copies(client, prefix, records, level, each_version=versions)
     if as_json:
-        emit_json([*map(_record_json, records), *map(origin_json, bound)])
+        found = [{**_record_json(record), **copies.json(record)} for record in records]
+        emit_json([*found, *map(origin_json, bound)])
         return
     if prefix and not records and not bound:
         echo(f"no name starts with {prefix!a}", err=True)
@@ -69,11 +74,52 @@ def ls(prefix: str, versions: bool, trackers: str | None, level: Level, as_json:
         for record in records
     ]
     heads: tuple[str, ...] = ("name", "version", "size", "content")
-    if bound or any(record.tags or record.unseeded_ms for record in records):
+    notes = [", ".join(filter(None, [_notes(one), *copies.notes(one)])) for one in records]
+    if bound or any(notes):
         heads = (*heads, "notes")
-        rows = [(*row, _notes(record)) for row, record in zip(rows, records, strict=True)]
+        rows = [(*row, note) for row, note in zip(rows, notes, strict=True)]
         rows += map(origin_row, bound)
     print_table(heads, rows)
+    if len(records) > CONTENTS_MAX:
+        echo(f"'no copy' was checked for the first {CONTENTS_MAX} rows; give a PREFIX", err=True)
+
+
+class _Copies:
+    """What listed records lack. Without ``each_version``, a row stands for older versions too."""
+
+    def __init__(
+        self,
+        client: TrackerClient,
+        prefix: str,
+        records: list[FileRecord],
+        level: Level,
+        *,
+        each_version: bool,
+    ) -> None:
+        self._each_version = each_version
+        is_local = level is Level.LOCAL  # it must work without a majority, which counts need
+        contents = (one.content for one in records[:CONTENTS_MAX])
+        self._unserved = unserved(client, contents, level=level)
+        self._short: dict[str, list[Shortfall]] = {}
+        for one in shortfalls(client, prefix) if records and not is_local else ():
+            self._short.setdefault(one.name, []).append(one)
+
+    def _of(self, record: FileRecord) -> list[Shortfall]:
+        found = self._short.get(record.name, [])
+        return [one for one in found if one.version == record.version or not self._each_version]
+
+    def notes(self, record: FileRecord) -> Iterator[str]:
+        if record.content in self._unserved and not record.unseeded_ms:
+            yield "no copy"
+        for one in self._of(record):
+            older = "" if one.version == record.version else f"v{one.version}: "
+            yield f"{older}{one.held} of {one.wanted} copies"
+
+    def json(self, record: FileRecord) -> dict[str, Any]:
+        """Only the keys that have something to report."""
+        missing = [asdict(one) for one in self._of(record)]
+        found = {"no_copy": record.content in self._unserved, "missing_copies": missing}
+        return {key: value for key, value in found.items() if value}
 
 
 def _versions(client: TrackerClient, name: str, level: Level) -> list[FileRecord]:
@@ -134,7 +180,8 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
     help="""\
     Remove NAME with all its versions, or one version of it (NAME@vN).
 
-    Their tags are removed too. Peers that have the content can still serve it by its content id.
+    Their tags and pushed copies end too, and it warns of tags and of placements that are affected.
+    Peers that have the content can still serve it by its content id.
     A name that is bound to an origin and not yet published is unbound.
 
     \b
@@ -147,6 +194,7 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
 @json_option
 def rm(name: str, trackers: str | None, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
+        placed = _placed(client, name.partition("@")[0])
         try:
             removed = client.remove(name)
         except NotFound:
@@ -155,6 +203,8 @@ def rm(name: str, trackers: str | None, as_json: bool) -> None:
             removed = ()
             if not as_json:
                 echo(f"{name} is not bound to its origin any more")
+    for text in removal_warnings(removed, placed, is_whole="@" not in name):
+        echo(f"warning: {text}", err=True)
     if as_json:
         emit_json([_record_json(record) for record in removed])
         return
@@ -162,6 +212,35 @@ def rm(name: str, trackers: str | None, as_json: bool) -> None:
         gone = ", ".join(f"{record.name}@{tag}" for tag, _ in own_tags(record))
         also = f"  with its tag {gone}" if gone else ""
         echo(f"removed {record.versioned}  {record.content.hex()}{also}")
+
+
+def _placed(client: TrackerClient, name: str) -> list[tuple[Placement, int]]:
+    """The placements of a name, each with the version that it means now; 0: none."""
+    try:
+        found = [one for one in client.placements(name) if one.name.partition("@")[0] == name]
+        files = [client.rollout(one.name).file for one in found]
+    except P2PError:  # trackers of an earlier release; any other error comes again with the removal
+        return []
+    return [(one, file.version if file else 0) for one, file in zip(found, files, strict=True)]
+
+
+def removal_warnings(
+    removed: Sequence[FileRecord], placed: Sequence[tuple[Placement, int]], *, is_whole: bool
+) -> Iterator[str]:
+    """What a removal has taken from those who use tags and placements. Pure."""
+    for record in removed:
+        for tag, _ in own_tags(record):
+            yield f"the tag {record.name}@{tag} is gone; jobs that ask for it now fail"
+    versions = {record.version for record in removed}
+    for placement, version in placed:
+        if is_whole or version in versions:
+            name = placement.name
+            now = (
+                "its hosts now get the newest version that is left, if any"
+                if "@" not in name and not is_whole
+                else f"its hosts may now evict it. 'p2p-cluster unplace {name}' ends that placement"
+            )
+            yield f"{name} is placed on {placement.on or 'all hosts'}; {now}"
 
 
 def _record_json(record: FileRecord) -> dict[str, Any]:

@@ -129,6 +129,12 @@ class FakeClient:
         """None: they need a state machine, as ``machine_client.MachineClient`` has one."""
         return iter(())
 
+    def placements(self, prefix: str = "") -> Iterator[Any]:
+        return iter(())
+
+    def missing_copies(self, prefix: str = "") -> Iterator[Any]:
+        return iter(())
+
     def unbind_origin(self, name: str) -> None:
         raise NotFound(f"{name!r} is not bound to an origin")
 

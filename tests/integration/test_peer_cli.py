@@ -186,7 +186,7 @@ def test_ls_peers_and_rm(run: Run, shared: Peer) -> None:
 
 def test_ls_and_peers_ask_at_the_level_wanted(run: Run, shared: Peer, trackers: FakeClient) -> None:
     """Broken: nobody can look at a cluster that has lost its majority."""
-    for word, calls in (("ls", 1), ("peers", 2)):
+    for word, calls in (("ls", 2), ("peers", 2)):
         for options, level in (((), Level.LINEARIZABLE), (("--level", "local"), Level.LOCAL)):
             trackers.levels.clear()
             assert run(word, "models/a", *options).exit_code == 0
@@ -211,6 +211,7 @@ def test_share_serves_until_it_is_stopped(tmp_path: Path, number: int) -> None:
         "import sys; from peer import node; from peer.cli import group; "
         "from fake_client import FakeClient;"
         "node.TrackerClient = lambda **_: FakeClient();"
+        "node.Peer.client = property(lambda peer: peer._trackers);"
         "group.main(['share', 'f', '--name', 'n', '--json', '--trackers', '127.0.0.1:1'])"
     )
     process = subprocess.Popen(
@@ -233,7 +234,8 @@ def test_share_serves_until_it_is_stopped(tmp_path: Path, number: int) -> None:
         finally:
             killer.cancel()
             process.kill()
-    assert (process.returncode, stdout, stderr) == (0, "", "")
+    assert (process.returncode, stdout, stderr.count("\n")) == (0, "", 1)
+    assert stderr.startswith("warning: this was the only copy of n@v1")
 
 
 def test_progress_without_a_terminal_is_lines(

@@ -19,8 +19,10 @@ from tracker_raft.cli.selection import (
 )
 from tracker_raft.cli.status import reports_of
 from tracker_raft.client import TrackerClient
+from tracker_raft.cluster.status import leader_of
 from tracker_raft.doctor.cluster import cluster_facts
 from tracker_raft.doctor.cluster_checks import check_cluster
+from tracker_raft.doctor.copies import check_copies
 from tracker_raft.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.doctor.host import host_facts
 from tracker_raft.doctor.host_checks import check_host
@@ -36,9 +38,9 @@ from tracker_raft.output.severity import Severity
     ok say what was expected, and what to do.
 
     This machine: open files, disk space, the time of a disk sync. The cluster: members, leader,
-    links, addresses, clocks, versions, certificates, and the age of the last backup. Without a
-    cluster, only this machine is checked. On the machine of a tracker, name its --data-dir, and run
-    this as its user.
+    links, addresses, clocks, versions, certificates, the age of the last backup, and missing
+    copies. Without a cluster, only this machine is checked. On the machine of a tracker, name its
+    --data-dir, and run this as its user.
 
     Exit status 1: there is a problem. Nothing is changed.
 
@@ -82,6 +84,7 @@ def _check_cluster(trackers: str | None, data_dir: Path | None) -> list[Diagnosi
         inside = data_dir is not None or not elsewhere(trackers, data_dir)
         with TrackerClient(settings=settings) as client:
             facts = cluster_facts(client, reports, more.get("silent", {}), inside=inside)
+            copies = [] if leader_of(reports) is None else check_copies(client)
     except click.UsageError as error:
         if trackers is not None or data_dir is not None:
             raise
@@ -92,4 +95,4 @@ def _check_cluster(trackers: str | None, data_dir: Path | None) -> list[Diagnosi
     except P2PError as error:
         advice = "Start the trackers, correct --trackers, or run this as the user of the tracker"
         return [problem("cluster", error_text(error), "a tracker that answers", advice)]
-    return check_cluster(facts)
+    return [*check_cluster(facts), *copies]

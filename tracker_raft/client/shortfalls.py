@@ -8,7 +8,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from tracker_raft.client.calls.decode import read_reply, swarm_of
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
@@ -71,9 +70,7 @@ def unserved(
     applies to each request. Raises what trackers raise."""
 
     def is_served(content: bytes) -> bool:
-        operation = commands.Peers(content, limit=2)
-        reply = client.call(operation, level=level, deadline_s=deadline_s)
-        peers = read_reply(operation, reply, swarm_of).peers
+        peers = client.peers(content, limit=2, level=level, deadline_s=deadline_s).peers
         return any(one.complete and one.peer != besides for one in peers)
 
     asked = [*dict.fromkeys(contents)]
