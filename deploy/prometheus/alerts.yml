@@ -188,6 +188,13 @@ groups:
         annotations:
           summary: "Nobody can fetch the newest version of {{ $value }} names"
 
+      - alert: P2PCopiesMissing
+        expr: max by (job) (p2p_tracker_versions_missing_copies{job="p2p-tracker"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Pushed versions with too few copies: {{ $value }}"
+
       - alert: P2PRolloutHangs
         expr: max by (job) (p2p_tracker_placement_incomplete_seconds{job="p2p-tracker"}) > 7200
         labels: {severity: warning}

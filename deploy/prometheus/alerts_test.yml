@@ -239,10 +239,18 @@ tests:
   - name: a release hangs, and a host is lost
     interval: 1m
     input_series:
+      - {series: 'p2p_tracker_versions_missing_copies{job="p2p-tracker", instance="n1"}', values: '1+0x20 0+0x20 2+0x160'}
       - {series: 'p2p_tracker_placement_incomplete_seconds{job="p2p-tracker", instance="n1"}', values: '0+60x200'}
       - {series: 'p2p_tracker_agents{job="p2p-tracker", instance="n1", state="live"}', values: '12+0x30 11+0x170'}
       - {series: 'p2p_tracker_agents{job="p2p-tracker", instance="n1", state="gone"}', values: '0+0x30 1+0x170'}
     alert_rule_test:
+      - {alertname: P2PCopiesMissing, eval_time: 20m, exp_alerts: []}
+      - {alertname: P2PCopiesMissing, eval_time: 60m, exp_alerts: []}
+      - alertname: P2PCopiesMissing
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {job: p2p-tracker, severity: warning}
+            exp_annotations: {summary: "Pushed versions with too few copies: 2"}
       - {alertname: P2PRolloutHangs, eval_time: 2h, exp_alerts: []}
       - alertname: P2PRolloutHangs
         eval_time: 150m

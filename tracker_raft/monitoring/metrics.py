@@ -271,6 +271,11 @@ METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
         "all are complete",
         _hosts(lambda found: found.incomplete_ms / 1000),
     ),
+    Metric(
+        "p2p_tracker_versions_missing_copies",
+        "pushed versions that fewer agents hold than are wanted, including pushes under way",
+        lambda now: now.source.replica.machine.placements.copies.missing,
+    ),
     # -- identity
     Metric(
         "p2p_tracker_certificate_expiry_timestamp_seconds",

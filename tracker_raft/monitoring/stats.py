@@ -23,11 +23,13 @@ from tracker_raft.monitoring.source import Source
 from tracker_raft.monitoring.swarms import SLICE_S, BusySwarms
 from tracker_raft.monitoring.unseeded import UnseededNames
 from tracker_raft.monitoring.verdict import judge
+from tracker_raft.protocol import commands
 from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.system.tasks import Slices
 from tracker_raft.versions import SOFTWARE
 
 CHANGES_SHOWN: Final = 20
+MISSING_SHOWN: Final = 5
 FORMAT: Final = 1
 """Grows when a field changes its meaning or is removed; new fields do not change it."""
 
@@ -72,7 +74,7 @@ class Stats:
             await self._packed("swarms", await self._swarms.rows()),
         ]
         head = self.head()
-        stats = _json({**_judged(head), **head})
+        stats = _json({**_judged(head, hosts.placements), **head})
         return f"{stats[:-1]},{','.join(tables)}}}".encode()
 
     async def _packed(self, name: str, rows: Sequence[dict[str, Any]]) -> str:
@@ -110,6 +112,7 @@ class Stats:
             "budgets": [budget._asdict() for budget in source.server.budgets()],
             "counts": {**machine.counts(), "clients": len(source.server.connections)},
             "unseeded": {"count": self._unseeded.count, "names": self._unseeded.names},
+            "copies": _copies(machine),
             "hosts": None if counts is None else asdict(counts),
             "events": [asdict(event) for event in source.events.kept],
             "changes": _changes(machine),
@@ -150,13 +153,14 @@ def _json(value: dict[str, Any]) -> str:
     return json.dumps(value, separators=(",", ":"))
 
 
-def _judged(head: dict[str, Any]) -> dict[str, Any]:
+def _judged(head: dict[str, Any], placements: Sequence[dict[str, Any]]) -> dict[str, Any]:
     """What it means, for people."""
-    found = list(warnings.find(head))
+    lacking, short = warnings.missing_copies(head["copies"], placements)
+    found = [*short, *warnings.find(head)]
     voters = [member for member in head["members"] if member["role"] != "learner"]
     silent = [member["node"] for member in voters if not member["linked"]]
     severities = [one.severity for one in found]
-    verdict = judge([one["node"] for one in voters], silent, head["leader"], severities)
+    verdict = judge([one["node"] for one in voters], silent, head["leader"], severities, lacking)
     return {"verdict": verdict._asdict(), "warnings": [one._asdict() for one in found]}
 
 
@@ -178,6 +182,13 @@ def _role(node: str, leader: str | None, report: MemberReport | None) -> str | N
     if report is None:
         return None
     return "follower" if report.role == "leader" else report.role
+
+
+def _copies(machine: TrackerMachine) -> dict[str, Any]:
+    """How many versions were pushed, and the first ones that lack copies."""
+    copies = machine.placements.copies
+    page = copies.missing_page(commands.ReadMissingCopies(limit=MISSING_SHOWN), None)
+    return {"kept": copies.kept, "missing": copies.missing, "versions": page["versions"]}
 
 
 def _changes(machine: TrackerMachine) -> list[dict[str, Any]]:

@@ -17,10 +17,15 @@ class ClusterVerdict(NamedTuple):
 
 
 def judge(
-    voters: Sequence[str], silent: Sequence[str], leader: str | None, warnings: Sequence[Severity]
+    voters: Sequence[str],
+    silent: Sequence[str],
+    leader: str | None,
+    warnings: Sequence[Severity],
+    lacking: int = 0,
 ) -> ClusterVerdict:
     """``voters``: ids of the members that vote. ``silent``: those of them that do not answer.
-    ``warnings``: the severity of each warning that is shown beside the sentence."""
+    ``warnings``: the severity of each warning that is shown beside the sentence. ``lacking``:
+    versions with fewer copies than are wanted."""
     if leader is None:
         return ClusterVerdict(
             Severity.PROBLEM,
@@ -41,6 +46,8 @@ def judge(
     if warnings:
         severity = Severity.PROBLEM if Severity.PROBLEM in warnings else Severity.WARNING
         text = "1 warning" if len(warnings) == 1 else f"{len(warnings)} warnings"
+        if lacking and severity is Severity.WARNING:
+            text = "1 version lacks copies" if lacking == 1 else f"{lacking} versions lack copies"
         return ClusterVerdict(severity, text, advice)
     several = f"All {len(voters)} trackers are healthy"
     healthy = several if len(voters) > 1 else "The tracker is healthy"

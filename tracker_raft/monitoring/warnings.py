@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
@@ -13,6 +13,7 @@ FREE_BYTES_MIN: Final = 2_000_000_000
 """A log grows by gigabytes before snapshots shorten it."""
 SYNC_MS_MAX: Final = 500
 LATE_MS_MAX: Final = 1000
+MISSING_MAX: Final = 5
 CERTIFICATE_DAYS_MIN: Final = 7
 """Trackers renew theirs long before."""
 
@@ -42,6 +43,26 @@ def find(stats: Mapping[str, Any]) -> Iterator[ClusterWarning]:
     if failures := sum(stats["failures"].values()):
         text = f"{stats['node']} met {failures} errors of its own; see its log"
         yield ClusterWarning(Severity.WARNING, stats["node"], text)
+
+
+def missing_copies(
+    copies: Mapping[str, Any], placements: Sequence[Mapping[str, Any]]
+) -> tuple[int, list[ClusterWarning]]:
+    """How many versions lack copies, and warnings for the first ones. A placement counts if it has
+    a number of copies, and hosts have failed or are too few; otherwise it is on its way."""
+    short = {(one["name"], one["version"]): one for one in copies["versions"]}
+    unlisted = copies["missing"] - len(short)
+    for one in placements:
+        if one["version"] and one["has"] < one["copies"] and (one["failed"] or one["unassigned"]):
+            key = one["name"].partition("@")[0], one["version"]
+            short.setdefault(key, {"wanted": one["copies"], "held": one["has"]})
+    found = [
+        ClusterWarning(
+            Severity.WARNING, "", f"{name}@v{version} has {one['held']} of {one['wanted']} copies"
+        )
+        for (name, version), one in short.items()
+    ]
+    return len(short) + unlisted, found[:MISSING_MAX]
 
 
 def _of(member: Mapping[str, Any]) -> Iterator[ClusterWarning]:

@@ -43,3 +43,8 @@ def test_the_sentence(
     found = judge(voters, silent, leader, warnings)
     assert found.severity == severity
     assert f"{found.text}. {found.advice}".startswith(says)
+
+
+def test_missing_copies_are_the_headline_unless_something_is_worse() -> None:
+    assert judge(THREE, [], "n1", [Severity.WARNING], 2).text == "2 versions lack copies"
+    assert judge(THREE, [], "n1", [Severity.WARNING, Severity.PROBLEM], 1).text == "2 warnings"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tracker_raft.monitoring.warnings import find
+from tracker_raft.monitoring.warnings import find, missing_copies
 
 DAY_MS = 86_400_000
 MEMBER = {
@@ -75,3 +75,14 @@ def test_of_a_tracker(member: dict[str, Any], warns: str) -> None:
 def test_of_the_cluster(changed: dict[str, Any], warns: str | None) -> None:
     """Broken: the certificate of a tracker runs out unseen."""
     assert found(**changed) == ([warns] if warns else [])
+
+
+def test_missing_copies_are_named_and_counted() -> None:
+    """Broken: the headline is green while a release hangs on one disk, or yellow in any rollout."""
+    pushed = {"missing": 7, "versions": [{"name": "a", "version": 3, "wanted": 2, "held": 1}]}
+    moving = {"name": "b@stable", "version": 2, "copies": 3, "has": 1, "failed": 0, "unassigned": 0}
+    stuck, same = {**moving, "unassigned": 2}, {**moving, "name": "a", "version": 3, "failed": 1}
+    assert missing_copies({"missing": 0, "versions": []}, [moving]) == (0, [])
+    count, warnings = missing_copies(pushed, [moving, stuck, same])
+    assert count == 8
+    assert [one.text for one in warnings] == ["a@v3 has 1 of 2 copies", "b@v2 has 1 of 3 copies"]
