@@ -22,7 +22,7 @@ The packages, in the order to read them. The docstring of each one lists its mod
 * :mod:`peer.fetcher`: takes one request from its name to its destination.
 * :mod:`peer.node`: the composition root, :class:`Peer`. :mod:`peer.api` and :mod:`peer.following`
   have the functions :func:`share`, :func:`fetch`, :func:`open`, :func:`path`, :func:`list_files`
-  and :func:`follow`.
+  and :func:`follow`; :mod:`peer.pushing` has :func:`push`.
 * :mod:`peer.cli`: the commands.
 """
 
@@ -51,6 +51,9 @@ if TYPE_CHECKING:
     from peer.node import Peer as Peer
     from peer.progress import Fetched as Fetched
     from peer.progress import Progress as Progress
+    from peer.pushing import NotPushed as NotPushed
+    from peer.pushing import Pushed as Pushed
+    from peer.pushing import push as push
     from peer.storage.partial import BeingFetched as BeingFetched
     from tracker_raft.settings import Settings as Settings
 
@@ -66,6 +69,7 @@ else:
             "limits": "PeerLimits",
             "node": "Peer Settings",
             "progress": "Fetched Progress",
+            "pushing": "NotPushed Pushed push",
             "storage.partial": "BeingFetched",
         },
         renamed={"Link": "Symlink"},

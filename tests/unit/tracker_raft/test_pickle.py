@@ -98,6 +98,7 @@ VALUES: dict[str, Any] = {
     "Fetched": peer.Fetched(Path("x"), ContentId(ID), 5, 0.1, 1, ("p lied",), (("q", 5),)),
     "FileEntry": MANIFEST.files[0],
     "FileRecord": FILE,
+    "Pushed": peer.Pushed(FILE, (), (), False, "stable", 1),
     "RetentionPolicy": tracker_raft.RetentionPolicy(3, 1.0, 2.0),
     "Symlink": MANIFEST.links[0],
     "Manifest": MANIFEST,

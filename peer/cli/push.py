@@ -1,0 +1,187 @@
+"""The command ``push``: publish a release, and leave once agents hold it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+import click
+
+from peer.cli.checks import check_path_names_it, check_shared_name, checked
+from peer.cli.display import JSON_INTERVAL_S, Update, progress
+from peer.cli.options import make_peer, peer_options
+from peer.pushing import COPIES, COPIES_MAX, Push, Pushed, PushRequest, described
+from peer.storage.scan import share_name
+from tracker_raft.cli.access import Duration
+from tracker_raft.cli.common import emit_json, given_path, json_option
+from tracker_raft.cli.placements import on_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.client import RolloutHost
+from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.errors import BadRequest
+from tracker_raft.output.printing import echo
+from tracker_raft.output.units import size
+from tracker_raft.protocol.commands import check_tag
+from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.system.stopping import stopped_by_signals
+
+
+@click.command(
+    short_help="Publish a file or a directory, and leave it with agents.",
+    help="""\
+    Publish PATH as the newest version of NAME, and end once agents hold it verified and synced.
+    Only then --tag moves. The trackers replace lost copies for as long as the version exists, so
+    this machine may go away.
+
+    By default two other hosts keep it, or as many as there are, or else the agent of this machine.
+    An interrupted push can be repeated: it continues, and makes no second version.
+
+    \b
+    Examples:
+      p2p-cluster push model.bin --name models/a
+      p2p-cluster push ./weights --name models/a --tag stable --copies 3 --on disk=big
+      p2p-cluster push old.bin --name models/a@v1
+    """,
+)
+@click.argument("path", type=given_path)
+@click.option(
+    "--name",
+    metavar="NAME",
+    callback=checked(check_shared_name),
+    help="Name to publish. Default: the last part of PATH. NAME@vN restores the copies of that "
+    "version, if PATH still holds it.",
+)
+@click.option(
+    "--tag", metavar="TAG", callback=checked(check_tag), help="Move this tag once the copies exist."
+)
+@click.option(
+    "--copies",
+    type=click.IntRange(1, COPIES_MAX),
+    metavar="K",
+    help="Exactly K agents keep it; fail if there are fewer.",
+)
+@on_option("Only hosts with all these labels. Repeatable. Default: any host.")
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=Duration(),
+    metavar="TIME",
+    help="Fail after 90s, 15m, 2h or 7d. Default: only when the hosts fail.",
+)
+@click.option("--follow-links", is_flag=True, help="Push the targets of links, not the links.")
+@click.option("--rehash", is_flag=True, help="Hash every file again, whatever the cache says.")
+@peer_options
+@trackers_option
+@json_option
+def push(
+    path: Path,
+    name: str | None,
+    tag: str | None,
+    copies: int | None,
+    on: str,
+    timeout_s: float | None,
+    follow_links: bool,
+    rehash: bool,
+    trackers: str | None,
+    as_json: bool,
+    **settings: Any,
+) -> None:
+    check_path_names_it(path, name)
+    try:
+        name = name or share_name(path)
+        request = PushRequest(path, name, tag, copies, on or None, follow_links, rehash)
+    except BadRequest as error:
+        raise click.UsageError(str(error)) from None
+    agent = cluster_meant(trackers).agent
+    with stopped_by_signals(), make_peer(trackers, **settings) as peer:
+        try:
+            with ExitStack() as ends:
+                display = _Display(ends, path, as_json)
+                pushed = Push(peer, request, agent, timeout_s).run(display.hashed, display.copies)
+        except KeyboardInterrupt:
+            echo("interrupted; repeat the push to continue", err=True)
+            raise
+    if pushed.failed:
+        echo(f"warning: other hosts took the place of {described(pushed.failed)}", err=True)
+    if pushed.warning:
+        echo(f"warning: {pushed.warning}", err=True)
+    if as_json:
+        emit_json(_as_json(pushed))
+    else:
+        for line in lines(pushed):
+            echo(line)
+    if copies is None and (few := too_few_hosts(pushed)):
+        echo(f"warning: {few}", err=True)
+
+
+class _Display:
+    """Shows the hashing, then the copies. ``ends`` removes the bar."""
+
+    def __init__(self, ends: ExitStack, path: Path, as_json: bool) -> None:
+        self._ends = ends
+        self._as_json = as_json
+        self._hashing = ends.enter_context(progress(f"hashing {path}", quiet=as_json))
+        self._copying: Update | None = None
+        self._shown_s = time.monotonic()
+
+    def hashed(self, done: int, total: int) -> None:
+        self._hashing(done, total, "" if done < total else "publishing")
+
+    def copies(self, found: VersionCopies) -> None:
+        if self._copying is None:
+            self._ends.close()
+            bar = progress(f"pushing {found.file.versioned}", quiet=self._as_json)
+            self._copying = self._ends.enter_context(bar)
+        going = [one for one in found.hosts if one.state is not RolloutState.FAILED]
+        total = found.file.size * found.wanted
+        done = min(found.file.size * sum(one.percent for one in going) // 100, total)
+        lacking = [one for one in found.hosts if one.state is not RolloutState.HAS]
+        note = f"{found.held} of {found.wanted} copies"
+        self._copying(done, total, f"{note} ({described(lacking[:3])})" if lacking else note)
+        if self._as_json and time.monotonic() - self._shown_s >= JSON_INTERVAL_S:
+            self._shown_s = time.monotonic()
+            counts = {"held": found.held, "wanted": found.wanted}
+            hosts = [*map(asdict, found.hosts)]
+            moment = {"bytes_done": done, "bytes_total": total, **counts, "hosts": hosts}
+            emit_json({"event": "progress", **moment})
+
+
+def _as_json(pushed: Pushed) -> dict[str, Any]:
+    return {
+        "event": "pushed",
+        **pushed.record.to_wire(),
+        "copies": len(pushed.holders),
+        "holders": [*map(asdict, pushed.holders)],
+        "failed": [*map(asdict, pushed.failed)],
+        "local": pushed.is_local,
+        "tag": pushed.tag,
+        "before": pushed.before,
+    }
+
+
+def lines(pushed: Pushed) -> Iterator[str]:
+    record, count = pushed.record, len(pushed.holders)
+    copies = "1 copy" if count == 1 else f"{count} copies"
+    where = "with the agent of this machine" if pushed.is_local else f"on {_hosts(pushed.holders)}"
+    yield f"{record.versioned}, {size(record.size)}: {copies} {where}, verified and synced"
+    if pushed.tag is not None:
+        before = f", before v{pushed.before}" if pushed.before not in (0, record.version) else ""
+        yield f"{record.name}@{pushed.tag} is v{record.version}{before}"
+
+
+def too_few_hosts(pushed: Pushed) -> str:
+    """What the default number of copies came to, if that is less than usual."""
+    if len(pushed.holders) >= COPIES:
+        return ""
+    there = "no other host" if pushed.is_local else "only one other host"
+    return f"{there} can keep a copy; agents that start later get one, up to {COPIES}"
+
+
+def _hosts(hosts: tuple[RolloutHost, ...]) -> str:
+    """Several agents of one host are told apart by their peer ids, which begin with its name."""
+    names = [one.host for one in hosts]
+    return ", ".join(sorted(one.peer if names.count(one.host) > 1 else one.host for one in hosts))
