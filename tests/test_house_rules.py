@@ -258,6 +258,7 @@ def test_pure_modules_use_no_clock_socket_task_or_file() -> None:
 
 WALL_CLOCK = {
     "peer/cli/store.py": "how long ago, for people",
+    "peer/local/bindings.py": "the age of a binding, also after a reboot",
     "peer/cli/display.py": "how long ago, for people",
     "peer/content_store/upkeep.py": "the age of verifications, also after a restart",
     "peer/storage/hash_cache.py": "stamps of files are compared with it",
