@@ -20,6 +20,8 @@ FRAME_BYTES_MAX = 64 * KIB
 RUN_PIECES_MAX = 64
 RUN_BYTES_MAX = 16 * MIB
 """Of one request."""
+DELTA_BYTES_MAX = 4 * MIB
+"""Of the pieces of one request for outlines or deltas: the largest piece."""
 HELLO_TIMEOUT_S = 5.0
 """From accepting a connection to its hello."""
 

@@ -310,6 +310,7 @@ class Peer:
         link: bool = False,
         verify: bool = False,
         local: LocalPieces | None = None,
+        previous: scan.Scanned | None = None,
         on_start: Callable[[Download], None] | None = None,
         on_manifest: Callable[[Manifest], object] | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
@@ -329,8 +330,9 @@ class Peer:
         peer. ``deadline_s``: fail after this time. ``cancel``: once it is set, raise
         :class:`Cancelled`. ``link``: make hard links to the store of this machine's agent.
         ``verify``: hash the linked files first; everything else is always hashed.
-        ``local``: what need not be fetched. ``on_start`` gets the download, and ``on_manifest`` the
-        manifest, before anything is written.
+        ``local``: what need not be fetched. ``previous``: the base of deltas, in place of what
+        ``update`` replaces. ``on_start`` gets the download, and ``on_manifest`` the manifest,
+        before anything is written.
 
         If no tracker answers, a name means the version that this host verified last, provided that
         its store has it; a warning is logged. ``fresh``: fail instead. ``offline``: ask no tracker;
@@ -347,7 +349,14 @@ class Peer:
         request = FetchRequest(
             asked_text(name_or_id),
             DownloadOptions(
-                include, update, durable, sequential, until_s, on_manifest=on_manifest, local=local
+                include,
+                update,
+                durable,
+                sequential,
+                until_s,
+                on_manifest=on_manifest,
+                local=local,
+                previous=previous,
             ),
             dest,
             signed_by,

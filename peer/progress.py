@@ -49,7 +49,8 @@ class Fetched:
     bytes_by_peer: tuple[tuple[str, int], ...] = ()
     """Peers that sent pieces, with the bytes of each. Duplicate pieces count twice."""
     bytes_resumed: int = 0
-    """Bytes that were already on disk, from an earlier fetch or the replaced content."""
+    """Bytes that were already on disk, from an earlier fetch or the replaced content. Includes
+    :attr:`bytes_saved`."""
     holes: int = 0
     """Bytes of pieces that are all zeros. They are created locally and not fetched."""
     bytes_read: int = 0
@@ -62,6 +63,8 @@ class Fetched:
     verified_s: float | None = None
     """For links, which read nothing: when the store last verified their bytes, in Unix time. None:
     this fetch hashed them."""
+    bytes_saved: int = 0
+    """Bytes of changed pieces that did not travel, thanks to deltas (:mod:`peer.delta`)."""
 
     taken = deprecated.attribute("taken", "bytes_by_peer")
     kept = deprecated.attribute("kept", "bytes_resumed")

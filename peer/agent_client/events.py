@@ -27,6 +27,8 @@ def of_fetched(fetched: Fetched) -> dict[str, Any]:
     value["taken"] = dict(value.pop("bytes_by_peer"))  # the keys that scripts read
     value["kept"] = value.pop("bytes_resumed")
     value.update(seconds=round(fetched.seconds, 3))
+    if saved := value.pop("bytes_saved"):
+        value["saved"] = saved
     if not fetched.bytes_read:  # as for nearly all
         del value["bytes_read"]
     if fetched.verified_s is None:  # as for all but links

@@ -13,13 +13,15 @@ import re
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 from peer.announce.file_monitor import FileMonitor
 from peer.announce.invited import InvitationListener
 from peer.announce.lease import PeerLease
 from peer.announce.tracker_location import LOOPBACK, TrackerLocation
-from peer.announce.trackers import InvitationRelay, ServiceTrackers
+from peer.announce.trackers import InvitationRelay, ServiceTrackers, may_read
 from peer.at_exit import close_at_exit
+from peer.delta.host_store import HostStore
 from peer.limits import PeerLimits
 from peer.protocol.tls import PeerTls
 from peer.storage.open_files import OpenFiles
@@ -91,6 +93,7 @@ class SharingService:
         self._peer = peer
         self._advertise = advertise
         self._zone = settings.zone
+        self._host_store = HostStore(settings.agent, partial(may_read, trackers))
         self._tls = tls
         self._limits = limits
         self._lease_s = lease_s
@@ -144,6 +147,7 @@ class SharingService:
                     limits=self._limits,
                     tls=self._tls,
                     zone=self._zone,
+                    other_bases=self._host_store,
                 )
             except LocalError as error:
                 if getattr(error.__cause__, "errno", 0) != errno.EADDRINUSE or last == first.port:

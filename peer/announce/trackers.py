@@ -16,6 +16,7 @@ from tracker_raft.errors import NotFound
 from tracker_raft.identity.tickets import Tickets
 from tracker_raft.protocol.commands import FileRecord, NewFile, PeerRecord
 
+MAY_READ_S = 2.0
 SKIP_MAX = 2**31
 """Far beyond any swarm: the trackers wrap around after the last peer."""
 
@@ -111,14 +112,24 @@ class InvitationRelay(Protocol):
     def invitations(self, peer: str) -> InvitationFeed: ...
 
 
-class ServiceTrackers(PeerLeases, PeerLookup, Protocol):
+class ServiceTrackers(FileRegistry, PeerLeases, PeerLookup, Protocol):
     """The calls that a serving peer needs."""
 
 
-class Trackers(FileRegistry, PeerLeases, PeerLookup, Protocol):
+class Trackers(ServiceTrackers, Protocol):
     """All of them."""
 
     def close(self) -> None: ...
+
+
+def may_read(trackers: ServiceTrackers, content: bytes) -> bool:
+    """Whether ``content`` has a name that this peer may read. If so, it gets a ticket for it."""
+    try:
+        trackers.lookup(content, deadline_s=MAY_READ_S)
+    except NotFound:
+        return False
+    trackers.peers(content, limit=1, deadline_s=MAY_READ_S)
+    return True
 
 
 class PeerFinder:

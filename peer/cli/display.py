@@ -136,6 +136,8 @@ def print_fetched(fetched: Fetched, peer: str, as_json: bool) -> None:
         )
         return
     local = f", {size(fetched.bytes_resumed)} of it was here" if fetched.bytes_resumed else ""
+    if fetched.bytes_saved:
+        local += f" (deltas saved {size(fetched.bytes_saved)})"
     local += f", {size(fetched.holes)} of it holes" if fetched.holes else ""
     local += ", by the agent" if fetched.by_agent else ""
     rate = size((fetched.bytes - fetched.bytes_resumed - fetched.holes) / fetched.seconds)

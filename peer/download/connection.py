@@ -16,10 +16,14 @@ import itertools
 import select
 import time
 from collections import deque
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from peer.content.pieces import Run, Span, batches
 from peer.content.ranges import Ranges
+from peer.delta.exchange import RunDelta
+from peer.delta.receiving import DeltaReceiver
 from peer.download.task import Task
 from peer.limits import PEER_PROTOCOL_VERSION, PeerLimits
 from peer.protocol import messages
@@ -27,6 +31,7 @@ from peer.protocol.connection import AddressCheck, Lost, PeerConnection, allow_a
 from peer.protocol.messages import (
     Cancel,
     GetManifest,
+    GetOutline,
     GetPieces,
     Greeting,
     Have,
@@ -69,6 +74,10 @@ class _Pending:
     number: int
     run: Run
     cancelled: bool = False
+    is_outline: bool = False
+    """The outline of the run was requested; the request for what is lacking comes next."""
+    delta: RunDelta | None = None
+    """What was requested instead of whole pieces."""
 
 
 class DownloadConnection:
@@ -98,8 +107,10 @@ class DownloadConnection:
         self._announced_pieces = 0
         self._announced_runs = 0
         self._early_bitmap = b""
-        self._ticket = b""
-        """The one that the peer was shown."""
+        self._tickets: dict[bytes, bytes] = {}
+        """Those that the peer was shown, by content."""
+        self._deltas: DeltaReceiver | None = None
+        """Once the manifest has arrived, if there is a base and the peer makes deltas."""
         self.places: set[str] = set()
         """The addresses dialled for it."""
         self._waker: syscalls.Waker | None = None
@@ -196,6 +207,8 @@ class DownloadConnection:
             while not self._task.stopped:
                 if self._early_bitmap and self._task.store is not None:
                     self._take_early_bitmap(self._task.store)
+                if self._is_base_new:
+                    self._begin_deltas()
                 decision = self._ask_ahead(0 if self._retired else depth)
                 if self._pending:
                     self._receive_run()
@@ -265,6 +278,8 @@ class DownloadConnection:
             queue = swarm.in_crowd and self._takes_turns
             if len(self._pending) > 1 and "cancel" in self._features:
                 cancelled = self._cancel_unneeded()
+            if self._is_base_new:
+                return None  # the manifest has arrived a moment ago
             while len(self._pending) < depth:
                 decision = swarm.next(self.peer, now_s)
                 if not isinstance(decision, RequestRun):
@@ -276,22 +291,33 @@ class DownloadConnection:
                 # Under the same lock as the decision, so no event is missed.
                 self._waker = self._waker or syscalls.Waker()
                 self._task.waiting.add(self)
-        frames = [self._new_ticket()]
-        frames += [
-            messages.encode_request(
-                one.number, GetPieces(self._task.content, one.run.first, one.run.count, queue)
-            )
-            for one in asked
-        ]
-        if self._has_turn and not asked:
+        frames = [self._new_ticket(self._task.content)]
+        for one in asked:
+            one.is_outline = self._deltas is not None and self._deltas.suits(self.peer, one.run)
+            frames.append(self._request(one, queue))
+        if self._has_turn and not any(one.is_outline for one in self._pending):
             frames.append(messages.encode_request(0, Pass()))
-        self._has_turn = False
+            self._has_turn = False
         if cancelled:
             frames.append(messages.encode_request(0, Cancel(tuple(cancelled))))
         if data := b"".join(frames):
             self.asked = self.asked or bool(asked)
             self._send(data)
         return decision
+
+    def _request(self, pending: _Pending, queue: bool) -> bytes:
+        """The frames that ask for it. All but an outline use up a turn."""
+        content, run, delta = self._task.content, pending.run, pending.delta
+        if pending.is_outline:
+            return messages.encode_request(
+                pending.number, GetOutline(content, run.first, run.count)
+            )
+        self._has_turn = False
+        if delta is None:
+            plain = GetPieces(content, run.first, run.count, queue)
+            return messages.encode_request(pending.number, plain)
+        ticket = self._new_ticket(delta.base) if delta.base else b""
+        return ticket + messages.encode_request(pending.number, delta.request(content, queue))
 
     def _cancel_unneeded(self) -> list[int]:
         """Mark the requests that other peers have served; the oldest one is already in transit."""
@@ -343,10 +369,13 @@ class DownloadConnection:
         pending, store = self._pending[0], self._task.store
         if store is None:
             raise AssertionError("a run was asked for before the content was described")
-        run = pending.run
+        run, goes_on = pending.run, False
         try:
             result = messages.parse_reply(pending.number, self._frame())
             spans = list(store.manifest.pieces.spans(run.first, run.count))
+            if pending.is_outline:
+                goes_on = self._take_outline(pending, spans, result)
+                return
             expected = sum(span.length for span in spans)
             announced = result.get("bytes")
             if result.get("queued") is True:
@@ -354,6 +383,9 @@ class DownloadConnection:
                 self._wait_for_turn(run)
                 return
             if pending.cancelled and type(announced) is int and announced == 0:
+                return
+            if pending.delta is not None:
+                self._receive_deltas(run, pending.delta, pending.delta.sizes(result))
                 return
             if type(announced) is not int or announced != expected:
                 raise BadRequest(f"announced {announced!a:.40} bytes for run {run} of {expected}")
@@ -366,7 +398,8 @@ class DownloadConnection:
                 self._task.swarm.busy(self.peer, until_s)
         finally:
             self._pending.popleft()
-            self._end_run(run)
+            if not goes_on:
+                self._end_run(run)
 
     def _wait_for_turn(self, run: Run) -> None:
         """The peer sends to others now: until it is our turn, others may have what it was asked
@@ -433,20 +466,99 @@ class DownloadConnection:
             if self._task.swarm.free_count != free_before:
                 self._task.wake()
 
+    # -- deltas -----------------------------------------------------------------------------------
+
+    @property
+    def _is_base_new(self) -> bool:
+        return "delta" in self._features and self._deltas is not self._task.deltas
+
+    def _begin_deltas(self) -> None:
+        """Learn whether the base has anything in common with the content. No request is
+        outstanding."""
+        with self._task.changed:
+            deltas, store = self._task.deltas, self._task.store
+            has = self._task.swarm.has_of(self.peer)
+        assert deltas is not None and store is not None
+        self._deltas, content, busy = deltas, self._task.content, None
+        with suppress(Busy), deltas.probe(has) as pieces:
+            asked = dict(enumerate(pieces, self._number + 1))
+            self._number += len(asked)
+            self.asked = self.asked or bool(asked)
+            frames = [messages.encode_request(n, GetOutline(content, asked[n], 1)) for n in asked]
+            self._send(self._new_ticket(content) + b"".join(frames))
+            for number, piece in asked.items():
+                try:
+                    result = messages.parse_reply(number, self._frame())
+                except messages.Answered as error:
+                    if not isinstance(busy := error.error, Busy):
+                        raise
+                else:
+                    self._take_probe(deltas, list(store.manifest.pieces.spans(piece, 1)), result)
+            if busy is not None:
+                raise busy  # so that the probe does not count
+
+    def _take_probe(
+        self, deltas: DeltaReceiver, spans: list[Span], result: messages.Result
+    ) -> None:
+        """Keep the piece if the base has all of it."""
+        delta = RunDelta.receive(deltas, spans, result, self._receive_bytes)
+        if delta.is_all_here:
+            for piece, _ in delta.put(deltas, self.peer, [0], self._receive_bytes):
+                self.bytes_payload += delta.outline_bytes
+                self.bytes_verified += delta.outline_bytes
+                with self._task.changed:
+                    self._task.swarm.verified(piece, 1)
+                    self._task.wake()
+                self._task.gained(piece, 1)
+
+    def _take_outline(self, pending: _Pending, spans: list[Span], result: messages.Result) -> bool:
+        """Request what the base lacks of a run. False: nothing is left to request."""
+        assert self._deltas is not None
+        delta = RunDelta.receive(self._deltas, spans, result, self._receive_bytes)
+        if pending.cancelled:
+            return False
+        if delta.is_all_here:
+            self._receive_deltas(pending.run, delta, [0] * len(spans))
+            return False
+        delta = delta.against(self._deltas)
+        with self._task.changed:
+            queue = self._task.swarm.in_crowd and self._takes_turns
+        self._number += 1
+        rest = _Pending(self._number, pending.run, delta=delta if delta.is_of_use else None)
+        self._send(self._request(rest, queue))
+        self._pending.append(rest)
+        return True
+
+    def _receive_deltas(self, run: Run, delta: RunDelta, sizes: Sequence[int]) -> None:
+        """A piece that comes out wrong is free again, with those after it."""
+        assert self._deltas is not None
+        extra = delta.outline_bytes
+        for piece, size in delta.put(self._deltas, self.peer, sizes, self._receive_bytes):
+            self.bytes_payload += size + extra
+            self._report(run, piece, 1, size + extra)
+            extra = 0
+
+    def _receive_bytes(self, size: int) -> bytes:
+        self._task.down.wait(size, self._task.pause)
+        data = bytearray(size)
+        self._receive(memoryview(data))
+        return bytes(data)
+
     # -- frames -----------------------------------------------------------------------------------
 
     def _ask(self, operation: Operation) -> messages.Result:
         self._number += 1
-        self._send(self._new_ticket() + messages.encode_request(self._number, operation))
+        ticket = self._new_ticket(self._task.content)
+        self._send(ticket + messages.encode_request(self._number, operation))
         return messages.parse_reply(self._number, self._frame())
 
-    def _new_ticket(self) -> bytes:
-        """The frame that shows the ticket for the content; empty if the peer has seen it."""
-        tls, content = self._task.tls, self._task.content
+    def _new_ticket(self, content: bytes) -> bytes:
+        """The frame that shows the ticket for a content; empty if the peer has seen it."""
+        tls = self._task.tls
         ticket = b"" if tls is None else tls.tickets.of(content)
-        if not ticket or ticket == self._ticket:
+        if not ticket or ticket == self._tickets.get(content):
             return b""
-        self._ticket = ticket
+        self._tickets[content] = ticket
         return messages.encode_request(0, ShowTicket(content, ticket))
 
     def ask_for_new_ticket(self, error: Exception) -> bool:
@@ -456,7 +568,7 @@ class DownloadConnection:
         answered = error.error if isinstance(error, messages.Answered) else None
         if tls is None or not isinstance(answered, NotFound):
             return False
-        tls.tickets.refused(self._task.content, self._ticket)
+        tls.tickets.refused(self._task.content, self._tickets.get(self._task.content, b""))
         return True
 
     def _connected(self) -> PeerConnection:

@@ -30,6 +30,7 @@ from peer.content.manifest import Manifest, content_id, decode
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.counters import DownloadCounts, FetchCounters
+from peer.delta.receiving import DeltaReceiver
 from peer.download.connections import DownloadConnections
 from peer.download.former_arguments import takes_former_arguments
 from peer.download.interfaces import PieceSource, TrackerView
@@ -42,8 +43,9 @@ from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress, RateMeter
 from peer.protocol import messages
 from peer.protocol.tls import PeerTls
-from peer.storage.destination import FreeBytes, check_destination, free_bytes
+from peer.storage.destination import FreeBytes, check_destination, exists, free_bytes
 from peer.storage.resume import LocalPieces
+from peer.storage.scan import Scanned
 from peer.storage.store import Store
 from peer.swarm.brain import Swarm
 from peer.swarm.peer_selection import (
@@ -105,6 +107,8 @@ class DownloadOptions:
     """What need not be fetched."""
     free: FreeBytes | None = None
     """Replaces what the file system reports as free."""
+    previous: Scanned | None = None
+    """An old version, as the base of deltas. With ``update``, the default is the destination."""
 
 
 DEFAULTS = DownloadOptions()
@@ -116,6 +120,7 @@ class Download:
     ended = False
     """Whether :meth:`run` has returned, or raised :attr:`error`."""
     error: BaseException | None = None
+    deltas: DeltaReceiver | None = None
     _failure: P2PError | None = None
     _manifest: Manifest | None = None
 
@@ -150,7 +155,7 @@ class Download:
         self.swarm = Swarm(chance, sequential=options.sequential, former=limits.former)
         self.down, self.waiting = Throttle(limits.down_bytes_s), set[IdleConnection]()
         self._destination, self._options, self._limits = destination, options, limits
-        self._manifest_bytes = trackers.manifest_bytes
+        self._manifest_bytes, self._may_read = trackers.manifest_bytes, trackers.may_read
         self._service = service or PartialService(content)
         self._neighbours, self._progress, self._source = neighbours, progress, source
         far_min = limits.former.get("far_peers_min", FAR_PEERS_MIN)
@@ -211,6 +216,8 @@ class Download:
                     self.stopped = True
                     self.wake()
                 self._connections.stop()
+                if self.deltas is not None:
+                    self.deltas.close()
             store = self.store
             if store is None:
                 raise AssertionError("a download is done before it is described")
@@ -227,6 +234,7 @@ class Download:
             if self.store is not None:
                 self.store.close()
             self._search.join(TICK_S)
+        saved = 0 if self.deltas is None else self.deltas.bytes_saved
         return Fetched(
             path=self._destination,
             content=ContentId(self.content),
@@ -235,7 +243,8 @@ class Download:
             peers=len(self._peers.bytes_by_peer),
             banned=tuple(f"{peer} {reason}" for peer, reason in self.swarm.banned.items()),
             bytes_by_peer=self._peers.bytes_by_peer,
-            bytes_resumed=store.bytes_at_start,
+            bytes_resumed=store.bytes_at_start + saved,
+            bytes_saved=saved,
             holes=store.zeros.made_bytes,
         )
 
@@ -357,9 +366,9 @@ class Download:
         finally:
             if store is None:
                 self._checking = False
-        here = store.verified
+        here, deltas = store.verified, self._deltas_for(store)
         with self.changed:  # both at once: another peer may be sending the manifest now
-            self.store, self._checking = store, False
+            self.store, self.deltas, self._checking = store, deltas, False
             self.swarm.described(manifest.pieces, store.wanted)
             for start, end in () if self._source is None else self._source.unknown():
                 self.swarm.withhold(start, end)
@@ -367,6 +376,14 @@ class Download:
                 self.swarm.verified(start, end - start)
             self.wake()
         self._service.add(store, here, self._knows)
+
+    def _deltas_for(self, store: Store) -> DeltaReceiver | None:
+        previous = self._options.previous
+        replaces = self._options.update and exists(self._destination)
+        if self._source is not None or (previous is None and not replaces):
+            return None
+        sender = self._service.deltas
+        return DeltaReceiver(store, previous, self._may_read, sender, lambda: self.stopped)
 
     def learned(self, first: int, count: int) -> None:
         """The hashes of these pieces are known now: peers may be asked for them. Any thread."""
@@ -463,6 +480,8 @@ class Download:
         """Whether this machine is hashing or reserving space, or reads elsewhere, so silence is no
         fault of the peers."""
         if self._source is not None and self._source.works:
+            return True
+        if self.deltas is not None and self.deltas.works:
             return True
         return self._checking or (self.store is not None and self.store.reserving)
 

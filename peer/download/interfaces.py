@@ -8,6 +8,7 @@ from typing import Protocol
 
 from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
+from peer.delta.sending import DeltaSender
 from peer.protocol.channel import Channel
 from peer.storage.shared_files import Content
 from peer.storage.store import Store
@@ -27,6 +28,9 @@ class TrackerView:
     """Size of the manifest; None: not known."""
     are_local: Callable[[], bool] = lambda: True
     """Whether they are on this machine (:mod:`peer.swarm.reach`). May take a while."""
+    may_read: Callable[[bytes], bool] = lambda content: False
+    """Whether another content has a name that this peer may read; if so, it has a ticket for it.
+    May raise :class:`~tracker_raft.errors.P2PError`."""
 
 
 class PieceSource(Protocol):
@@ -55,6 +59,8 @@ class PieceSource(Protocol):
 class PieceServer(Protocol):
     """Serves the pieces of a download. :class:`~peer.upload.seeder.Seeder` implements it."""
 
+    @property
+    def deltas(self) -> DeltaSender: ...
     def expect(self, content: bytes, on_peer: Callable[[PeerRecord, bool], object]) -> None: ...
     def add(
         self, content: Content, here: Ranges | None, knows: Callable[[str], Ranges] | None = None

@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Callable, Sequence
 
 from peer.content.ranges import Ranges
+from peer.delta.sending import DeltaSender
 from peer.download.interfaces import Announcer, PieceServer
 from peer.download.inviting import Inviter
 from peer.protocol.channel import Channel
@@ -45,6 +46,11 @@ class PartialService:
     def can_be_reached(self) -> bool:
         """Whether peers on other machines can connect to this one."""
         return self._lease is not None
+
+    @property
+    def deltas(self) -> DeltaSender | None:
+        """Passes on the deltas of the download."""
+        return None if self._seeder is None else self._seeder.deltas
 
     def begin(
         self,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from typing import Protocol
 
+from peer.delta.receiving import DeltaReceiver
 from peer.protocol.tls import PeerTls
 from peer.storage.store import Store
 from peer.swarm.brain import Swarm
@@ -55,6 +56,10 @@ class Task(Protocol):
     @property
     def store(self) -> Store | None:
         """Set before the swarm gets the manifest."""
+
+    @property
+    def deltas(self) -> DeltaReceiver | None:
+        """Set with ``store``, if there is an old version."""
 
     def wake(self) -> None:
         """Wake the supervisor and all idle connections. Under ``changed``."""

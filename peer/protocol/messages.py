@@ -24,6 +24,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from peer.content.pieces import HASH_BYTES, Run
 from peer.content.ranges import Ranges
+from peer.delta.parts import PART_BYTES
 from peer.limits import FRAME_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_PIECES_MAX, ManifestLimits
 from tracker_raft import wire
 from tracker_raft.config import Address
@@ -50,6 +51,8 @@ from tracker_raft.protocol.commands import (
 
 CANCELS_MAX = 1024
 FEATURES_MAX = 64
+PARTS_MAX = 2048
+"""In one request for deltas: half a frame."""
 EXCHANGED_MAX = 32
 """Peers named in one reply."""
 ADDRESS_BYTES_MAX = 300
@@ -150,6 +153,43 @@ class GetPieces(Operation):
 
 
 @dataclass(frozen=True, slots=True)
+class GetOutline(Operation):
+    """Requests the outlines of consecutive pieces (:mod:`peer.delta.outline`). Reply: ``{"bytes":
+    n}``, then the outlines without separators. It neither waits for a turn nor ends one."""
+
+    op: ClassVar[str] = "outline"
+    content: bytes
+    first: int
+    count: int
+
+    def __post_init__(self) -> None:
+        check_content("content", self.content)
+        check_int("first", self.first, 0, INTEGER_MAX)
+        check_int("count", self.count, 1, RUN_PIECES_MAX)
+
+
+@dataclass(frozen=True, slots=True)
+class GetDelta(GetPieces):
+    """Requests only ``parts`` of each piece (:mod:`peer.delta.parts`); otherwise as
+    :class:`GetPieces`. Reply: ``{"bytes": n, "sizes": [...]}``, then a payload for each piece: its
+    parts, or a shorter patch against the content ``base``."""
+
+    op: ClassVar[str] = "delta"
+    parts: tuple[bytes, ...] = ()
+    base: bytes = b""
+
+    def __post_init__(self) -> None:
+        GetPieces.__post_init__(self)
+        if self.base != b"":
+            check_content("base", self.base)
+        is_list = isinstance(self.parts, list | tuple) and len(self.parts) == self.count
+        if not is_list or any(type(one) is not bytes for one in self.parts):
+            raise BadRequest(f"parts is {self.parts!a:.40}, expected bytes for {self.count} pieces")
+        if sum(map(len, self.parts)) > PARTS_MAX * PART_BYTES:
+            raise BadRequest(f"over {PARTS_MAX} parts in one request")
+
+
+@dataclass(frozen=True, slots=True)
 class Pass(Operation):
     """There is nothing to request in this turn. It has no reply."""
 
@@ -210,7 +250,11 @@ class Invited(Operation):
 
 
 BY_OPERATION: dict[str, type[Operation]] = {
-    cls.op: cls for cls in (Hello, GetManifest, Have, GetPieces, Pass, Cancel, ShowTicket, Invited)
+    cls.op: cls
+    for cls in (
+        *(Hello, GetManifest, Have, GetPieces, GetOutline, GetDelta),
+        *(Pass, Cancel, ShowTicket, Invited),
+    )
 }
 
 

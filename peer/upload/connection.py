@@ -19,7 +19,10 @@ from collections.abc import Mapping, Sequence
 
 from peer.boundary import BOUNDARY
 from peer.content.pieces import Run, Span
+from peer.delta.base import Base
+from peer.delta.parts import decode_parts
 from peer.limits import (
+    DELTA_BYTES_MAX,
     FRAME_BYTES_MAX,
     HELLO_TIMEOUT_S,
     PEER_PROTOCOL_VERSION,
@@ -29,7 +32,9 @@ from peer.protocol import messages
 from peer.protocol.channel import Channel
 from peer.protocol.messages import (
     Cancel,
+    GetDelta,
     GetManifest,
+    GetOutline,
     GetPieces,
     Have,
     Hello,
@@ -75,7 +80,7 @@ PAYLOAD_TURN_BYTES = 64 * 1024
 CLEAR_REFUSAL = "this peer serves only peers with a certificate of its cluster"
 SENT_LAST = 8
 """The most requests that a peer sends ahead: it received nothing after a run that it refused."""
-FEATURES = ("news", "cancel", "turns")
+FEATURES = ("news", "cancel", "turns", "delta")
 """Sent in the hello: what this version supports beyond the first one."""
 
 _log = logging.getLogger(__name__)
@@ -103,6 +108,8 @@ class UploadConnection:
         self._unsent = b""
         """The rest of an announcement. Guarded by ``_sending``."""
         self._following: set[bytes] = set()
+        self._base: tuple[bytes, Base] | None = None
+        """The one that was found last, by its content id."""
         self._access: Access | None = None
         """What the peer may get; None: everything, without identity."""
         self.peer = ""
@@ -304,7 +311,7 @@ class UploadConnection:
         is_cancelled = number in self._cancelled
         self._cancelled.discard(number)  # whatever it is, and however it is answered
         try:
-            if isinstance(operation, GetPieces | GetManifest | Have):
+            if isinstance(operation, GetPieces | GetOutline | GetManifest | Have):
                 self._require_access(operation.content)
             if not isinstance(operation, GetPieces):
                 self._answer_question(number, operation)
@@ -338,6 +345,8 @@ class UploadConnection:
             self._reply(number, {"bytes": len(encoded)}, encoded)
         elif isinstance(operation, Have):
             self._answer_have(number, operation)
+        elif isinstance(operation, GetOutline):
+            self._answer_outline(number, operation)
         elif isinstance(operation, Invited):
             self._hand_over(number, operation)
         elif isinstance(operation, Pass):
@@ -426,7 +435,7 @@ class UploadConnection:
         if total > bytes_max and request.count > 1:
             raise LimitReached(f"run of {total} bytes, limit {bytes_max}")
         header = messages.encode_ok(number, {"bytes": total})
-        if not self._gathers(content, spans, len(header) + total):
+        if not self._gathers(content, spans, len(header) + total) or isinstance(request, GetDelta):
             for file in dict.fromkeys(span.file for span in spans):
                 content.check(file)
         try:
@@ -444,8 +453,40 @@ class UploadConnection:
         run = Run(request.first, request.count)
         self._host.announcements.sent(content.id, run)
         self.sent_last.append((request.content, run))
+        payload: Sequence[Span | bytes] = spans
         with self._host.turn(self):
-            self._send(content, header, spans)
+            if isinstance(request, GetDelta):
+                header, payload = self._deltas(number, content, spans, request)
+            self._send(content, header, payload)
+
+    def _answer_outline(self, number: int, request: GetOutline) -> None:
+        content = self._host.announcements.find(request.content)
+        spans = self._spans(content, request)
+        self._host.slot(self)
+        outlines = b"".join(self._host.deltas.outline(content, span) for span in spans)
+        self._send_all(messages.encode_ok(number, {"bytes": len(outlines)}), outlines)
+        self.bytes_sent += len(outlines)
+
+    def _deltas(
+        self, number: int, content: Content, spans: Sequence[Span], request: GetDelta
+    ) -> tuple[bytes, list[Span | bytes]]:
+        """The header and the payload of the reply. A base that the peer may not read is treated as
+        one that is not here."""
+        deltas, named = self._host.deltas, request.base
+        if named and self._access is not None and not self._access.allows(named):
+            named = b""
+        base, payload, sizes = self._base_of(named), list[Span | bytes](), []
+        for span, encoded in zip(spans, request.parts, strict=True):
+            found = deltas.payload(content, span, decode_parts(encoded, span.length), named, base)
+            sizes.append(sum(one.length if isinstance(one, Span) else len(one) for one in found))
+            payload += found
+        return messages.encode_ok(number, {"bytes": sum(sizes), "sizes": sizes}), payload
+
+    def _base_of(self, named: bytes) -> Base | None:
+        if named and (self._base is None or self._base[0] != named):
+            found = self._host.deltas.base(named)
+            self._base = None if found is None else (named, found)
+        return self._base[1] if named and self._base is not None else None
 
     def _requests_behind(self, content: bytes) -> list[int]:
         """Take the requests that were sent together with one that has to wait: their pieces would
@@ -460,7 +501,7 @@ class UploadConnection:
         self._cancelled.difference_update(numbers)
         return numbers
 
-    def _spans(self, content: Content, request: GetPieces) -> list[Span]:
+    def _spans(self, content: Content, request: GetPieces | GetOutline) -> list[Span]:
         pieces = content.manifest.pieces
         if request.first + request.count > pieces.count:
             raise NotFound(
@@ -468,6 +509,9 @@ class UploadConnection:
             )
         if not content.has(request.first, request.count):
             raise NotFound(f"pieces {Run(request.first, request.count)} are not all here yet")
+        is_delta = isinstance(request, GetOutline | GetDelta)
+        if is_delta and (size := pieces.bytes_of(request.first, request.count)) > DELTA_BYTES_MAX:
+            raise LimitReached(f"{request.op} of {size} bytes, limit {DELTA_BYTES_MAX}")
         return list(pieces.spans(request.first, request.count))
 
     def _gathers(self, content: Content, spans: Sequence[Span], size: int) -> bool:
@@ -487,7 +531,7 @@ class UploadConnection:
             self._buffer = memoryview(bytearray(wanted))
         return whole
 
-    def _send(self, content: Content, header: bytes, spans: Sequence[Span]) -> None:
+    def _send(self, content: Content, header: bytes, spans: Sequence[Span | bytes]) -> None:
         """Send an answer. Raises :class:`P2PError` if nothing was sent yet. Later errors close the
         connection: only that tells the peer that the bytes will not come."""
         buffer, up = self._buffer, self._host.up
@@ -499,6 +543,13 @@ class UploadConnection:
             self._send_announcements()
             try:
                 for span in spans:
+                    if isinstance(span, bytes):  # a patch
+                        begun = True
+                        self._channel.send(buffer[:filled], more=True)
+                        self._throttled(span)
+                        filled = 0
+                        self.bytes_sent += len(span)
+                        continue
                     large = span.length > SMALL_BYTES
                     if filled and (large or filled + span.length > len(buffer)):
                         begun = True

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Protocol, TypeVar
 
+from peer.delta.sending import DeltaSender
 from peer.limits import PeerLimits
 from peer.protocol.channel import Channel
 from peer.protocol.tls import PeerTls
@@ -32,6 +33,8 @@ class UploadHost(Protocol[Connection]):
     def limits(self) -> PeerLimits: ...
     @property
     def announcements(self) -> Announcements: ...
+    @property
+    def deltas(self) -> DeltaSender: ...
     @property
     def up(self) -> Throttle: ...
     def slot(self, upload: Connection) -> None:

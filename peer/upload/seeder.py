@@ -36,6 +36,8 @@ from contextlib import contextmanager
 from peer.boundary import BOUNDARY
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
+from peer.delta.base import Base
+from peer.delta.sending import DeltaSender, FindBase
 from peer.limits import HELLO_TIMEOUT_S, PeerLimits
 from peer.protocol.channel import Channel, close
 from peer.protocol.connection import tune
@@ -78,7 +80,8 @@ class Seeder:
 
     ``contents`` has complete ones. Many threads read it on every request, and it may change
     meanwhile. :meth:`add` and :meth:`remove` are for contents that are being fetched. With
-    ``tls`` it serves only peers with a certificate of its cluster. Raises :class:`BadRequest` for a
+    ``tls`` it serves only peers with a certificate of its cluster. ``other_bases`` finds old
+    versions that it does not serve (:mod:`peer.delta`). Raises :class:`BadRequest` for a
     remote address without ``insecure`` or ``tls``, :class:`LocalError` if it cannot listen there.
     """
 
@@ -92,12 +95,14 @@ class Seeder:
         limits: PeerLimits | None = None,
         tls: PeerTls | None = None,
         zone: str = "",
+        other_bases: FindBase = lambda content: None,
     ) -> None:
         require_loopback("peer address", bind, insecure or tls is not None)
         self.tls = tls
         self.peer = peer
         self.limits = limits or PeerLimits()
         self.announcements = Announcements(contents)
+        self.deltas = DeltaSender(self._served_base, other_bases)
         self.up = Throttle(self.limits.up_bytes_s)
         self._listener = _listen(bind)
         host, port = self._listener.getsockname()[:2]
@@ -149,6 +154,13 @@ class Seeder:
         """Stop serving a content and disconnect its listeners."""
         for listener in self.announcements.remove(content):
             listener.abort()
+
+    def _served_base(self, content: bytes) -> Base | None:
+        try:
+            found = self.announcements.find(content)
+        except NotFound:
+            return None
+        return Base.served(found) if found.complete else None
 
     # -- invited connections --------------------------------------------------------------------
 

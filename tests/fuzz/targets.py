@@ -28,6 +28,8 @@ from typing import Any
 import msgpack
 
 from peer.content import manifest
+from peer.content.pieces import PieceMap
+from peer.delta import matching, outline, parts
 from peer.protocol import messages
 from peer.storage import hash_cache
 from tests.drivers.journal_driver import Memory
@@ -292,6 +294,8 @@ def _peer_messages() -> list[bytes]:
         {"op": "request", "id": 7, "content": CONTENT, "first": 40, "count": 4},
         {"op": "have", "id": 8, "content": CONTENT, "follow": True, "address": "10.0.0.7:1"},
         {"op": "manifest", "id": 8, "content": CONTENT},
+        {"op": "outline", "id": 7, "content": CONTENT, "first": 40, "count": 4},
+        {"op": "delta", "id": 7, "content": CONTENT, "first": 4, "count": 1, "parts": [bytes(16)]},
         {"op": "cancel", "id": 0, "requests": [1, 2]},
         {"news": [[40, 4], [99, 1]], "content": CONTENT},
         {"id": 7, "ok": {"bytes": 5, "others": [["p", "h:1", "z"]]}},
@@ -311,6 +315,49 @@ def peer_message(data: bytes) -> None:
     else:
         result = messages.parse_reply(7, message)
         messages.encode_exchange(messages.parse_exchange(result.get("others")))
+
+
+_BASE = hashlib.shake_128(b"base").digest(6000)
+_PIECE = _BASE[3000:] + b"new" + _BASE[:3000]
+
+
+def _read_base(offset: int, length: int) -> bytes:
+    assert offset >= 0 and length >= 0
+    return _BASE[offset : offset + length]
+
+
+@target(BadRequest, seeds=lambda: [outline.encode_outline(memoryview(_PIECE), 1024)])
+def delta_outline(data: bytes) -> None:
+    """The outline of a piece, and the request that is made of it."""
+    [chunks] = outline.decode_outlines(data, list(PieceMap([len(_PIECE)], 16384).spans(0, 1)))
+    index = matching.AnchorIndex(_read_base, len(_BASE), 1024)
+    while index.grow():
+        pass
+    plan = matching.plan_piece(chunks, _read_base, index, [0, -5])
+    assert parts.bytes_of([*plan.here, *plan.lacking]) == len(_PIECE)
+    parts.encode_parts(plan.lacking)
+
+
+def _parts() -> list[bytes]:
+    return [parts.encode_parts([parts.Part(0, 3000, 3000), parts.Part(3003, 9, parts.NOWHERE)])]
+
+
+@target(BadRequest, seeds=_parts)
+def delta_parts(data: bytes) -> None:
+    """The parts that a peer asks for, and the patch that it gets."""
+    asked = parts.decode_parts(data, len(_PIECE))
+    joined = b"".join(_PIECE[one.offset : one.offset + one.length] for one in asked)
+    assert len(joined) == parts.bytes_of(asked)
+    if reference := parts.reference_of(asked, _read_base):
+        patch = parts.make_patch(joined, reference)
+        assert parts.apply_patch(patch, reference, len(joined)) == joined
+
+
+@target(seeds=lambda: [parts.make_patch(_PIECE, _BASE)])
+def delta_patch(data: bytes) -> None:
+    """A patch that a peer sent."""
+    found = parts.apply_patch(data, _BASE, len(_PIECE))
+    assert found is None or len(found) == len(_PIECE)
 
 
 def _replies() -> list[bytes]:

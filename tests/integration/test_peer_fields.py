@@ -46,7 +46,7 @@ def test_no_field_of_a_request_ends_more_than_its_connection(
     """Broken if a value of an unexpected type is an exception, or takes the seeder along."""
     content = world.seed(world.random_file(2))
     right = {"protocol": 1, "peer": "p", "content": content, "first": 0, "count": 1, "requests": []}
-    right["token"] = bytes(16)
+    right |= {"token": bytes(16), "parts": [b""]}
     right = {key: right[key] for key in right if (word, key) in FIELDS}
     before = BOUNDARY.counts
     for value in HOSTILE:
@@ -102,6 +102,7 @@ def test_an_exception_in_serving_one_peer_stays_with_its_connection(
     monkeypatch.setattr(messages, "parse", parse)
     monkeypatch.setattr(UploadConnection, "_answer", answer)
     right = {"protocol": 1, "peer": "p", "content": content, "first": 0, "count": 1, "requests": []}
+    right["parts"] = [b""]
     asked = {key: value for key, value in right.items() if (word, key) in FIELDS}
     before = sum(BOUNDARY.counts.values())
     with Asker(address) as honest, Asker(address) as evil:

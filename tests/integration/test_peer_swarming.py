@@ -79,8 +79,8 @@ def test_an_update_fetches_what_changed(sharing: Peer, other: Peer, tmp_path: Pa
         other.fetch("n", tmp_path / "copy")
     fetched = other.fetch("n", tmp_path / "copy", update=True)
     assert (tmp_path / "copy").read_bytes() == path.read_bytes()
-    assert sum(count for _, count in fetched.bytes_by_peer) == MIB // 2
-    assert fetched.bytes_resumed == 3 * MIB - MIB // 2
+    assert 0 < sum(count for _, count in fetched.bytes_by_peer) < MIB // 16
+    assert fetched.bytes_resumed - fetched.bytes_saved == 3 * MIB - MIB // 2
 
 
 def test_a_part_of_a_tree(sharing: Peer, other: Peer, tmp_path: Path) -> None:

@@ -186,7 +186,8 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
 
         def pass_time(moment: Progress) -> None:
             """Whenever a new ticket was shown on every connection, until it is due again."""
-            shown = {connection._ticket for connection in started[0]._connections._threads}
+            download = started[0]
+            shown = {one._tickets.get(download.content) for one in download._connections._threads}
             if cluster.now_s > 2 * LIFE_S:
                 cluster.trackers.away = True
                 seeder.up = Throttle(None)  # the rest at full speed

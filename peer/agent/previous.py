@@ -1,0 +1,19 @@
+"""Chooses the stored version from which a new one is fetched by deltas (:mod:`peer.delta`)."""
+
+from __future__ import annotations
+
+from peer.content_store import ContentStore
+from peer.storage.scan import Scanned
+
+
+def previous_version(store: ContentStore, name: str) -> Scanned | None:
+    """Of the contents that were asked for by ``name``, with whatever version or tag, the one that
+    is most likely its predecessor. It is not held: where room is short, it goes for the new one."""
+    bare = name.partition("@")[0]
+    if not bare:
+        return None
+    versions = [
+        one for one in store.contents() if any(had.partition("@")[0] == bare for had in one.names)
+    ]
+    best = max(versions, key=lambda one: (name in one.names, one.placed, one.used_s), default=None)
+    return None if best is None else store.find(best.content)

@@ -1,0 +1,11 @@
+"""Obtains pieces of a new version from an old one, the *base*, so that only the change travels.
+
+1. The receiver asks for the outline of a piece: the checksums of its chunks (:mod:`.outline`).
+2. It finds those chunks in its base (:mod:`.matching`). The sender needs no base for that.
+3. It asks for the parts that it lacks, and says which bytes of the base they resemble. A sender
+   that has the same base compresses them against those bytes (:mod:`.parts`).
+4. It puts the piece together, and verifies it by its hash like any other.
+
+:mod:`.receiving` and :mod:`.sending` hold the state of each side. The libraries for chunking and
+compression are imported at their first use.
+"""
