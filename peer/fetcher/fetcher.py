@@ -22,7 +22,7 @@ from peer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.download.interfaces import PieceSource
 from peer.download.reader import ContentReader, buffered
 from peer.download.request import FetchRequest, ResolvedRequest
-from peer.fetcher.resolver import Resolver
+from peer.fetcher.resolver import Resolved, Resolver
 from peer.fetcher.sources import Sources
 from peer.local.linked import already_linked, looks_linked
 from peer.local.versions import VersionPaths
@@ -57,13 +57,14 @@ class Fetcher:
             return place_for(request.dest, request.name, record, update=request.options.update)
 
         try:
-            request, content, record = self._resolve(request)
+            request, found = self._resolve(request)
         except NotFound:
             if (read := self.read_origin(request, place)) is not None:
                 if request.seed:
                     self._publish_read(request.name, read, read.scanned(), request.on_withdrawn)
                 return read.fetched
-            request, content, record = self._resolve(request)  # it may be published by now
+            request, found = self._resolve(request)  # it may be published by now
+        content, record = found.content, found.record
         needs_name = request.dest is None or os.fspath(request.dest).endswith("/")
         if needs_name and record is None and request.is_local and not request.offline:
             record = self._resolver.record_of(request, content)
@@ -71,14 +72,14 @@ class Fetcher:
         if request.seed and files is not None:
             self._sources.service.serve(files, request.on_withdrawn)
         self._sources.counters.found(already_there=fetched.already_there)
-        return fetched
+        return replace(fetched, binding_age_s=found.age_s)
 
-    def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, bytes, FileRecord | None]:
+    def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, Resolved]:
         """After a binding has replaced the trackers, the rest of the request does without them."""
         found = self._resolver.resolve(replace(request, fresh=request.fresh or request.seed))
         offline = request.offline or found.age_s is not None
         request = replace(request, name=found.asked, offline=offline, is_local=found.is_local)
-        return request, found.content, found.record
+        return request, found
 
     def _find(self, request: ResolvedRequest, copy: LocalCopy) -> tuple[Scanned, Fetched] | None:
         """The content, if the destination has it. Links to the store are not read."""
@@ -129,7 +130,8 @@ class Fetcher:
         *,
         on_demand: bool = False,
     ) -> BinaryIO:
-        request, content, record = self._resolve(request)
+        request, found = self._resolve(request)
+        content, record = found.content, found.record
         # The deadline is for opening: the download lasts as long as the file is open.
         lasting = replace(request, options=replace(request.options, until_s=None, update=True))
 
@@ -150,7 +152,8 @@ class Fetcher:
         return buffered(direct(), on_close)
 
     def path(self, request: FetchRequest) -> Path:
-        request, content, record = self._resolve(request)
+        request, found = self._resolve(request)
+        content, record = found.content, found.record
         if (store := self._sources.host.store_with(content)) is not None:
             with suppress(NotFound):  # it has just left, or was found damaged
                 return VersionPaths(store).use(content)
@@ -170,7 +173,8 @@ class Fetcher:
 
     def list_files(self, request: FetchRequest) -> Manifest:
         request = replace(request, options=replace(request.options, only_manifest=True))
-        request, content, record = self._resolve(request)
+        request, found = self._resolve(request)
+        content, record = found.content, found.record
         if (store := self._sources.host.store_with(content)) and (stored := store.find(content)):
             return stored.manifest
         with tempfile.TemporaryDirectory(prefix="p2p-list-") as place:

@@ -46,8 +46,8 @@ from tracker_raft.system.user_dirs import user_state
 REPLACED_MAX: Final = 3
 """Versions that may appear while a name is looked up and verified."""
 LOOKUP_MIN_S: Final = 0.001
-PATIENCE_S: Final = 1.2
-"""For the trackers, if a binding can replace their answer. With its start, a command takes 2 s."""
+PATIENCE_S: Final = 1.0
+"""For the trackers, if a binding can replace their answer. A command then ends within 2 s."""
 OUTAGE_S: Final = 10.0
 OUTAGE_PATIENCE_S: Final = 0.25
 """The same for :data:`OUTAGE_S` after they did not answer: a job may read many files by name."""

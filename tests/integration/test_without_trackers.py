@@ -108,7 +108,7 @@ def test_each_call_works_without_trackers(world: World, with_agent: bool) -> Non
 def test_the_warning_gives_the_age(world: World, caplog, monkeypatch) -> None:
     world.trackers.away, now = True, time.time
     monkeypatch.setattr(time, "time", lambda: now() + 3 * 3600)
-    assert 3 * 3600 <= world.job.resolve("m").age_s < 4 * 3600
+    assert 3 * 3600 <= world.job.fetch("m", world.directory / "first").binding_age_s < 4 * 3600
     world.get()
     (warning,) = (line for line in caplog.messages if "using v1 of m" in line)
     assert "no tracker answers" in warning
