@@ -23,6 +23,7 @@ from typing import Final
 from peer.announce.trackers import FileRegistry
 from peer.download.request import FetchRequest
 from peer.fetcher import short_ids
+from peer.fetcher.hedged import hedged_lookup
 from peer.fetcher.host import Host
 from peer.local.bindings import Binding
 from peer.protocol.replies import checked_record
@@ -252,7 +253,11 @@ class Resolver:
 
     def _look_up(self, asked: str, until_s: float | None) -> FileRecord:
         try:
-            return checked_record(self._trackers.lookup(asked, **_limit(until_s)), asked)
+            trackers, limit = self._trackers, _limit(until_s)
+            is_hurried = limit.get("deadline_s", math.inf) <= PATIENCE_S
+            if is_hurried and isinstance(trackers, TrackerClient):
+                return checked_record(hedged_lookup(trackers, asked, **limit), asked)
+            return checked_record(trackers.lookup(asked, **limit), asked)
         except NotFound:
             self._host.end(asked, whole_name="@" not in asked)
             raise

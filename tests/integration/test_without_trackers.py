@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import os
 import socket as sockets
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -20,7 +21,7 @@ from waiting import wait_until
 from peer import Peer, following
 from peer.content_store import ContentStore
 from peer.content_store.checked_file import PublishedFile
-from peer.fetcher import resolver, short_ids
+from peer.fetcher import hedged, resolver, short_ids
 from peer.local.bindings import ARRIVAL_S, Bindings
 from peer.local.location import advertised
 from peer.storage import local_copy
@@ -258,6 +259,27 @@ def test_an_expired_certificate_counts_while_a_tracker_runs(tmp_path: Path, sock
             with pytest.raises(Forbidden):
                 job.path("m", deadline_s=30)
             assert not job.has("m")
+
+
+@pytest.mark.full
+def test_a_dead_tracker_does_not_hide_a_live_one(tmp_path: Path, socket: Path, monkeypatch) -> None:
+    monkeypatch.setattr(resolver, "PATIENCE_S", 30.0)
+    monkeypatch.setattr(hedged, "HEAD_START", 0.001)
+    store, over = ContentStore(tmp_path / "store"), threading.Event()
+    content = put(store, random_file(tmp_path / "a"))
+    with ExitStack() as ends:
+        cluster = ends.enter_context(Cluster.up(1, data_dir=tmp_path / "t"))
+        ends.enter_context(advertised(store.directory, socket))
+        job = ends.enter_context(Peer(cluster.endpoints, agent=str(socket)))
+        job.client.publish("m", content=content, size=1, manifest_bytes=1, piece_bytes=524288)
+        job.resolve("m")
+        ends.callback(over.set)
+        job.client.lookup = lambda *_, **__: over.wait(60)  # it began with the dead one
+        assert job.resolve("m").age_s is None
+        job.client.remove("m")
+        with pytest.raises(NotFound):
+            job.resolve("m")
+        assert not job.has("m")
 
 
 @pytest.mark.full

@@ -174,6 +174,17 @@ class TrackerClient(
             raise NotFound(f"no file {name_or_content!r}")
         return newest_first(files)[0]
 
+    def lookup_at(
+        self, tracker: str | Address, name: str, *, deadline_s: float | None = None
+    ) -> FileRecord:
+        """As a linearizable :meth:`lookup`, but only this tracker is asked, once."""
+        operation, deadline = lookup_of(name), self._deadline(deadline_s)
+        at = address_of(tracker)
+        reply = self._requester.ask(at, operation, deadline, silence_s=deadline.seconds)
+        if not (files := read_reply(operation, reply, files_of)):
+            raise NotFound(f"no file {name!r}")
+        return newest_first(files)[0]
+
     def lookup_all(
         self,
         content: bytes | str,
