@@ -17,8 +17,8 @@ from typing import Final
 from peer.boundary import BOUNDARY
 from peer.content_store import ContentStore
 from peer.local.bindings import Bindings
-from peer.local.directory import Readers, prepare
-from peer.local.links import VERSIONS, link_of, links_for, read_links, write_links
+from peer.local.directory import Readers, is_prepared, prepare
+from peer.local.links import link_of, links_for, read_links, write_links
 from peer.local.versions import VersionPaths
 from peer.node import Peer
 from peer.storage.destination import explained
@@ -41,7 +41,7 @@ class PlacedPaths:
         self, store: ContentStore, peer: Peer, directory: Path | None, readers: Readers
     ) -> None:
         self._store, self._peer = store, peer
-        self._setting = directory, readers
+        self._readers = readers
         self.directory = prepare(store.directory, directory, readers)
         if (barrier := readers.barred_at(self.directory)) is not None:
             _log.warning(
@@ -76,8 +76,8 @@ class PlacedPaths:
         contents: dict[str, bytes] = {}
         try:
             with explained(f"keep paths in {self.directory}"):
-                if not (self.directory / VERSIONS).is_dir():
-                    prepare(self._store.directory, *self._setting)
+                if not is_prepared(self._store.directory, self.directory, self._readers):
+                    prepare(self._store.directory, self.directory, self._readers)
                 if self._assigned is None:
                     return set()
                 present = read_links(self.directory)

@@ -144,7 +144,9 @@ class Bindings:
             return
         try:
             with self._locked():
-                _write(file, change(_read(file)))
+                _write(file, changed := change(known := _read(file)))
+                if _meanings(changed) != _meanings(known):  # more than times have changed
+                    sync_directory(self._directory)
         except (OSError, P2PError) as error:
             _log.warning("what a name means is not recorded for an outage: %s", error)
             if _meanings(known) - _meanings(change(known)):
@@ -174,7 +176,6 @@ def _write(file: Path, bindings: Sequence[Binding]) -> None:
         credentials.write(file, msgpack.packb(rows))
     else:
         file.unlink(missing_ok=True)
-    sync_directory(file.parent)
 
 
 def _read(file: Path) -> list[Binding]:

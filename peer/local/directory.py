@@ -88,6 +88,16 @@ def top_of(store: Path) -> Path:
     return place.readlink() if place.is_symlink() else place
 
 
+def is_prepared(store: Path, top: Path, readers: Readers) -> bool:
+    """False after somebody has deleted the directory or the store, or changed who may read it."""
+    try:
+        is_open = (top / VERSIONS).stat().st_mode & stat.S_IXOTH
+        is_marked = top == store / PATHS or (top / OWNER).exists()
+        return bool(is_open) and is_marked and top_of(store) == top and Readers.of(top) == readers
+    except OSError:
+        return False
+
+
 def prepare(store: Path, directory: Path | None, readers: Readers) -> Path:
     """Keep the paths of ``store`` in ``directory`` from now on, or in the store. Those in another
     place are removed: their hard links would take space for ever.
@@ -127,12 +137,12 @@ def _admit(top: Path, readers: Readers) -> None:
 
 def _claim(top: Path, store: Path) -> None:
     """Raises :class:`LocalError` unless ``top`` can be the directory of this store alone."""
-    if store.resolve() in (top.resolve(), *top.resolve().parents) and top != top_of(store):
+    if store.resolve() in (top.resolve(), *top.resolve().parents):
         raise LocalError(f"{top} is in the store; name another directory with --paths")
     top.mkdir(parents=True, exist_ok=True)
     require_own_directory(top)
     owner = _owner(top)
-    if owner is None and any(one.name != "lost+found" for one in top.iterdir()):
+    if owner is None and any(one.name != VERSIONS for one in top.iterdir()):
         raise LocalError(f"{top} is not empty; --paths needs a directory of its own")
     if owner is not None and owner != store.resolve() and top_of(owner).resolve() == top.resolve():
         raise LocalError(f"{top} has the paths of the store {owner}; name another directory")
