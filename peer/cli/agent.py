@@ -17,6 +17,8 @@ from peer.cli.options import (
     signed_by_option,
     store_option,
 )
+from peer.local.directory import Readers
+from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
@@ -51,6 +53,13 @@ def _limit(context: click.Context, option: click.Parameter, value: str | None) -
     return limit
 
 
+def _readers(context: click.Context, option: click.Parameter, value: str | None) -> Readers | None:
+    try:
+        return None if value is None else Readers.parse(value)
+    except BadRequest as error:
+        raise click.BadParameter(str(error)) from None
+
+
 @click.command(
     short_help="Fetch, keep and serve contents for this host.",
     help="""\
@@ -65,6 +74,7 @@ def _limit(context: click.Context, option: click.Parameter, value: str | None) -
     Examples:
       p2p-cluster agent
       p2p-cluster agent --hf
+      p2p-cluster agent --store /srv/p2p/store --paths /srv/p2p/paths --readable-by all
       p2p-cluster agent --store /scratch/p2p --limit 2T --label gpu=h200 --label zone=a
     """,
 )
@@ -84,6 +94,20 @@ def _limit(context: click.Context, option: click.Parameter, value: str | None) -
     metavar="KEY=VALUE",
     help="Describes this host to 'place --on': gpu=h200. Its name is the label 'host'. Repeatable.",
 )
+@click.option(
+    "--paths",
+    type=given_path,
+    metavar="DIR",
+    help="Keep a read-only DIR/NAME@TAG for each name that is placed here. DIR must be new or "
+    "empty, and on the store's file system. Default: 'paths' in the store.",
+)
+@click.option(
+    "--readable-by",
+    "readers",
+    callback=_readers,
+    metavar="all|GROUP",
+    help="Let other Unix users and containers read the paths, and nothing else of the store.",
+)
 @mirror_options
 @signed_by_option
 @peer_options
@@ -92,6 +116,8 @@ def agent(
     store: Path | None,
     limit: int | None,
     labels: dict[str, str],
+    paths: Path | None,
+    readers: Readers | None,
     hf: Address | None,
     hf_names: list[str],
     trackers: str | None,
@@ -119,6 +145,8 @@ def agent(
             labels=labels,
             on_event=lambda line: echo(line, err=True),
             mirror=mirror,
+            paths=paths,
+            readers=readers,
         ) as running,
     ):
         of = f" of {size(limit)}" if limit else ""
@@ -127,6 +155,8 @@ def agent(
         echo(f"store    {contents.directory}")
         echo(f"size     {size(contents.used_bytes())}{of}")
         echo(f"socket   {place}")
+        if paths is not None or readers is not None:
+            echo(f"paths    {running.paths.directory}")
         if running.mirror is not None:
             echo(f"mirror   of {running.mirror.upstream}, for programs after:")
             echo(f"         export HF_ENDPOINT={running.mirror.endpoint}")
