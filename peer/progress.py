@@ -65,6 +65,8 @@ class Fetched:
     this fetch hashed them."""
     bytes_saved: int = 0
     """Bytes of changed pieces that did not travel, thanks to deltas (:mod:`peer.delta`)."""
+    binding_age_s: float | None = None
+    """If no tracker said what the name means: the time since this host last verified that."""
 
     taken = deprecated.attribute("taken", "bytes_by_peer")
     kept = deprecated.attribute("kept", "bytes_resumed")

@@ -33,6 +33,8 @@ def of_fetched(fetched: Fetched) -> dict[str, Any]:
         del value["bytes_read"]
     if fetched.verified_s is None:  # as for all but links
         del value["verified_s"]
+    if fetched.binding_age_s is None:
+        del value["binding_age_s"]
     return {"event": DONE, **value}
 
 
