@@ -223,10 +223,10 @@ def test_a_defect_in_a_document_is_an_answer() -> None:
 def test_half_requests_are_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: connections that never finish their request (slowloris) keep others out."""
     monkeypatch.setattr(connection, "REQUEST_S", 0.2)
-    monkeypatch.setattr(port, "HELLO_S", 0.2)
     monkeypatch.setattr(port, "LOOK_S", 0.05)
 
     async def story(served: Served) -> None:
+        served.port.set_limits(port.PortLimits(hello_s=0.2))
         first = await served.connect()
         first[1].write(GET)
         assert await response(first[0]) == b"answer to /a\n"

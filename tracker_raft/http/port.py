@@ -49,14 +49,17 @@ class PortLimits:
     pending_max: int = PENDING_MAX
     """Connections without a whole request."""
     turn_every_s: float = TURN_EVERY_S
+    """0: no turns. Requests are answered as they arrive."""
+    hello_s: float = HELLO_S
     head_bytes_max: int = HEAD_BYTES_MAX
     body_bytes_max: int = 0
     """Of a POST request; 0: POST is refused."""
 
 
 USUAL: Final = PortLimits()
-DATA: Final = PortLimits(1024, 1024, 0.0, head_bytes_max=16 * 1024, body_bytes_max=64 * 1024)
-"""For a port that serves files. Its readers come by the hundred, and ask for small parts."""
+DATA: Final = PortLimits(1024, 1024, 0.0, 60.0, head_bytes_max=16 * 1024, body_bytes_max=64 * 1024)
+"""For a port that serves files. Its readers come by the hundred, and ask for small parts. While
+many files are sent, a new connection may wait for seconds before its request is read."""
 BACKLOG_MIN: Final = 128
 
 
@@ -135,21 +138,25 @@ class HttpPort:
     # -- what connections ask for (HttpHost) -----------------------------------------------------
 
     def take_turn(self, connection: HttpConnection) -> None:
+        if not self._turn_every_s:
+            self.loop.call_soon(self._decode, connection)
+            return
         (self._further if connection.has_asked() else self._first).add(connection)
         if self._next_turn is None:
             self._next_turn = self.loop.call_at(self._turn_due_s, self._take_turns)
 
     def _take_turns(self) -> None:
         for queue in () if self._is_busy() else (self._first, self._further):
-            connection = queue.pop()
-            if connection is not None and not self._boundary.guard(
-                "an HTTP request", connection.handle
-            ):
-                connection.abort()
+            if (connection := queue.pop()) is not None:
+                self._decode(connection)
         self._turn_due_s = self.loop.time() + self._turn_every_s
         self._next_turn = None
         if self._first or self._further:
             self._next_turn = self.loop.call_at(self._turn_due_s, self._take_turns)
+
+    def _decode(self, connection: HttpConnection) -> None:
+        if not self._boundary.guard("an HTTP request", connection.handle):
+            connection.abort()
 
     def greet(self, connection: HttpConnection) -> None:
         self._acceptor.greet(connection.place)
@@ -193,7 +200,7 @@ class HttpPort:
 
 
 def _places(limits: PortLimits) -> AdmissionLimits:
-    return AdmissionLimits(limits.connections_max, limits.pending_max, LOCAL_PLACES, HELLO_S)
+    return AdmissionLimits(limits.connections_max, limits.pending_max, LOCAL_PLACES, limits.hello_s)
 
 
 def _refusal(error: P2PError) -> bytes:
