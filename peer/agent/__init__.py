@@ -9,7 +9,10 @@ In the order to read it:
 * :mod:`serving`: serves what is in the store
 * :mod:`fetches`: one fetch for each content, however many ask
 * :mod:`placed`: what must stay and what comes next. Pure
-* :mod:`placements`: follows the placements, and reports to the trackers
+* :mod:`placements`: follows the placements, with what :mod:`trackers` lists
+* :mod:`heartbeat`: keeps the lease; :mod:`holding`: reports the copies that are here
+* :mod:`guard`: asks the trackers before a copy is evicted
+* :mod:`watchdog`: ends an agent that has lost its store, socket or threads
 * :mod:`bound`: reads what is still at its origin
 * :mod:`opening`: opens a file for a response: one that is stored or on its way (:mod:`files`),
   fetched alone (:mod:`single_files`), or at its origin (:mod:`bound_file`)

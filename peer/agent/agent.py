@@ -16,17 +16,23 @@ from __future__ import annotations
 
 import logging
 import socket
+import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol, Self
+from typing import TYPE_CHECKING, Final, NoReturn, Protocol, Self
 
 from peer.agent.bound import BoundNames
 from peer.agent.fetches import Fetches
+from peer.agent.guard import TrackerGuard, note_holder
+from peer.agent.heartbeat import Cloned
 from peer.agent.interface import Interface
+from peer.agent.ownership import forget_peer_id
 from peer.agent.paths import PlacedPaths
-from peer.agent.placements import AgentTrackers, Placements
+from peer.agent.placements import Placements
 from peer.agent.serving import StoreServing
+from peer.agent.trackers import AgentTrackers
+from peer.agent.watchdog import Watchdog
 from peer.announce.trackers import FileRegistry
 from peer.boundary import BOUNDARY
 from peer.content_store import ContentStore, Upkeep
@@ -39,6 +45,9 @@ from tracker_raft.http.thread import HttpThread
 
 if TYPE_CHECKING:
     from peer.hub.mirror import Mirror
+
+WATCH_S: Final = 1.0
+"""Between two looks at what the agent needs."""
 
 _log = logging.getLogger(__name__)
 
@@ -73,11 +82,14 @@ class HostAgent:
         mirror: MirrorOptions | None = None,
     ) -> None:
         with ExitStack() as ends:
+            place = Path(listener.getsockname().removesuffix(".new"))  # it was renamed since
+            self._store, self._watchdog = store, Watchdog(store.directory, place)
             peer.own_store(store)
             self.paths = PlacedPaths(store, peer, paths, readers or Readers())
             ends.callback(self.paths.close)
-            place = Path(listener.getsockname().removesuffix(".new"))  # it was renamed since
             ends.enter_context(advertised(store.directory, place))
+            note_holder(store.directory, peer.id)
+            store.guard_by(TrackerGuard(store.directory, trackers))
             peer.listen()
             self._serving = StoreServing(store, peer)
             ends.callback(self._serving.close)
@@ -100,11 +112,27 @@ class HostAgent:
                 parts = peer, store, self._serving, fetches, self.files, self.responder
                 self.mirror = Mirror(mirror, *parts, on_event)
                 ends.callback(self.mirror.close)
-            self._placements = Placements(peer, store, fetches, trackers, labels or {}, bound)
+            self._placements = Placements(
+                *(peer, store, fetches, trackers, labels or {}, bound),
+                None if self.mirror is None else self.mirror.preheat,
+                on_assigned=self.paths.assign,
+            )
             ends.callback(self._placements.close)
             self._serving.on_gone = self._placements.changed
             store.on_removed = self._removed
+            self._watchdog.started()
             self._ends = ends.pop_all()
+
+    def wait(self) -> NoReturn:
+        """Block until the agent has lost something that it cannot repair. Raises
+        :class:`LocalError`, :class:`Forbidden`, or :class:`Cloned`; after that the store has no
+        peer id, and the next agent takes a new one."""
+        while (fatal := self._placements.heartbeat.fatal) is None:
+            self._watchdog.check()
+            time.sleep(WATCH_S)
+        if isinstance(fatal, Cloned):
+            forget_peer_id(self._store.directory)
+        raise fatal
 
     def _removed(self, content: bytes) -> None:
         """The store is locked, so nothing here uses it."""

@@ -10,6 +10,7 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Final
 
+from peer.agent.previous import previous_version
 from peer.agent.serving import StoreServing
 from peer.announce.trackers import FileRegistry
 from peer.boundary import BOUNDARY
@@ -181,9 +182,9 @@ class Fetches:
         # Until now it was served from where it arrived.
         self._serving.serve(stored, content)
         peers = f" from {fetched.peers} {'peer' if fetched.peers == 1 else 'peers'}"
-        self._on_event(
-            f"{_title(fetch)}: here after {fetched.seconds:.1f} s{peers if fetched.peers else ''}"
-        )
+        how = peers if fetched.peers else ""
+        how += f", deltas saved {size(fetched.bytes_saved)}" if fetched.bytes_saved else ""
+        self._on_event(f"{_title(fetch)}: here after {fetched.seconds:.1f} s{how}")
         return fetched
 
     def _download(self, fetch: ContentFetch) -> Fetched:
@@ -197,6 +198,7 @@ class Fetches:
                 on_start=fetch.began,
                 on_manifest=partial(self._make_room, fetch),
                 local=self._store.pieces,
+                previous=previous_version(self._store, fetch.name),
             )
         except AllHere:
             return Fetched(self._store.directory, ContentId(fetch.content), 0, 0.0, 0)

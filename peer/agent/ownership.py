@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.agent_client.location import connect, sockets_of
+from peer.storage.destination import explained
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import check_peer
 from tracker_raft.settings import NO_AGENT
@@ -24,7 +25,7 @@ from tracker_raft.system.own_files import (
 from tracker_raft.system.this_machine import host_name
 
 OWNER_NAME: Final = "agent"
-"""The file in a store that its agent has locked. It has the peer id."""
+"""The file in a store that its agent has locked. It has the peer id, and its own inode number."""
 PEER_BYTES_MAX: Final = 1024
 SOCKET_PATH_BYTES_MAX: Final = 107
 WAITING_MAX: Final = 1024
@@ -53,16 +54,24 @@ def owned(store: Path) -> Iterator[str]:
 
 
 def _peer_id(fd: int) -> str:
-    """The one in the file. A new one if there is none, or if the store was copied from another
-    host: two peers with one id would end each other's lease."""
-    kept = os.pread(fd, PEER_BYTES_MAX, 0).decode("ascii", "replace").strip()
+    """The one in the file. A new one if there is none, or if the store was copied or comes from
+    another host: two peers with one id would end each other's lease."""
+    kept, _, inode = os.pread(fd, PEER_BYTES_MAX, 0).decode("ascii", "replace").partition("\n")
+    own_inode = f"{os.fstat(fd).st_ino}\n"
+    peer = f"{host_name()}-{secrets.token_hex(4)}"
     with suppress(BadRequest):
-        if kept.startswith(f"{host_name()}-"):
-            return check_peer(kept)
-    made = f"{host_name()}-{secrets.token_hex(4)}"
-    os.ftruncate(fd, 0)
-    os.pwrite(fd, f"{made}\n".encode(), 0)
-    return made
+        if kept.startswith(f"{host_name()}-") and inode in ("", own_inode):
+            peer = check_peer(kept.strip())
+    if (peer, own_inode) != (kept, inode):
+        os.ftruncate(fd, 0)
+        os.pwrite(fd, f"{peer}\n{own_inode}".encode(), 0)
+    return peer
+
+
+def forget_peer_id(store: Path) -> None:
+    """The next agent of this store takes a new id. Raises :class:`LocalError`."""
+    with explained(f"write {store / OWNER_NAME}"):
+        os.truncate(store / OWNER_NAME, 0)
 
 
 @contextmanager

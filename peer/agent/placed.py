@@ -6,21 +6,24 @@ Rules
   is here, so there is always one that can be used.
 * Nothing is removed because it is no longer placed: it goes when its room is needed. So a tag can
   be moved back without a fetch.
-* A content that could not be fetched is tried again, after a growing pause.
+* A content that could not be fetched is tried again, after a growing pause, and at once when
+  the cause may have gone.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from peer.progress import Progress
 from tracker_raft.backoff import backoff_s
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, REPORTS_MAX, AgentReport, FetchState
+from tracker_raft.protocol.copies import CONTENTS_MAX, ready_mark
+from tracker_raft.protocol.records import FileRecord
 
 RETRY_MIN_S: Final = 5.0
-RETRY_MAX_S: Final = 300.0
+RETRY_MAX_S: Final = 60.0
 AT_ONCE_MAX: Final = 4
 """Placed contents that are fetched at a time. What programs of this host ask for does not wait."""
 SLOW_AFTER_S: Final = 30.0
@@ -50,11 +53,31 @@ def to_keep(assigned: Mapping[str, bytes], stored: Iterable[StoredName]) -> set[
     return old.union(assigned.values())
 
 
+def to_report(
+    counted: Set[bytes], held: Set[bytes], first: Container[bytes]
+) -> tuple[list[bytes], list[bytes]]:
+    """What the next report adds to the ``counted`` copies, and what it takes from them. ``first``:
+    contents that somebody waits for."""
+    added = sorted(held - counted, key=lambda one: (one not in first, one))
+    return added[:CONTENTS_MAX], sorted(counted - held)[:CONTENTS_MAX]
+
+
+def ready_marks(accepted: Mapping[str, FileRecord], held: Container[bytes]) -> set[bytes]:
+    """Of the placed references that a job gets now. ``accepted``: those with a trusted signer."""
+    return {ready_mark(name, one) for name, one in accepted.items() if one.content in held}
+
+
 @dataclass(slots=True)
 class _Failure:
     message: str
     retries: int
     retry_at_s: float
+
+    @property
+    def reason(self) -> str:
+        """Another text after each attempt, so that those who wait see that one was made."""
+        count = f" (attempt {self.retries + 1})" if self.retries else ""
+        return cut_message(self.message, MESSAGE_BYTES_MAX - len(count)) + count
 
 
 @dataclass(slots=True)
@@ -70,6 +93,14 @@ class Attempts:
         pause_s = backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S)
         self._failed[content] = _Failure(message, retries, now_s + pause_s)
         return pause_s
+
+    def retry_now(self) -> None:
+        """Something has changed: there is more room, or there are other assignments."""
+        for failure in self._failed.values():
+            failure.retry_at_s = 0.0
+
+    def __bool__(self) -> bool:
+        return bool(self._failed)
 
     def forget(self, keep: Collection[bytes]) -> None:
         """Forget all contents except these."""
@@ -95,13 +126,18 @@ class Attempts:
         """For the trackers: what is being fetched, and what failed or is ``refused``, with the
         reason."""
         fetching = [report_of(content, moment) for content, moment in running.items()]
-        reasons = {one: failure.message for one, failure in self._failed.items()}
+        reasons = {one: failure.reason for one, failure in self._failed.items()}
         failed = [
-            AgentReport(content, FetchState.FAILED, message=_cut(reason))
+            AgentReport(content, FetchState.FAILED, message=cut_message(reason))
             for content, reason in {**refused, **reasons}.items()
             if content not in running
         ]
         return [*fetching, *failed][:REPORTS_MAX]
+
+
+def has_grown(before_bytes: int, room_bytes: int) -> bool:
+    """Whether there is more room, beyond what other programs write and remove all the time."""
+    return room_bytes > before_bytes + before_bytes // 16
 
 
 def is_slow(moment: Progress, age_s: float) -> bool:
@@ -115,10 +151,10 @@ def report_of(content: bytes, moment: Progress) -> AgentReport:
     return AgentReport(content, FetchState.FETCHING, min(percent, 100), rate)
 
 
-def _cut(message: str) -> str:
+def cut_message(message: str, bytes_max: int = MESSAGE_BYTES_MAX) -> str:
     """Its first sentences, as far as there is room; of a longer one the beginning."""
-    if len(message.encode()) <= MESSAGE_BYTES_MAX:
+    if len(message.encode()) <= bytes_max:
         return message
-    beginning = message.encode()[: MESSAGE_BYTES_MAX - 4].decode(errors="ignore")
+    beginning = message.encode()[: bytes_max - 4].decode(errors="ignore")
     sentences, end, _ = beginning.rpartition(". ")
     return f"{sentences}." if end else f"{beginning} ..."

@@ -1,7 +1,7 @@
-"""Has what the trackers place on this host, and reports to them.
+"""Has what the trackers place on this host, and the kept versions that it is chosen for.
 
-One thread waits for assignments. The other one fetches, and repeats the report that keeps this
-agent listed. Without trackers everything that is here stays.
+One thread waits for assignments, the other one fetches. Without trackers everything that is here
+stays.
 """
 
 from __future__ import annotations
@@ -9,56 +9,65 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from peer.agent.bound import BoundNames
 from peer.agent.fetches import ContentFetch, Fetches
-from peer.agent.placed import Attempts, is_slow, to_keep
+from peer.agent.heartbeat import Heartbeat
+from peer.agent.holding import CopyReports
+from peer.agent.placed import Attempts, has_grown, is_slow, to_keep
+from peer.agent.trackers import AgentTrackers
 from peer.boundary import BOUNDARY
 from peer.content_store import ContentStore, StoredContent
 from peer.node import Peer
-from tracker_raft.client import Assignments
-from tracker_raft.errors import Busy, NotFound, P2PError, Refused
-from tracker_raft.protocol.commands import AgentReport
-from tracker_raft.system.this_machine import host_name
+from tracker_raft.client import Assignment, Assignments
+from tracker_raft.errors import Busy, NotFound, P2PError, Unavailable
+from tracker_raft.protocol.commands import REPORTS_MAX, AgentReport, FileRecord
+from tracker_raft.protocol.placed_repos import is_repo, mark_of
 
-LEASE_S: Final = 60.0
-REPORTS_PER_LEASE: Final = 3
-NEWS_S: Final = 2.0
-"""Between two reports while something is fetched."""
 TURN_S: Final = 0.5
 """Between two looks at what is being fetched."""
+IDLE_S: Final = 20.0
 RETRY_S: Final = 2.0
 """After trackers did not answer."""
-UNSUPPORTED_S: Final = 300.0
-"""The same for trackers of a release without agents."""
-CALL_S: Final = 5.0
-LAST_REPORT_S: Final = 1.0
+POLL_S: Final = 30.0
+REFUSED_POLL_S: Final = 3.0
+"""While a signer is refused: this host may come to trust it."""
+ROOM_S: Final = 2.0
+"""Between two looks at the room in the store, while a fetch has failed."""
+NO_MIRROR: Final = "this agent has no mirror; start it with --hf"
+
+OnAssigned = Callable[[Mapping[str, FileRecord | None]], Collection[bytes]]
+"""Gets each placed reference, with its record if that is verified. Returns contents to keep."""
 
 _log = logging.getLogger(__name__)
 
 
-class AgentTrackers(Protocol):
-    """What an agent needs of the trackers. :class:`~tracker_raft.client.TrackerClient` implements
-    it."""
+class Preheating(Protocol):
+    """Fetches placed repositories of the Hub (:mod:`tracker_raft.protocol.placed_repos`)."""
 
-    def report_agent(
-        self,
-        peer: str,
-        *,
-        host: str,
-        labels: Mapping[str, str] | None = None,
-        store_bytes: int = 0,
-        store_limit_bytes: int | None = None,
-        lease_s: float = 60.0,
-        reports: Sequence[AgentReport] = (),
-        deadline_s: float | None = None,
-    ) -> float: ...
+    on_change: Callable[[], object]
 
-    def assignments(
-        self, peer: str, seen: str | None = None, wait_s: float = 30.0
-    ) -> Assignments: ...
+    def assign(self, names: Collection[str]) -> None: ...
+    def reports(self) -> list[AgentReport]: ...
+    def complete(self) -> list[str]: ...
+    def contents(self) -> set[bytes]: ...
+
+
+@dataclass(slots=True)
+class _Verified:
+    """An answer of the trackers, and what this host makes of its signatures."""
+
+    placed: dict[str, FileRecord | None] = field(default_factory=dict)
+    repos: list[str] = field(default_factory=list)
+    accepted: dict[str, FileRecord] = field(default_factory=dict)
+    """Placed references and kept versions."""
+    refused: dict[bytes, str] = field(default_factory=dict)
+    """Contents of the others, each with the reason."""
+    is_pending: bool = False
+    """The trackers were needed for a verification, and did not answer."""
 
 
 class Placements:
@@ -72,31 +81,33 @@ class Placements:
         trackers: AgentTrackers,
         labels: Mapping[str, str],
         bound: BoundNames,
+        preheat: Preheating | None = None,
+        *,
+        on_assigned: OnAssigned = lambda assigned: (),
     ) -> None:
         self._bound = bound
         self._peer = peer
         self._store = store
         self._fetches = fetches
         self._trackers = trackers
-        self._labels = dict(labels)
+        self._preheat = preheat
+        self._on_assigned = on_assigned
         self._attempts = Attempts()
-        self._assigned: dict[str, bytes] | None = None
-        """By name; None: the trackers have not said."""
-        self._untrusted: dict[bytes, str] = {}
-        """Assigned contents that are not fetched, each with the reason."""
+        self._verified: _Verified | None = None
+        """None: the trackers have not said."""
+        self._acted_on: _Verified | None = None
         self._missing: dict[bytes, str] = {}
         """The contents that must be here and are not, each with a name."""
         self._running: dict[bytes, ContentFetch] = {}
+        self._room_bytes, self._room_at_s = 0, 0.0
         self._changed = threading.Event()
         """The assignments, or the contents of the store."""
         self._changed.set()
-        self._reported = threading.Event()
-        """The trackers know this agent."""
-        self._unheard = False
-        """The last report reached no tracker."""
-        self._report_at_s = 0.0
-        self._lease_s = LEASE_S
         self._closing = threading.Event()
+        self.heartbeat = Heartbeat(peer.id, store, trackers, labels)
+        self._copies = CopyReports(peer.id, store, trackers, self.changed)
+        if preheat is not None:
+            preheat.on_change = self.changed
         self._threads = [
             threading.Thread(target=self._follow, name="agent-assignments", daemon=True),
             threading.Thread(target=self._work, name="agent-placements", daemon=True),
@@ -112,21 +123,26 @@ class Placements:
         """Stop, and tell the trackers. Idempotent."""
         self._closing.set()
         self._changed.set()
-        self._reported.set()
+        self._copies.close()
+        self.heartbeat.close()
         self._threads[1].join()  # the other one may be waiting for a tracker, and holds nothing
 
     # -- what is placed here ----------------------------------------------------------------------
 
     def _follow(self) -> None:
         seen: str | None = None
-        while not self._closing.is_set():
-            self._reported.wait()
+        while self.heartbeat.heard.wait() and not self._closing.is_set():
+            last = self._verified
+            is_open = last is not None and (last.refused or last.is_pending)
             try:
-                found = self._trackers.assignments(self._peer.id, seen)
+                wait_s = REFUSED_POLL_S if is_open else POLL_S
+                found = self._trackers.assignments(self._peer.id, seen, wait_s)
+                if self.heartbeat.is_own(found.run) and not self._closing.is_set():
+                    self._copies.seen(found.copies_revision)
+                    self._assign(found)
+                seen = found.revision
             except NotFound:  # the lease has ended
-                self._reported.clear()
-                self._report_at_s = 0.0
-                self._changed.set()
+                self.heartbeat.lost()
                 seen = None
                 self._closing.wait(TURN_S)
             except P2PError as error:
@@ -135,26 +151,33 @@ class Placements:
             except Exception as error:  # noqa: BLE001  # the next answer may be right
                 BOUNDARY.met("following placements", error)
                 self._closing.wait(RETRY_S)
-            else:
-                seen = found.revision
-                self._assign(found)
 
     def _assign(self, found: Assignments) -> None:
-        """Trackers decide what is placed here, but not what its name stands for: that is signed."""
-        records = {one.name: one.record for one in found.assignments if one.record is not None}
-        trusted, untrusted = set[bytes](), dict[bytes, str]()
-        for name, record in records.items():
-            try:
-                self._peer.verify(record, name)
-                trusted.add(record.content)
-            except P2PError as error:
-                if self._untrusted.get(record.content) != str(error):  # this is asked repeatedly
-                    _log.warning("%s is placed here, and not fetched: %s", name, error)
-                untrusted[record.content] = str(error)
-        self._bound.assign([one.name for one in found.assignments if one.record is None])
-        self._untrusted = {one: why for one, why in untrusted.items() if one not in trusted}
-        self._assigned = {name: record.content for name, record in records.items()}
+        placed = {one.name: one.record for one in found.assignments if not is_repo(one.name)}
+        verified = _Verified(placed, [one.name for one in found.assignments if is_repo(one.name)])
+        self._verify((*found.assignments, *found.kept), verified)
+        self._bound.assign([name for name, record in placed.items() if record is None])
+        if self._preheat is not None:
+            self._preheat.assign(verified.repos)
+        self._verified = verified
         self._changed.set()
+
+    def _verify(self, assignments: Iterable[Assignment], into: _Verified) -> None:
+        """Trackers decide what is placed here, but not what its name stands for: that is signed."""
+        before = {} if self._verified is None else self._verified.refused
+        for one in assignments:
+            if one.record is None or is_repo(one.name):
+                continue
+            try:
+                self._peer.verify(one.record, one.name)
+                into.accepted[one.name] = one.record
+            except Unavailable as error:
+                _log.info("%s cannot be verified yet: %s", one.name, error)
+                into.is_pending = True
+            except P2PError as error:
+                if one.record.content not in before:  # this is asked repeatedly
+                    _log.warning("%s is placed here, and not fetched: %s", one.name, error)
+                into.refused[one.record.content] = str(error)
 
     # -- fetching it ------------------------------------------------------------------------------
 
@@ -162,19 +185,19 @@ class Placements:
         while not self._closing.is_set():
             try:
                 self._step()
+                continue
             except P2PError as error:
                 _log.warning("cannot keep what is placed here: %s", error)
-                self._closing.wait(RETRY_S)
             except Exception as error:  # noqa: BLE001  # the next step may work
                 BOUNDARY.met("keeping placements", error)
-                self._closing.wait(RETRY_S)
+            self._changed.set()  # what it has missed is looked at again
+            self._closing.wait(RETRY_S)
         for fetch in self._running.values():
             self._fetches.leave(fetch)
-        self._report(LAST_REPORT_S, ())
 
     def _step(self) -> None:
-        idle_s = self._report_at_s - time.monotonic()
-        changed = self._changed.wait(TURN_S if self._missing else max(idle_s, 0.0))
+        is_busy = self._missing or (self._preheat is not None and self._preheat.reports())
+        changed = self._changed.wait(TURN_S if is_busy else IDLE_S)
         if self._closing.is_set():
             return
         if changed:
@@ -182,31 +205,50 @@ class Placements:
             self._look_at_store()
         self._look_at_fetches()
         now_s = time.monotonic()
+        if self._attempts and now_s >= self._room_at_s:
+            self._look_at_room()
         slow = sum(is_slow(one.moment, now_s - one.began_s) for one in self._running.values())
         for content in self._attempts.next(self._missing, self._running, now_s, slow):
             try:
                 self._running[content] = self._fetches.join(content, self._missing[content])
-            except Busy:  # programs of this host fetch as much as possible; reports must go on
+            except Busy:  # programs of this host fetch as much as possible
                 break
-            self._report_soon()
-        if time.monotonic() >= self._report_at_s:
-            running = {one.content: one.moment for one in self._running.values()}
-            self._report(LEASE_S, self._attempts.reports(running, self._untrusted))
+        self.heartbeat.say(self._reports())
 
     def _look_at_store(self) -> None:
-        stored = self._store.contents()
+        verified, stored = self._verified, self._store.contents()
         # Those that are pinned were here, until the disk has damaged them.
         wanted = {
             one.content: "".join(one.names[:1]) for one in self._store.unfinished() if one.pinned
         }
-        if (assigned := self._assigned) is not None:
-            self._store.place(to_keep(assigned, stored))
-            self._add_names(assigned, stored)
-            wanted.update((content, name) for name, content in assigned.items())
+        if verified is not None:
+            self._keep(verified, stored)
+            wanted.update((one.content, name) for name, one in verified.accepted.items())
+        if verified != self._acted_on:
+            self._acted_on = verified
+            self._attempts.retry_now()
         here = {one.content for one in stored}
-        left_out = {*here, *self._untrusted}
-        self._missing = {one: name for one, name in wanted.items() if one not in left_out}
+        self._missing = {one: name for one, name in wanted.items() if one not in here}
         self._attempts.forget(self._missing)
+
+    def _keep(self, verified: _Verified, stored: Sequence[StoredContent]) -> None:
+        """Protect what is placed, and only then let the trackers know that it is ready."""
+        accepted, preheat = verified.accepted, self._preheat
+        assigned = {name: one.content for name, one in verified.placed.items() if one is not None}
+        linked = self._on_assigned({name: accepted.get(name) for name in verified.placed})
+        mirrored = () if preheat is None else preheat.contents()
+        self._store.place({*to_keep(assigned, stored), *linked, *mirrored})
+        self._add_names(assigned, stored)
+        here = {one.content for one in stored}  # what arrives later has no path yet
+        self._copies.offer(
+            {
+                name: accepted[name]
+                for name in assigned
+                if name in accepted and assigned[name] in here
+            },
+            () if preheat is None else preheat.complete(),
+            {one.content for one in accepted.values()},
+        )
 
     def _add_names(self, assigned: Mapping[str, bytes], stored: Sequence[StoredContent]) -> None:
         """Some came by other names. These ones tell which version a new one replaces."""
@@ -222,38 +264,25 @@ class Placements:
                 continue
             del self._running[content]
             self._fetches.leave(fetch)
-            self._report_soon()
             if fetch.done.done():
                 self._changed.set()
                 if (error := fetch.done.exception()) is not None:
                     self._attempts.failed(content, str(error), time.monotonic())
+                    self._room_bytes = self._store.room_bytes()
 
-    def _report_soon(self) -> None:
-        self._report_at_s = min(self._report_at_s, time.monotonic() + NEWS_S)
+    def _look_at_room(self) -> None:
+        before, self._room_bytes = self._room_bytes, self._store.room_bytes()
+        self._room_at_s = time.monotonic() + ROOM_S
+        if has_grown(before, self._room_bytes):
+            self._attempts.retry_now()
 
-    # -- reports ----------------------------------------------------------------------------------
-
-    def _report(self, lease_s: float, reports: Sequence[AgentReport]) -> None:
-        try:
-            self._lease_s = self._trackers.report_agent(
-                self._peer.id,
-                host=host_name(),
-                labels=self._labels,
-                store_bytes=self._store.used_bytes(),
-                store_limit_bytes=self._store.limit_bytes,
-                lease_s=lease_s,
-                reports=reports,
-                deadline_s=LAST_REPORT_S if self._closing.is_set() else CALL_S,
-            )
-            next_s = NEWS_S if self._running else self._lease_s / REPORTS_PER_LEASE
-            self._reported.set()
-            self._unheard = False
-        except Refused as error:  # also by trackers that know no agents
-            _log.warning("nothing can be placed on this host: %s", error)
-            next_s = UNSUPPORTED_S
-        except P2PError as error:
-            level = logging.INFO if self._unheard or self._closing.is_set() else logging.WARNING
-            _log.log(level, "the trackers do not know of this agent, which tries again: %s", error)
-            self._unheard = True
-            next_s = RETRY_S
-        self._report_at_s = time.monotonic() + next_s
+    def _reports(self) -> list[AgentReport]:
+        verified = self._acted_on or _Verified()
+        # A content that is accepted under another name has not failed while it is on its way.
+        coming = {one.content for one in verified.accepted.values()} - self._copies.counted
+        refused = {one: why for one, why in verified.refused.items() if one not in coming}
+        if self._preheat is None:
+            refused.update((mark_of(name), NO_MIRROR) for name in verified.repos)
+        running = {one.content: one.moment for one in self._running.values()}
+        mirrored = () if self._preheat is None else self._preheat.reports()
+        return [*self._attempts.reports(running, refused), *mirrored][:REPORTS_MAX]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from pathlib import Path
 from typing import Any
 
@@ -70,6 +69,9 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
     The agent also fetches what 'p2p-cluster place' places on this host, and each new version of it.
     After a restart it serves what it had. With --http its files can be read there too.
 
+    It never evicts a copy that the cluster needs, and nothing while the trackers do not answer. It
+    ends with status 1 if it loses its store or socket, or if the trackers refuse its key.
+
     \b
     Examples:
       p2p-cluster agent
@@ -112,7 +114,17 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
 @signed_by_option
 @peer_options
 @trackers_option
-def agent(
+def agent(**options: Any) -> None:
+    from peer.agent.heartbeat import Cloned
+
+    while True:
+        try:
+            return _run(**options)
+        except Cloned as error:
+            echo(f"{error}; this one starts again with a new id", err=True)
+
+
+def _run(
     store: Path | None,
     limit: int | None,
     labels: dict[str, str],
@@ -162,6 +174,6 @@ def agent(
             echo(f"         export HF_ENDPOINT={running.mirror.endpoint}")
         echo("serving; Ctrl-C stops")
         try:
-            threading.Event().wait()
+            running.wait()
         except KeyboardInterrupt:
             echo("stopping")

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -21,7 +22,8 @@ from peer.content_store.layout import StoreLayout
 from peer.local.bindings import Bindings
 from peer.local.location import find_store
 from tracker_raft.cli.common import emit_json, json_option
-from tracker_raft.cli.selection import settings_given
+from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
+from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, size
@@ -193,12 +195,21 @@ def _gc_limit(context: click.Context, option: click.Parameter, value: str | None
     "A number below a million needs its unit; 1 or 1B removes all that may go.",
 )
 @store_of_host_option
+@trackers_option
 @json_option
-def gc(limit: int | None, store: Path | None, as_json: bool) -> None:
+def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: bool) -> None:
     """Remove the remains of fetches that nobody continues. Nothing that is pinned, placed on this
-    host or in use."""
+    host or in use. With --limit the trackers are asked: copies that the cluster needs stay, such as
+    the last one of a tagged version. Without trackers all copies stay; 'store rm' asks nobody."""
+    # Imported here: it loads what the other commands of the store do not need.
+    from peer.agent.guard import TrackerGuard, holders_of
+
     opened = _open(store)
-    freed = opened.gc(limit)
+    with ExitStack() as ends:
+        if limit is not None and opened.used_bytes() > limit and holders_of(opened.directory):
+            client = ends.enter_context(TrackerClient(settings=cluster_meant(trackers)))
+            opened.guard_by(TrackerGuard(opened.directory, client))
+        freed = opened.gc(limit)
     if as_json:
         emit_json({"freed_bytes": freed, "used_bytes": opened.used_bytes()})
     else:

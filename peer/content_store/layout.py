@@ -15,6 +15,7 @@
         content              what has arrived
     removed/                 what is being removed
     placed                   the ids of the contents that are placed here, one in a line
+    holder                   under which peer id trackers count its copies (:mod:`peer.agent.guard`)
     lock
 
 Rules
@@ -249,6 +250,10 @@ class StoreLayout:
 
     def move_to_removed(self, entry: ContentDirectory) -> None:
         os.replace(entry.path, self._removed / entry.path.name)
+
+    def version_path(self, content: bytes) -> Path:
+        """Hard links to the files of a content (:mod:`peer.local.versions`), which go with it."""
+        return self.top / "paths" / "@versions" / content.hex()
 
     def file(self, key: bytes) -> str:
         """The path of a file, whether it exists or not."""

@@ -12,11 +12,22 @@ import contextlib
 import errno
 import os
 import shutil
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
-from peer.content_store.eviction import Holding, bytes_of, to_evict
-from peer.content_store.files import ContentFiles
+from peer.content_store.eviction import (
+    Consent,
+    CopyGuard,
+    Holding,
+    Space,
+    bytes_of,
+    to_evict,
+    to_free,
+    with_consent,
+)
+from peer.content_store.files import ContentFiles, file_keys
 from peer.content_store.inventory import Inventory, StoredFile
 from peer.content_store.layout import ContentDirectory, StoreLayout
 from peer.storage import failpoints
@@ -44,6 +55,7 @@ class Room:
         self._inventory = inventory
         self._free = free
         self.on_removed = lambda content: None
+        self.guard: CopyGuard | None = None
         self.freed_bytes = 0
         """Of all files that were removed."""
 
@@ -66,33 +78,64 @@ class Room:
                 for entry, holding in self.holdings().items()
                 if entry.content not in replaced
             }
-            limit = self._possible_bytes(holdings.values(), new)
-            going = None
-            if limit_bytes is None:
-                wanted = limit - spare_bytes(self._layout.top)
-                going = to_evict(holdings.values(), new.by_key, wanted)
-            else:
-                limit = min(limit, limit_bytes)
-            if going is None:
-                going = to_evict(holdings.values(), new.by_key, limit)
-            if going is None:
-                kept = bytes_of(one.files for one in holdings.values() if one.kept)
-                raise LocalError(self._too_little(new, limit, kept))
+            held = [*holdings.values()]
+            spare = spare_bytes(self._layout.top) if limit_bytes is None else 0
+            space = Space(self._possible_bytes(held, new), limit_bytes, spare)
+            if to_evict(held, new.by_key, space.bytes_max - spare) == []:
+                return
+            plan = partial(to_free, new=new.by_key, space=space, linked=self._linked(holdings))
+            consent = with_consent(held, plan, self.guard)
+            if consent.going is None:
+                raise LocalError(self._too_little(new, space.bytes_max, held, consent))
             entries = {holding.content: entry for entry, holding in holdings.items()}
-            if all(self.remove(entries[one.content]) for one in going):
+            if all(self.remove(entries[one.content]) for one in consent.going):
                 return  # else somebody began to use one: decide again
 
-    def _too_little(self, new: ContentFiles, limit: int, kept: int) -> str:
-        keeps, place = "are pinned, placed here or in use", self._layout.top
+    def _linked(self, holdings: Mapping[ContentDirectory, Holding]) -> dict[bytes, int]:
+        """Files that could be evicted, and have more hard links than the store has made."""
+        files = {
+            k: size for one in holdings.values() if not one.kept for k, size in one.files.items()
+        }
+        links = Counter[bytes]()
+        for key in files:
+            with contextlib.suppress(FileNotFoundError):
+                links[key] = os.lstat(self._layout.file(key)).st_nlink - 1
+        for entry in holdings:
+            if os.path.lexists(self._layout.version_path(entry.content)):
+                found = self._inventory.manifest(entry)
+                links.subtract(file_keys(found[0]) if found is not None else ())
+        return {key: size for key, size in files.items() if links[key] > 0}
+
+    def _too_little(
+        self, new: ContentFiles, limit: int, holdings: Sequence[Holding], consent: Consent
+    ) -> str:
+        kept = bytes_of(one.files for one in holdings if one.kept)
+        staying = bytes_of(
+            one.files for one in holdings if one.kept or one.content in consent.needed
+        )
+        keeps, place, why = "are pinned, placed here or in use", self._layout.top, ""
+        if consent.problem is not None:
+            keeps += f", and {shown(staying - kept)} may be last copies"
+            why = f". The trackers could not be asked: {consent.problem}"
+        elif staying > kept:
+            keeps += f", and {shown(staying - kept)} are copies that the cluster needs"
+        elif kept + sum(new.by_key.values()) <= limit:
+            why = ". The rest has hard links elsewhere, so removing it frees nothing"
         if not new.by_key:
             return (
                 f"{shown(kept)} in the store {place} {keeps}, which is more than {shown(limit)}; "
-                f"the rest was not removed"
+                f"the rest was not removed{why}"
             )
         return (
             f"no room for {shown(new.size)}: of the {shown(limit)} that the store can have, "
-            f"{shown(kept)} {keeps}. It is in {place}"
+            f"{shown(kept)} {keeps}. It is in {place}{why}"
         )
+
+    def available_bytes(self, limit_bytes: int | None) -> int:
+        """What would fit if all went that is not pinned, placed here or in use."""
+        holdings = self.holdings().values()
+        space = Space(self._possible_bytes(holdings, ContentFiles(0, {})), limit_bytes)
+        return max(0, space.bytes_max - bytes_of(one.files for one in holdings if one.kept))
 
     def holdings(self) -> dict[ContentDirectory, Holding]:
         """Everything that takes space."""
@@ -139,6 +182,7 @@ class Room:
         removed = self._layout.all_removed()
         used = self._used_keys() if removed else set[bytes]()
         for entry in removed:
+            remove(self._layout.version_path(entry.content))
             for key in self._inventory.files(entry).by_key:
                 if key not in used:
                     self._unlink(self._layout.file(key))

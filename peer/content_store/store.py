@@ -15,6 +15,7 @@ from pathlib import Path
 from peer.content.manifest import Kind, Manifest
 from peer.content_store.checked_file import DamagedFile, PublishedFile
 from peer.content_store.copying import CopyProgress, copy_out
+from peer.content_store.eviction import CopyGuard
 from peer.content_store.files import ContentFiles, file_key, file_keys, files_of
 from peer.content_store.inventory import (
     Inventory,
@@ -76,6 +77,10 @@ class ContentStore:
     def on_removed(self, call: Callable[[bytes], object]) -> None:
         self._room.on_removed = call
 
+    def guard_by(self, guard: CopyGuard) -> None:
+        """Evict only what ``guard`` releases. It is asked while the store is locked."""
+        self._room.guard = guard
+
     # -- what is here -----------------------------------------------------------------------------
 
     def contents(self) -> list[StoredContent]:
@@ -98,6 +103,17 @@ class ContentStore:
         """Bytes of all different files, with those that are to arrive."""
         with explained(f"read the store {self.directory}"):
             return self._inventory.used_bytes()
+
+    def room_bytes(self) -> int:
+        """What would fit if all went that is not pinned, placed here or in use."""
+        with self._room.changing():
+            return self._room.available_bytes(self.limit_bytes)
+
+    def synced(self) -> dict[bytes, bool]:
+        """The stored contents, and whether each is certain to be there after a power cut. None of
+        them has been released for an eviction that is under way."""
+        with self._room.changing():
+            return {entry.content: entry.is_synced() for entry in self._layout.all_stored()}
 
     def find(self, content: bytes) -> Scanned | None:
         """A stored content, to be served or read; None if it is not here, or not all of it.
@@ -332,7 +348,7 @@ class ContentStore:
     def gc(self, limit_bytes: int | None = None) -> int:
         """Remove unfinished contents that nobody fetches, files that belong to nothing, and what
         was used longest ago until the rest has at most ``limit_bytes``. Nothing that is pinned,
-        placed or in use.
+        placed, in use, or refused by the guard.
 
         Returns the bytes that were freed. Raises :class:`LocalError` if more than ``limit_bytes``
         must be kept.

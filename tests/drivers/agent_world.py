@@ -19,6 +19,7 @@ from peer.agent.ownership import listening, owned
 from peer.content_store import ContentStore
 from tracker_raft.client import Assignments
 from tracker_raft.client.results import Assignment
+from tracker_raft.errors import NotFound, Unsupported
 from tracker_raft.protocol.commands import AgentReport
 
 LABELS = {"gpu": "h200"}
@@ -56,11 +57,21 @@ class FakeAgentTrackers(FakeClient):
         store_limit_bytes: int | None = None,
         lease_s: float = 60.0,
         reports: Sequence[AgentReport] = (),
+        run: int = 0,
         deadline_s: float | None = None,
     ) -> float:
         self._here()
+        if run:
+            raise Unsupported("the cluster is at version 3")
         self.reports.append({"peer": peer, "labels": labels, "lease_s": lease_s, "of": reports})
         return lease_s
+
+    def release_copies(self, peer, contents, deadline_s=None):
+        self._here()
+        return frozenset()
+
+    def held_copies(self, peer, deadline_s=None):
+        raise NotFound(f"agent {peer!r} is not registered here")
 
     def assignments(self, peer: str, seen: str | None = None, wait_s: float = 30.0) -> Assignments:
         self._here()

@@ -22,7 +22,7 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Fetched, NoSource, Peer, Progress
-from peer.agent import fetches, placements, responses
+from peer.agent import fetches, heartbeat, responses
 from peer.agent import placed as placed_module
 from peer.agent.ownership import listening
 from peer.agent_client.connection import LocalAgent
@@ -246,7 +246,7 @@ def test_a_host_has_what_is_placed_there(
 ) -> None:
     """Broken: a rollout leaves a host without any version, or never ends."""
     monkeypatch.setattr(placed_module, "RETRY_MIN_S", 0.5)
-    monkeypatch.setattr(placements, "NEWS_S", 0.1)
+    monkeypatch.setattr(heartbeat, "NEWS_S", 0.1)
     made(tmp_path / "v1")
     made(tmp_path / "v2")
     with (
@@ -335,7 +335,7 @@ def test_a_busy_agent_stays_listed(
     trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: programs fetch so much that an agent reports no more, and loses its placements."""
-    monkeypatch.setattr(placements, "LEASE_S", 0.1)
+    monkeypatch.setattr(heartbeat, "LEASE_S", 0.1)
     monkeypatch.setattr(fetches, "FETCHES_MAX", 0)
     made(tmp_path / "a")
     with (

@@ -17,6 +17,7 @@ ROWS: Final = (
     (Task.NAMES, "tracker_raft.cli.retention", "retention"),
     (Task.HOSTS, "tracker_raft.cli.placements", "place unplace preheat placements agents"),
     (Task.HOSTS, "tracker_raft.cli.rollout", "rollout"),
+    (Task.HOSTS, "tracker_raft.cli.drain", "drain"),
     (Task.LOCAL, "tracker_raft.cli.up", "up"),
     (Task.LOCAL, "tracker_raft.cli.nodes", "down restart kill pause resume logs"),
     (Task.INSPECT, "tracker_raft.cli.status", "status"),

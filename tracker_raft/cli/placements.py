@@ -238,7 +238,7 @@ def agents(trackers: str | None, as_json: bool) -> None:
             ",".join(f"{key}={value}" for key, value in one.labels.items()) or "-",
             size(one.store_bytes),
             size(one.store_limit_bytes) if one.store_limit_bytes else "-",
-            one.state,
+            f"{one.state}, drained" if one.draining else one.state,
             f"{duration(one.seen_s)} ago",
             one.peer,
         )

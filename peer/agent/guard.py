@@ -1,0 +1,96 @@
+"""Asks the trackers whether a store may evict a content, for the agent and for ``store gc``."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+from pathlib import Path
+from typing import Final
+
+from peer.agent.heartbeat import CALL_S, LEASE_S
+from peer.agent.trackers import AgentTrackers
+from peer.announce.copies import PEERS_ASKED
+from peer.content_store.layout import read, write
+from peer.storage.destination import explained
+from tracker_raft.errors import LocalError, NotFound, UnknownOperation, Unsupported
+from tracker_raft.protocol.commands import AgentState, FileRecord
+
+HOLDER_NAME: Final = "holder"
+"""The file in a store with the peer id under which its copies count, and the one before."""
+FORMER_S: Final = 2 * LEASE_S
+"""So long may the trackers count the same disk under its former id too."""
+
+
+def note_holder(store: Path, peer: str) -> None:
+    """Raises :class:`LocalError`."""
+    known = holders_of(store)
+    if known[:1] != [peer]:
+        with explained(f"write {store / HOLDER_NAME}"):
+            write(store / HOLDER_NAME, "\n".join([peer, *known[:1]]).encode())
+
+
+def holders_of(store: Path) -> list[str]:
+    """Empty: no agent has reported its copies. Raises :class:`LocalError`."""
+    with explained(f"read {store / HOLDER_NAME}"):
+        return (read(store / HOLDER_NAME) or b"").decode("ascii", "replace").splitlines()
+
+
+class TrackerGuard:
+    """A :class:`~peer.content_store.eviction.CopyGuard` for the store in ``directory``."""
+
+    def __init__(self, directory: Path, trackers: AgentTrackers) -> None:
+        self._trackers = trackers
+        if not (holders := holders_of(directory)):
+            raise LocalError(f"{directory / HOLDER_NAME} names no agent")
+        self._peer, *self._former = holders
+        with explained(f"read {directory / HOLDER_NAME}"):
+            age_s = time.time() - (directory / HOLDER_NAME).stat().st_mtime
+        self._former_until_s = time.monotonic() + FORMER_S - max(age_s, 0.0)
+
+    def needed(self) -> Collection[bytes]:
+        try:
+            return self._trackers.held_copies(self._peer, deadline_s=CALL_S).needed
+        except (NotFound, UnknownOperation):
+            return ()
+
+    def release(self, contents: Collection[bytes]) -> Collection[bytes]:
+        try:
+            twice = self._counted_twice().intersection(contents)
+            asked = [content for content in contents if content not in twice]
+            return twice | self._trackers.release_copies(self._peer, asked, deadline_s=CALL_S)
+        except (Unsupported, UnknownOperation):
+            return [content for content in contents if self._seems_needed(content)]
+
+    def _counted_twice(self) -> frozenset[bytes]:
+        """The copies of the former id, while that may be this very store."""
+        if not self._former or time.monotonic() >= self._former_until_s:
+            return frozenset()
+        try:
+            return self._trackers.held_copies(self._former[0], deadline_s=CALL_S).contents
+        except NotFound:
+            return frozenset()
+
+    def _seems_needed(self, content: bytes) -> bool:
+        """Before cluster version 4 no log entry decides. Of the agents that have a tagged or placed
+        version, the one with the lowest id keeps it, so two cannot leave it to each other."""
+        try:
+            records = self._trackers.lookup_all(content, deadline_s=CALL_S)
+            if not any(map(self._is_tagged_or_placed, records)):
+                return False
+        except NotFound:
+            return False
+        swarm = self._trackers.peers(content, limit=PEERS_ASKED, deadline_s=CALL_S).peers
+        lower = {one.peer for one in swarm if one.complete and one.peer < self._peer}
+        lower.difference_update(self._former)
+        agents = self._trackers.agents(deadline_s=CALL_S) if lower else ()
+        return not any(one.peer in lower and one.state is AgentState.LIVE for one in agents)
+
+    def _is_tagged_or_placed(self, record: FileRecord) -> bool:
+        kept = self._trackers.versions(record.name, deadline_s=CALL_S)
+        if any(record.version == version for one in kept for _, version in one.tags):
+            return True
+        references = [f"{record.name}@v{record.version}"]
+        if record.version == max(one.version for one in kept):
+            references.append(record.name)
+        placed = self._trackers.placements(record.name, deadline_s=CALL_S)
+        return any(one.name in references for one in placed)

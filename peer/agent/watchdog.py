@@ -1,0 +1,49 @@
+"""Finds out that an agent has lost something without which it only seems to work."""
+
+from __future__ import annotations
+
+import os
+import threading
+from pathlib import Path
+from typing import Final
+
+from peer.agent.ownership import OWNER_NAME
+from peer.storage.destination import explained
+from tracker_raft.errors import LocalError
+
+STORE_PARTS: Final = OWNER_NAME, "contents", "files", "incoming", "removed"
+THREADS: Final = frozenset(
+    {"http", "store-upkeep"}
+    | {f"agent-{job}" for job in ("serving", "paths", "assignments", "placements")}
+    | {"agent-heartbeat", "agent-copies"}
+)
+"""The names of those that last as long as the agent."""
+
+
+class Watchdog:
+    """Made before the agent starts its threads."""
+
+    def __init__(self, store: Path, socket: Path) -> None:
+        self._others = set(threading.enumerate())
+        self._threads: list[threading.Thread] = []
+        with explained(f"read the store {store}"):
+            places = [socket, *(store / part for part in STORE_PARTS)]
+            self._places = {place: place.stat() for place in places}
+
+    def started(self) -> None:
+        """The agent has started its threads."""
+        new = (one for one in threading.enumerate() if one not in self._others)
+        self._threads = [one for one in new if one.name in THREADS]
+
+    def check(self) -> None:
+        """Raises :class:`LocalError` for what is lost."""
+        for place, own in self._places.items():
+            try:
+                why = "" if os.path.samestat(own, place.stat()) else "it was replaced"
+            except OSError as error:
+                why = error.strerror or str(error)
+            if why:
+                raise LocalError(f"the agent has lost {place} ({why}), and ends; start it again")
+        for thread in self._threads:
+            if not thread.is_alive():
+                raise LocalError(f"the agent has lost its thread {thread.name!r}; start it again")

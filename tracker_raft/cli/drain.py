@@ -1,0 +1,101 @@
+"""The command ``drain``: moves the needed copies off a host."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import asdict
+
+import click
+
+from tracker_raft.cli.access import Duration
+from tracker_raft.cli.common import APP, EXIT_FAILED, emit_json, json_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.client import Draining, TrackerClient
+from tracker_raft.output.printing import echo
+
+TURN_S = 1.0
+NOTE_S = 30.0
+"""Between two lines of progress."""
+NAMES_SHOWN = 5
+
+
+@click.command(
+    short_help="Move the needed copies off a host.",
+    help="""\
+    Make other hosts fetch what the cluster needs of HOST: its copies of pushed versions and of
+    placements with --copies, and tagged or placed versions that only it has. HOST is a host name or
+    a peer id, as 'p2p-cluster agents' lists them. Its agent must go on running meanwhile.
+
+    It is chosen for no more copies until --undo, also after a restart. Nothing is removed from its
+    store, and it still gets what is placed on all hosts. Needs the operator role.
+
+    \b
+    Examples:
+      p2p-cluster drain worker-7 --wait
+      p2p-cluster drain worker-7 --undo
+    """,
+)
+@click.argument("host")
+@click.option("--undo", is_flag=True, help="Let it be chosen for copies again.")
+@click.option("--wait", "waits", is_flag=True, help="End with 0 once it can be switched off.")
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=Duration(),
+    metavar="TIME",
+    help="With --wait: fail after 90s, 15m, 2h or 7d.",
+)
+@trackers_option
+@json_option
+def drain(
+    host: str, undo: bool, waits: bool, timeout_s: float | None, trackers: str | None, as_json: bool
+) -> None:
+    if timeout_s is not None and not waits:
+        raise click.UsageError("--timeout needs --wait")
+    if undo and waits:
+        raise click.UsageError("--undo takes effect at once; leave out --wait")
+    until_s = time.monotonic() + timeout_s if timeout_s else float("inf")
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
+        found, note_at_s = client.drain(host, undo=undo), 0.0
+        while waits and found.agents and not found.is_complete and time.monotonic() < until_s:
+            if time.monotonic() >= note_at_s:
+                note_at_s = time.monotonic() + NOTE_S
+                echo(_state(found) + _lacking_hosts(client), err=True)
+            time.sleep(TURN_S)
+            found = client.draining(host, rescue=True)
+    if as_json:
+        emit_json({**asdict(found), "complete": found.is_complete})
+    elif undo:
+        echo(f"{host} is chosen for copies again")
+    elif found.is_complete or not waits:
+        echo(_state(found))
+        if found.agents and not found.is_complete:
+            echo(f"'{APP} drain {host} --wait' ends when it can be switched off", err=True)
+    if waits and not found.is_complete:
+        echo(f"error: {_state(found)}", err=True)
+        click.get_current_context().exit(EXIT_FAILED)
+
+
+def _state(found: Draining) -> str:
+    if not found.agents:
+        return f"{found.host} gets no more copies, but its agent is gone: none can be moved off it"
+    if found.unknown:
+        return (
+            f"the copies of {found.unknown[0]} are not known: its agent is starting, or runs a "
+            f"release before 0.3.0"
+        )
+    if not found.needed:
+        return f"{found.host} is drained: the cluster needs none of its copies"
+    more = len(found.needed) - NAMES_SHOWN
+    names = ", ".join(found.needed[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+    return f"{found.host} is still needed for {names}"
+
+
+def _lacking_hosts(client: TrackerClient) -> str:
+    """Why a wait may not end."""
+    lacking = next(client.missing_copies(), None)
+    if lacking is None:
+        return ""
+    name = f"{lacking.name}@v{lacking.version}"
+    obstacle = client.copies(name).obstacle
+    return f"; {name}: {obstacle}" if obstacle else ""
