@@ -275,6 +275,7 @@ class Interface:
         if not files.is_here(content):
             if "here" in request.query:  # the caller would rather fetch a part by itself
                 raise NotFound("the content is not here")
+            self._check_right(content)
             manifest = files.manifest(content)
             if not path and manifest.kind is Kind.TREE:
                 if not files.has_all_files(manifest):  # else opening stores it, at no cost
@@ -289,6 +290,12 @@ class Interface:
                 raise
             return _listed(files.manifest(content), tag)
         return self.responder.file(request, file, tag=tag, kind=_kind_of(path))
+
+    def _check_right(self, content: bytes) -> None:
+        """With identity, peers give a content only to those who may read a name of it. Raises
+        :class:`NotFound` at once, where a download would look for peers for a while."""
+        if getattr(self._trackers, "identity", None) is not None:
+            self._trackers.lookup(content)
 
     def _at_origin(self, name: str, path: str, request: Request) -> Response | None:
         """None: the name is not bound, or is published by now."""

@@ -31,6 +31,7 @@ from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.counters import DownloadCounts, FetchCounters
 from peer.delta.receiving import DeltaReceiver
+from peer.download.arriving import Demand
 from peer.download.connections import DownloadConnections
 from peer.download.former_arguments import takes_former_arguments
 from peer.download.interfaces import PieceSource, TrackerView
@@ -359,6 +360,7 @@ class Download:
                 free=self._options.free or free_bytes,
                 open_files_max=self._limits.former.get("open_files_max"),
                 stopped=lambda: self.stopped,
+                sparse=isinstance(self._source, Demand),
             )
         except P2PError as error:
             self.fail(error)

@@ -98,13 +98,14 @@ class Store:
         free: FreeBytes = free_bytes,
         open_files_max: int | None = None,
         stopped: Callable[[], bool] = lambda: False,
+        sparse: bool = False,
     ) -> None:
         """Create the partial, or resume the one of an earlier fetch.
 
         ``encoded``: the encoded manifest; None encodes it. ``include``: patterns for the files of a
         tree (:mod:`peer.content.file_filter`). ``update``: replace the destination, and copy equal
         pieces from it. ``local``: leave out its files, and copy equal pieces. ``stopped``: aborts
-        the hashing of existing data.
+        the hashing of existing data. ``sparse``: few pieces may arrive, so no space is reserved.
 
         Raises :class:`LocalError`, :class:`BadRequest` (``include``); then no new file is left.
         """
@@ -116,6 +117,7 @@ class Store:
         self.selected = select_files(manifest, include, local.has_file if local else None)
         self._update = update
         self._durable = durable
+        self._sparse = sparse
         self._tree = manifest.kind is Kind.TREE
         self._prefix = f"{self.part}/" if self._tree else str(self.part)
         self._files = OpenFiles(open_files_max)
@@ -132,7 +134,8 @@ class Store:
         self._partial = Partial(self.part, destination, manifest, self.selected)
         with explained(f"write {destination}"):
             found = self._partial.allocated()
-            self._check_space(free, found)
+            if not sparse:
+                self._check_space(free, found)
             self._partial.lock()
             try:
                 self._partial.prepare()
@@ -437,12 +440,17 @@ class Store:
             self._have.add(first, first + count)
 
     def _open_large(self, file: int) -> int:
-        """Open a file of several pieces, with its full size reserved."""
+        """Open a file of several pieces, with its full size reserved unless it is sparse."""
         entry = self.manifest.files[file]
         fd = create(self._prefix + entry.path, entry.executable, os.O_RDWR)
         try:
             status = os.fstat(fd)
-            if file not in self.zeros and min(status.st_size, status.st_blocks * 512) < entry.size:
+            if self._sparse:
+                if status.st_size < entry.size:
+                    os.ftruncate(fd, entry.size)
+            elif (
+                file not in self.zeros and min(status.st_size, status.st_blocks * 512) < entry.size
+            ):
                 self.reserving = True
                 try:
                     reserve(fd, entry.size)

@@ -105,6 +105,19 @@ def test_a_download_that_nobody_reads_is_removed(host, tmp_path, monkeypatch):
     wait_until(lambda: not list(tmp_path.glob("p2p-open-*")), "its data is removed")
 
 
+def test_a_file_on_demand_needs_room_only_for_what_is_read(host, tmp_path, monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    monkeypatch.setattr("peer.download.downloader.free_bytes", lambda place: len(DATA) // 2)
+    assert ask(host.agent, "/content/d/large", Range="bytes=0-9").body == DATA[:10]
+    used = [one.stat().st_blocks * 512 for one in tmp_path.glob("p2p-open-*/**/large")]
+    assert 0 < sum(used) < len(DATA) // 2
+
+
+def test_a_content_that_the_agent_may_not_read_is_refused_at_once(host, monkeypatch):
+    monkeypatch.setattr(host.trackers, "identity", "some", raising=False)
+    assert ask(host.agent, f"/content/{'ab' * 32}").status == 404
+
+
 def test_a_file_on_demand_may_rest_between_reads(host, monkeypatch):
     monkeypatch.setattr(brain, "IDLE_CLOSE_S", 0.3)
     monkeypatch.setattr(reach, "RETRY_MAX_S", 3600)
