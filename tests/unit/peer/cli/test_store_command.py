@@ -12,6 +12,8 @@ from content_store_driver import put, random_file, stored_files
 
 from peer.cli.group import main
 from peer.content_store import ContentStore
+from peer.local.bindings import Bindings
+from tracker_raft.protocol.commands import FileRecord
 
 Run = Callable[..., Result]
 
@@ -117,3 +119,18 @@ def test_a_limit_that_was_meant_holds(
     put(store, random_file(tmp_path / "one"))
     assert run("gc", "--limit", limit).exit_code == 0
     assert len(store.contents()) == left
+
+
+def test_versions_and_tags_are_known(run: Run, store: ContentStore, tmp_path: Path) -> None:
+    """Broken if a tag that was moved back still means the version that was used last."""
+    one, two = (put(store, random_file(tmp_path / name), "m@stable") for name in "ab")
+    for version, content in ((1, one), (2, two), (1, one)):
+        record = FileRecord("m", version, content, 1, 1, 524288)
+        Bindings(store.directory).remember("m@stable", record, ["cluster"])
+    rows = run("ls").stdout.splitlines()[1:3]
+    assert sorted(row.split()[5:] for row in rows) == [["m@v1", "m@stable"], ["m@v2"]]
+    assert json.loads(run("pin", "m@stable", "--json").stdout) == [one.hex()]
+    assert "is 2 contents" in run("rm", "m").stderr
+    assert run("rm", "m@v2").exit_code == 0
+    (left,) = json.loads(run("ls", "--json").stdout)["contents"]
+    assert (left["versions"], left["current"]) == (["m@v1"], ["m@stable"])
