@@ -111,8 +111,13 @@ class Resolver:
         refusal: P2PError = NotFound("no name was given")
         for name in names:
             try:
+                split_reference(name)
+            except BadRequest as error:
+                refusal = error
+                continue
+            try:
                 record = self._verified(None, name, request.signed_by, until_s)
-            except (NotFound, BadRequest) as error:
+            except NotFound as error:
                 known.pop(name, None)
                 refusal = error
             except _NO_ANSWER as error:

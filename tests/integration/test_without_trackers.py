@@ -154,6 +154,14 @@ def test_a_refusal_ends_the_binding(world: World, refusal, monkeypatch) -> None:
             world.get(asked)
 
 
+def test_only_a_missing_name_leads_to_the_next_one(world: World) -> None:
+    assert world.job.resolve_first(["m//x", "m/version", "m"]).asked == "m"
+    with world.peer(signed_by="bob") as job, pytest.raises(BadRequest, match="signed"):
+        job.resolve_first(["m", "other"])
+    world.trackers.away = True
+    assert world.job.resolve_first(["m/version", "m"]).asked == "m"
+
+
 def test_the_last_version_that_arrived_is_used(world: World) -> None:
     world.publish("two")
     assert world.job.resolve("m").record.version == 2
