@@ -35,8 +35,8 @@ class _Offer(NamedTuple):
 
 
 class CopyReports:
-    """From its creation until :meth:`close`. Any thread. ``on_counted`` is called when other copies
-    count than before."""
+    """From :meth:`start` until :meth:`close`. Any thread. ``on_counted`` is called when other
+    copies count than before."""
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class CopyReports:
         self._peer, self._store, self._trackers = peer, store, trackers
         self._on_counted = on_counted
         self._offer = _Offer({}, (), ())
-        self._seen = 0
+        self._seen = self._handled = 0
         """The revision in the last assignments; 0: this agent is not registered."""
         self._revision: int | None = None
         """That of :attr:`counted`; None: the trackers must be asked."""
@@ -61,6 +61,8 @@ class CopyReports:
         """Contents whose files were all seen."""
         self._wake = threading.Event()
         self._closing = threading.Event()
+
+    def start(self) -> None:
         threading.Thread(target=self._run, name="agent-copies", daemon=True).start()
 
     def seen(self, revision: int) -> None:
@@ -83,22 +85,18 @@ class CopyReports:
         self._wake.set()
 
     def _run(self) -> None:
-        sync_at_s, handled = 0.0, 0
+        sync_at_s = 0.0
         while not self._closing.wait(GAP_S):
             self._wake.wait(LOOK_S)
             self._wake.clear()
-            if self._closing.is_set() or not (seen := self._seen):
-                continue
-            if seen != handled and seen != self._revision:
-                self._revision = None
-            handled, is_due = seen, time.monotonic() >= sync_at_s
-            if is_due:
+            if self._closing.is_set():
+                return
+            if is_due := time.monotonic() >= sync_at_s:
                 sync_at_s = time.monotonic() + LOOK_S
             try:
-                self._turn(sync_all=is_due)
-                continue
+                self.turn(sync_all=is_due)
             except NotFound:  # the heartbeat registers it again
-                pass
+                continue
             except Conflict:
                 self._wake.set()
             except P2PError as error:
@@ -107,9 +105,14 @@ class CopyReports:
                 self._wake.set()
             except Exception as error:  # noqa: BLE001  # the next turn may work
                 BOUNDARY.met("reporting copies", error)
-            self._revision = None
 
-    def _turn(self, *, sync_all: bool) -> None:
+    def turn(self, *, sync_all: bool) -> None:
+        """Report what has changed, then sync what is awaited. Raises :class:`P2PError`."""
+        if not (seen := self._seen):
+            return
+        if seen not in (self._handled, self._revision):
+            self._revision = None
+        self._handled = seen
         if self._revision is None:
             known = self._trackers.held_copies(self._peer, deadline_s=CALL_S)
             self._revision, self.counted, self._said = known.revision, known.contents, None
@@ -134,8 +137,9 @@ class CopyReports:
             said_room, said_ready = self._said
             if ready == said_ready and not has_grown(*sorted((room, said_room))):
                 return
+        revision, self._revision = self._revision, None  # unknown, if this fails
         self._revision, refused = self._trackers.report_copies(
-            self._peer, self._revision, added, lost, room, ready, deadline_s=CALL_S
+            self._peer, revision, added, lost, room, ready, deadline_s=CALL_S
         )
         self._said = room, ready
         self._refused |= refused

@@ -12,13 +12,21 @@ Rules
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Container, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from peer.progress import Progress
 from tracker_raft.backoff import backoff_s
-from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, REPORTS_MAX, AgentReport, FetchState
+from tracker_raft.protocol.agents import (
+    LABELS_MAX,
+    MESSAGE_BYTES_MAX,
+    REPORTS_MAX,
+    ZONE_LABEL,
+    AgentReport,
+    FetchState,
+)
 from tracker_raft.protocol.copies import CONTENTS_MAX, ready_mark
 from tracker_raft.protocol.records import FileRecord
 
@@ -133,6 +141,13 @@ class Attempts:
             if content not in running
         ]
         return [*fetching, *failed][:REPORTS_MAX]
+
+
+def with_zone(labels: Mapping[str, str], zone: str) -> dict[str, str]:
+    """The zone of the peer is also the label by which copies spread, unless that one is given."""
+    value = re.sub(r"[^A-Za-z0-9._:/+-]", "-", zone).lstrip("._:/+-")
+    is_possible = value and len(labels) < LABELS_MAX
+    return {ZONE_LABEL: value, **labels} if is_possible else dict(labels)
 
 
 def has_grown(before_bytes: int, room_bytes: int) -> bool:

@@ -17,7 +17,7 @@ from peer.agent.bound import BoundNames
 from peer.agent.fetches import ContentFetch, Fetches
 from peer.agent.heartbeat import Heartbeat
 from peer.agent.holding import CopyReports
-from peer.agent.placed import Attempts, has_grown, is_slow, to_keep
+from peer.agent.placed import Attempts, has_grown, is_slow, to_keep, with_zone
 from peer.agent.trackers import AgentTrackers
 from peer.boundary import BOUNDARY
 from peer.content_store import ContentStore, StoredContent
@@ -104,8 +104,9 @@ class Placements:
         """The assignments, or the contents of the store."""
         self._changed.set()
         self._closing = threading.Event()
-        self.heartbeat = Heartbeat(peer.id, store, trackers, labels)
+        self.heartbeat = Heartbeat(peer.id, store, trackers, with_zone(labels, peer.zone))
         self._copies = CopyReports(peer.id, store, trackers, self.changed)
+        self._copies.start()
         if preheat is not None:
             preheat.on_change = self.changed
         self._threads = [

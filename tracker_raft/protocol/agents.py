@@ -32,6 +32,8 @@ from tracker_raft.protocol.roles import READER
 
 HOST_LABEL: Final = "host"
 """The label that every agent has: the name of its host."""
+ZONE_LABEL: Final = "zone"
+"""Copies spread over its values. Agents without it are in one zone."""
 LABELS_MAX: Final = 16
 LABELS_CHARS_MAX: Final = 4_096
 """More than so many labels of the greatest length have."""

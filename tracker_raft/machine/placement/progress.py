@@ -62,7 +62,9 @@ class AgentProgress:
 
     def _has(self, agent: AgentRow, due: DueVersion) -> bool:
         if (holder := self._holders.get(agent.peer)) is not None:
-            return holder.is_ready(due.mark)
+            # A mark outlasts an eviction until the next report. The copy does not.
+            counts = due.file is None or agent.peer in self._holders.of(due.content)
+            return holder.is_ready(due.mark) and (counts or self._holders.is_full(agent.peer))
         # Without marks, an agent that has the content and refuses its signer reports a failure.
         has_all = not agent.gone and self._swarm.has_all(agent.peer, due.content)
         return bool(has_all) and not agent.has_failed(due.content)

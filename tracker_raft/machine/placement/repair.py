@@ -21,12 +21,12 @@ from tracker_raft.machine.placement.agents import AgentRow, AgentTable
 from tracker_raft.machine.placement.demands import Demand, DemandTable
 from tracker_raft.machine.placement.holders import HolderTable
 from tracker_raft.machine.placement.rendezvous import number_of, weight_of
-from tracker_raft.machine.placement.spread import ZONE_LABEL, Candidate, spread
+from tracker_raft.machine.placement.spread import Candidate, spread
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
-from tracker_raft.protocol.agents import parse_labels
+from tracker_raft.protocol.agents import ZONE_LABEL, parse_labels
 from tracker_raft.protocol.fields import check_int
 
 EXTRA_MAX: Final = 8

@@ -8,10 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Final, NamedTuple
-
-ZONE_LABEL: Final = "zone"
-"""Agents without it are in one zone."""
+from typing import NamedTuple
 
 
 class Candidate(NamedTuple):
