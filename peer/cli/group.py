@@ -10,6 +10,7 @@ from tracker_raft.cli import group as cluster_cli
 from tracker_raft.cli.program import Commands, Program, Task
 
 _ROWS: Final = (
+    (Task.FILES, "peer.cli.push", "push"),
     (Task.FILES, "peer.cli.transfer", "share get"),
     (Task.FILES, "peer.cli.path", "path"),
     (Task.FILES, "peer.cli.follow", "follow"),

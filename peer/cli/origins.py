@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import shlex
 from typing import Any
 
 import click
@@ -39,27 +37,7 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
     return url
 
 
-class _Publish(click.Command):
-    """People type ``publish PATH`` for their own files."""
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        has_origin = any(word.partition("=")[0] == "--origin" for word in args)
-        path = next((word for word in args if not word.startswith("-")), "")
-        try:
-            return super().parse_args(ctx, args)
-        except click.UsageError as error:
-            if has_origin or not path:
-                raise
-            typed = shlex.quote(path) if os.path.lexists(path) else "PATH"
-            raise click.UsageError(
-                f"{error.format_message().rstrip('.')}. 'publish' is for files at a URL; for files "
-                f"of this machine use 'p2p-cluster push {typed} --name NAME'",
-                ctx,
-            ) from None
-
-
 @click.command(
-    cls=_Publish,
     short_help="Publish files that are at a URL.",
     help="""\
     Bind NAME to the file or directory at a URL, without fetching it. For files of this machine,

@@ -10,6 +10,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+from agent_world import socket_directory
 from processes import python
 from waiting import wait_until
 
@@ -50,13 +52,20 @@ def test_the_chaos_test_passes_as_written(tmp_path: Path) -> None:
     assert "1 passed" in said
 
 
-def test_the_console_lines_run_as_written(own_machine: Path) -> None:
+@pytest.fixture
+def agent_socket():
+    with socket_directory() as directory:
+        yield directory / "agent.sock"
+
+
+def test_the_console_lines_run_as_written(own_machine: Path, agent_socket: Path) -> None:
     """Broken: someone who types the first commands of the README ends without a copy."""
     (console,) = blocks("console")
     typed = [line.removeprefix("$ ") for line in console.splitlines() if line.startswith("$ ")]
     content = os.urandom(3_000_000)
     (own_machine / "model.bin").write_bytes(content)
     environment = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+    environment["P2P_AGENT"] = str(agent_socket)
 
     def run(line: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
@@ -75,8 +84,8 @@ def test_the_console_lines_run_as_written(own_machine: Path) -> None:
             if line.endswith(" &"):
                 argv = shlex.split(line.removesuffix(" &"))
                 background.append(subprocess.Popen(argv, cwd=own_machine, env=environment))
-                # A person is slower than 'share', which publishes once it has read the file.
-                wait_until(lambda: "models/a" in run("p2p-cluster ls").stdout, line)
+                # A person is slower than the agent's start.
+                wait_until(lambda: "live" in run("p2p-cluster agents").stdout, line)
                 continue
             done = run(line)
             assert done.returncode == 0, f"{line}: {done.stderr}"

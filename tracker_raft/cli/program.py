@@ -35,7 +35,8 @@ Row = tuple[Task, str, str]
 
 _ELSEWHERE: Final = {
     "pull fetch download clone cp": "get NAME",
-    "push put upload add serve seed": "share PATH",
+    "put upload add release": "push PATH",
+    "serve seed": "share PATH",
     "list dir find search": "ls",
     "versions history tags": "ls NAME --versions",
     "remove delete del unpublish": "rm NAME",

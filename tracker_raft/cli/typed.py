@@ -49,9 +49,9 @@ def check_typed(parent: click.Context, command: click.Command, args: list[str]) 
 
 
 def _check_publishes_no_path(ctx: click.Context, name: str) -> None:
-    """What other tools call ``publish`` is ``share`` here."""
+    """What other tools call ``publish`` is ``push`` here."""
     if os.path.lexists(name) or name.startswith(("/", "./", "../")):
         ctx.fail(
             f"'publish' binds a name to a URL, with --origin. To publish files of this machine: "
-            f"{APP} share {shlex.quote(name)}"
+            f"{APP} push {shlex.quote(name)}"
         )

@@ -36,7 +36,7 @@ def test_help_lists_each_command_once_under_a_task(program):
     assert "Commands:" not in shown
     listed = re.findall(r"^  ([a-z-]+)  ", shown.partition("Show this message")[2], re.MULTILINE)
     assert sorted(listed) == sorted(program.commands)
-    assert program is not main or listed[:2] == ["share", "get"]
+    assert program is not main or listed[:3] == ["push", "share", "get"]
 
 
 def test_no_command_of_a_listed_module_is_left_without_a_task():
@@ -51,7 +51,8 @@ def test_no_command_of_a_listed_module_is_left_without_a_task():
     ("word", "meant"),
     [
         ("pull", "get NAME"),
-        ("push", "share PATH"),
+        ("upload", "push PATH"),
+        ("seed", "share PATH"),
         ("rollback", "tag NAME@vN TAG"),
         ("rolback", "tag NAME@vN TAG"),
         ("rolout", "rollout"),
@@ -71,11 +72,11 @@ def test_no_command_is_suggested_that_is_far_or_missing():
     assert refusal("pull", program=cluster_cli.main) == "Error: No such command 'pull'."
 
 
-def test_publish_of_a_path_suggests_share(tmp_path):
+def test_publish_of_a_path_suggests_push(tmp_path):
     (tmp_path / "my model").touch()
-    assert refusal("publish", "my model").endswith("p2p-cluster share 'my model'")
-    assert refusal("publish", "./absent").endswith("p2p-cluster share ./absent")
-    assert refusal("publish", "./absent", "--name", "a").endswith("p2p-cluster share ./absent")
+    assert refusal("publish", "my model").endswith("p2p-cluster push 'my model'")
+    assert refusal("publish", "./absent").endswith("p2p-cluster push ./absent")
+    assert refusal("publish", "./absent", "--name", "a").endswith("p2p-cluster push ./absent")
     assert "Missing option '--origin'" in refusal("publish", "models/a")
     assert CliRunner().invoke(main, ["publish", "my model", "--help"]).exit_code == 0
     bound = refusal("publish", "my model", "--origin", "http://127.0.0.1:1/a")
