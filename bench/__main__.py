@@ -13,7 +13,9 @@ from bench.data.choice import choice
 from bench.data.download import download
 from bench.data.hashing import hashing
 from bench.data.origin import origin
+from bench.data.paths import paths
 from bench.data.picker import picker
+from bench.data.repair import repair
 from bench.data.rollout import rollout
 from bench.data.small import one, small
 from bench.data.tls import tls
@@ -53,9 +55,11 @@ main.add_command(download)
 main.add_command(hashing)
 main.add_command(origin)
 main.add_command(overload)
+main.add_command(paths)
 main.add_command(picker)
 main.add_command(publish)
 main.add_command(reads)
+main.add_command(repair)
 main.add_command(rollout)
 main.add_command(scale)
 main.add_command(snapshot)
