@@ -9,10 +9,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from rich.console import Console
-from rich.progress import BarColumn, TextColumn, TimeRemainingColumn
-from rich.progress import Progress as Bars
-
 from peer.agent_client import events
 from peer.progress import Fetched, Progress
 from tracker_raft.cli.common import emit_json
@@ -49,6 +45,11 @@ def progress(what: str, *, quiet: bool = False) -> Iterator[Update]:
 
 @contextmanager
 def _bar(what: str) -> Iterator[Update]:
+    # Only a terminal pays for importing these.
+    from rich.console import Console
+    from rich.progress import BarColumn, TextColumn, TimeRemainingColumn
+    from rich.progress import Progress as Bars
+
     bars = Bars(
         TextColumn("{task.description}", markup=False),
         BarColumn(),

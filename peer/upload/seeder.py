@@ -53,8 +53,8 @@ from peer.upload.slots import Slots
 from tracker_raft.backoff import backoff_s
 from tracker_raft.config import Address, require_loopback
 from tracker_raft.errors import BadRequest, Busy, Forbidden, LocalError, NotFound
-from tracker_raft.net.acceptor import GONE
 from tracker_raft.net.admission import Admission, AdmissionLimits, Place, is_local, source_of
+from tracker_raft.net.tcp import GONE
 from tracker_raft.protocol.commands import token_for
 from tracker_raft.system import descriptors
 

@@ -19,7 +19,7 @@ from typing import Any, Self
 from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, SessionExpired
-from tracker_raft.net import blocking_tls, sockets
+from tracker_raft.net import blocking_tls, tcp
 from tracker_raft.protocol import commands
 
 FRAME_BYTES_MAX = 1024 * 1024
@@ -249,7 +249,7 @@ class FakeTracker:
         self._closed = False
         self._threads: list[threading.Thread] = []
         self._listener = socket.create_server(("127.0.0.1", port))
-        sockets.prompt(self._listener)  # as real ones do
+        tcp.prompt(self._listener)  # as real ones do
         self.address = Address("127.0.0.1", self._listener.getsockname()[1])
         self._start(self._accept)
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tracker_raft.config import Address
-from tracker_raft.net import sockets
+from tracker_raft.net import sockets, tcp
 
 
 def control(endpoint: socket.socket) -> bytes:
@@ -19,7 +19,7 @@ def control(endpoint: socket.socket) -> bytes:
 
 def is_prompt(endpoint: socket.socket) -> bool:
     at_once = endpoint.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY) == 1
-    return at_once and control(endpoint) in sockets.CONGESTION_CONTROLS
+    return at_once and control(endpoint) in tcp.CONGESTION_CONTROLS
 
 
 class Noted(asyncio.Protocol):

@@ -17,7 +17,6 @@ it receives a byte, and after EMFILE logs a traceback for every connection in th
 from __future__ import annotations
 
 import asyncio
-import errno
 import logging
 import socket
 import ssl
@@ -33,6 +32,7 @@ from tracker_raft.net import sockets
 from tracker_raft.net.admission import Admission, Place, source_of
 from tracker_raft.net.handshakes import HandshakeQueue
 from tracker_raft.net.local_users import LocalUsers
+from tracker_raft.net.tcp import GONE, TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.net.tls import TlsTransport, explain
 from tracker_raft.output.rare_log import RareLog
 from tracker_raft.system.descriptors import SHORT, Spare
@@ -47,9 +47,6 @@ NEW_AT_ONCE = 8
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 1.0
 """Pause after the system ran out of descriptors or memory; doubles each time in a row."""
 READ_BYTES = 4096
-TLS_FIRST_BYTE = b"\x16"
-TLS_REFUSAL = bytes.fromhex("15030100020228")
-"""A fatal TLS alert, ``handshake_failure``."""
 CLEAR_REFUSAL = (
     "this tracker needs a certificate; get an invitation from an operator of the cluster, and run "
     "'p2p-cluster join' with it"
@@ -61,11 +58,6 @@ others."""
 HANDSHAKES_AT_ONCE = 4
 """So many begin together when the loop comes late, as on a busy machine. Otherwise half handshakes
 at a low rate would keep others out."""
-GONE = frozenset(
-    {errno.EAGAIN, errno.EWOULDBLOCK, errno.EINTR, errno.ECONNABORTED, errno.EPROTO, errno.EPERM}
-)
-"""Errors of ``accept`` that concern no connection, or one that is closed already."""
-
 UNIX = "unix"
 """The source of all connections to a Unix socket."""
 

@@ -1,8 +1,4 @@
-"""TCP options for short messages with low latency. Linux.
-
-:func:`prompt` must be called before ``connect`` or ``listen``: a connection that starts with BBR
-stays paced even if another congestion control is chosen later.
-"""
+"""Listens and connects in the event loop, with the options of :mod:`tracker_raft.net.tcp`."""
 
 from __future__ import annotations
 
@@ -14,32 +10,10 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from tracker_raft.config import Address
+from tracker_raft.net.tcp import prompt
 from tracker_raft.net.tls import TlsTransport
-from tracker_raft.system import syscalls
 
 Made = TypeVar("Made", bound=asyncio.BufferedProtocol)
-
-CONGESTION_CONTROLS = (b"cubic", b"reno")
-"""Tried in this order. BBR paces by the measured rate. Between two trackers that exchange only
-heartbeats that is very low, and the first messages of an election waited for 50 to 150 ms. Linux
-lets every user choose reno."""
-
-RTO_MIN_US = 50_000
-"""Minimum time before a lost segment is sent again, instead of 200 ms. It must exceed the delay of
-an acknowledgement (40 ms), or each delayed one would count as a loss. A link recovers sooner after
-a short interruption."""
-
-
-def prompt(endpoint: socket.socket) -> None:
-    """Disable Nagle's algorithm and pacing, and retransmit early.
-
-    Call it before ``connect`` or ``listen``; accepted connections inherit the options.
-    """
-    endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    syscalls.set_tcp_option(endpoint, "TCP_RTO_MIN_US", RTO_MIN_US)  # Linux 6.16 and later
-    for name in CONGESTION_CONTROLS:
-        if syscalls.set_tcp_option(endpoint, "TCP_CONGESTION", name):
-            return
 
 
 async def listeners(address: Address, *, backlog: int = 128) -> list[socket.socket]:
@@ -140,12 +114,3 @@ async def _open(
         transport.abort()
         raise
     return made
-
-
-def acknowledge_now(connection: socket.socket) -> None:
-    """Acknowledge received data at once instead of after up to 40 ms.
-
-    After an interruption the congestion window is one segment, and stays so while there is little
-    traffic. Each short message then waits for the acknowledgement of the one before.
-    """
-    syscalls.set_tcp_option(connection, "TCP_QUICKACK", 1)

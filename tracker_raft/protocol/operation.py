@@ -59,7 +59,7 @@ class Declaration(NamedTuple):
     """Whether a connection without a certificate may send it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False, repr=False)
 class Operation:
     """Base of all requests: a frozen dataclass that checks its fields when it is made.
 
@@ -98,6 +98,22 @@ class Operation:
                 raise BadRequest(f"{cls.op} lacks {name!r}")
             values.append(value)
         return cls(*values)
+
+    # As a dataclass has them. Generating them for each operation would delay every command.
+
+    def _values(self) -> tuple[Any, ...]:
+        return tuple(getattr(self, name) for name, _ in _fields(type(self)))
+
+    def __eq__(self, other: object) -> bool:
+        return self._values() == other._values() if type(other) is type(self) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(self._values())
+
+    def __repr__(self) -> str:
+        shown = (spec.name for spec in dataclasses.fields(self) if spec.repr)
+        values = ", ".join(f"{name}={getattr(self, name)!r}" for name in shown)
+        return f"{type(self).__qualname__}({values})"
 
 
 Op = TypeVar("Op", bound=Operation)
@@ -141,7 +157,7 @@ def internal(op: str, *, since: int, phrase: str | None) -> Callable[[type[Op]],
 def _declare(op: str, declared: Declaration) -> Callable[[type[Op]], type[Op]]:
     def decorate(plain: type[Op]) -> type[Op]:
         plain.op, plain.declared = op, declared
-        cls = dataclass(frozen=True, slots=True)(plain)
+        cls = dataclass(frozen=True, slots=True, eq=False, repr=False)(plain)
         if declared.since is not None and not OLDEST <= declared.since <= NEWEST:
             raise TypeError(f"{op}: since is {declared.since}, expected {OLDEST} to {NEWEST}")
         if declared.names is not None and declared.names not in dict(_fields(cls)):

@@ -7,6 +7,7 @@ rest. A program that uses the packages as libraries keeps its own signal handler
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 import sys
@@ -32,10 +33,13 @@ def run(load: Callable[[], click.Group], name: str) -> None:
     if os.getpid() == 1 and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
         signal.signal(signal.SIGTERM, _terminated)
     streams.prepare()  # before any file is opened that could take a closed stream's number
+    gc.disable()  # imports make no garbage, and what they make stays
     group = load()
     command = next((word for word in sys.argv[1:] if word in group.commands), None)
     if command is not None:
         group.commands[command]  # imports it
+    gc.freeze()
+    gc.enable()
     # Without a command there is nothing to clean up, and help and completion import the others.
     if interruptible and command is not None:
         signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -32,7 +32,7 @@ from typing import Any
 from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import P2PError
-from tracker_raft.net.acceptor import TLS_FIRST_BYTE
+from tracker_raft.net.tcp import TLS_FIRST_BYTE
 from tracker_raft.testing import sender_names
 from tracker_raft.testing.conditions import HEALTHY, Conditions
 

@@ -15,7 +15,7 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Credentials, Trust, client_context, trust_in
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.net import blocking_tls, dialling, sockets
+from tracker_raft.net import blocking_tls, dialling, tcp
 
 JOIN = "'p2p-cluster join LINE' gets a certificate, and an operator's 'invite' prints LINE"
 HANDSHAKE_SILENCES = 4.0
@@ -94,7 +94,7 @@ def _connect(address: Address, deadline: Deadline) -> socket.socket:
         raise ConnectionLost(f"has no known address ({error})") from error
     try:
         return dialling.connect_first(
-            found, deadline.left_s(), lambda sock, place: sockets.prompt(sock)
+            found, deadline.left_s(), lambda sock, place: tcp.prompt(sock)
         )
     except TimeoutError as error:
         raise ConnectionLost("accepted no connection in time") from error

@@ -15,7 +15,7 @@ from typing import Protocol
 from tracker_raft import wire
 from tracker_raft.boundary import Boundary
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.net import sockets
+from tracker_raft.net import tcp
 from tracker_raft.net.admission import Place
 from tracker_raft.net.tls import explain
 from tracker_raft.output.rare_log import RareLog
@@ -196,7 +196,7 @@ class TrackerLink(asyncio.BufferedProtocol):
 
     def _acknowledge_now(self) -> None:
         if self._transport is not None:
-            sockets.acknowledge_now(self._transport.get_extra_info("socket"))
+            tcp.acknowledge_now(self._transport.get_extra_info("socket"))
 
     def _member_message(self, node: str, message: Message) -> None:
         if self.links.refused:  # only now it is known that the other side linked as well
