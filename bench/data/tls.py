@@ -71,12 +71,12 @@ WAYS = {
 KEYS = ("mb_per_s", "sender_cpu_s_per_gib", "receiver_cpu_s_per_gib")
 
 
-def make_certificate(folder: Path) -> tuple[str, str]:
-    """A certificate for 127.0.0.1 that signs itself, and its key. Made by ``openssl``."""
+def make_certificate(folder: Path, address: str = HOST) -> tuple[str, str]:
+    """A certificate for ``address`` that signs itself, and its key. Made by ``openssl``."""
     certificate, key = str(folder / "certificate.pem"), str(folder / "key.pem")
     command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
     command += ["-nodes", "-days", "1", "-subj", "/CN=bench", "-keyout", key, "-out", certificate]
-    command += ["-addext", "subjectAltName=IP:127.0.0.1"]
+    command += ["-addext", f"subjectAltName=IP:{address}"]
     subprocess.run(command, check=True, capture_output=True, timeout=60)
     return certificate, key
 

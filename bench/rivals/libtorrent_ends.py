@@ -1,11 +1,11 @@
 """libtorrent as the rival of ``download``: ``python -m bench.rivals.libtorrent_ends ROLE ...``.
 
 * ``torrent SOURCE OUT [TRACKER]``: make a torrent of a file.
-* ``seed TORRENT DIRECTORY``: says ``{"port": n}``; each line it is then sent is answered with
-  ``{"sent": bytes}``, until its standard input ends.
-* ``fetch TORRENT DIRECTORY``: says ``{"port": n}``; the line it is then sent is a list of ports
-  to connect to; says ``{"begun", "ended"}`` on the monotonic clock, and serves on until its
-  standard input ends.
+* ``seed TORRENT DIRECTORY [HOST]``: says ``{"port": n}``; each line it is then sent is answered
+  with ``{"sent": bytes}``, until its standard input ends.
+* ``fetch TORRENT DIRECTORY [HOST SEEDER_HOST]``: says ``{"port": n}``; the line it is then sent
+  is a list of ports to connect to; says ``{"begun", "ended"}`` on the monotonic clock, and serves
+  on until its standard input ends.
 
 It is driven at its best: its own preset for seeding boxes, plain TCP without encryption, no
 choking, queues as deep as they pay (deeper ones are slower: the seeder searches them), SHA-1
@@ -27,11 +27,11 @@ from bench.harness.ends import HOST, PIECE_BYTES, say
 STARTED_S = 30.0
 
 
-def settings(lt: Any) -> dict[str, Any]:
+def settings(lt: Any, host: str = HOST) -> dict[str, Any]:
     chosen = dict(lt.high_performance_seed())
     alerts = lt.alert.category_t
     chosen.update(
-        listen_interfaces=f"{HOST}:0",
+        listen_interfaces=f"{host}:0",
         alert_mask=int(alerts.status_notification | alerts.error_notification),
         allow_multiple_connections_per_ip=True,
         # No discovery: peers are told, as ours are by the trackers.
@@ -76,11 +76,11 @@ def make_torrent(source: Path, out: Path, tracker: str = "") -> None:
     out.write_bytes(lt.bencode(torrent.generate()))
 
 
-def _start(torrent: str, directory: str, seeding: bool) -> tuple[Any, Any]:
+def _start(torrent: str, directory: str, seeding: bool, host: str) -> tuple[Any, Any]:
     """A session with the torrent in it, listening."""
     import libtorrent as lt
 
-    session = lt.session(settings(lt))
+    session = lt.session(settings(lt, host))
     until_s = time.monotonic() + STARTED_S
     parameters = lt.add_torrent_params()
     parameters.ti = lt.torrent_info(torrent)
@@ -100,19 +100,19 @@ def _start(torrent: str, directory: str, seeding: bool) -> tuple[Any, Any]:
     return session, handle
 
 
-def seed(torrent: str, directory: str) -> None:
-    session, handle = _start(torrent, directory, seeding=True)
+def seed(torrent: str, directory: str, host: str = HOST) -> None:
+    session, handle = _start(torrent, directory, seeding=True, host=host)
     for _ in sys.stdin:
         say(sent=handle.status().total_payload_upload)
     session.pause()
 
 
-def fetch(torrent: str, directory: str) -> None:
-    session, handle = _start(torrent, directory, seeding=False)
+def fetch(torrent: str, directory: str, host: str = HOST, seeders: str = HOST) -> None:
+    session, handle = _start(torrent, directory, seeding=False, host=host)
     ports = json.loads(sys.stdin.readline())
     begun = time.monotonic()
     for port in ports:
-        handle.connect_peer((HOST, port))
+        handle.connect_peer((seeders, port))
     _wait_until_finished(session)
     say(begun=begun, ended=time.monotonic())
     sys.stdin.read()
@@ -134,10 +134,10 @@ def main(role: str, *rest: str) -> None:
     match role, *rest:
         case "torrent", source, out, *tracker:
             make_torrent(Path(source), Path(out), *tracker)
-        case "seed", torrent, directory:
-            seed(torrent, directory)
-        case "fetch", torrent, directory:
-            fetch(torrent, directory)
+        case "seed", torrent, directory, *hosts:
+            seed(torrent, directory, *hosts)
+        case "fetch", torrent, directory, *hosts:
+            fetch(torrent, directory, *hosts)
         case _:
             raise SystemExit(__doc__)
 

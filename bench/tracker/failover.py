@@ -325,7 +325,9 @@ def histogram(values: list[float]) -> str:
     show_default=True,
     help="auto: all that are installed. May be given again.",
 )
-@click.option("--secure", is_flag=True, help="Also ours with identity: everything by TLS.")
+@click.option(
+    "--secure/--no-secure", default=True, help="Ours also with identity, as users run it."
+)
 @click.option(
     "--observed",
     "is_observed",

@@ -124,7 +124,9 @@ class Contender:
     type=click.IntRange(0, 256),
     help="Operations sent at once, by {} clients and by {}; 0: not measured.".format(*BATCHERS),
 )
-@click.option("--secure", is_flag=True, help="Also ours with identity.")
+@click.option(
+    "--secure/--no-secure", default=True, help="Ours also with identity, as users run it."
+)
 @click.option("--without", multiple=True, type=click.Choice([ETCD, STOCK]), help="Leave it out.")
 @measure.common_options
 def publish(

@@ -22,7 +22,9 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 def failover(tmp_path: Path, *arguments: str) -> dict[str, Any]:
     """What a run printed as JSON."""
     out = ["--json", "--out", str(tmp_path / "kept"), "--keep-logs", str(tmp_path / "logs")]
-    run = python("-m", "bench", "failover", "--faults", "1", *arguments, *out, cwd=ROOT)
+    run = python(
+        "-m", "bench", "failover", "--no-secure", "--faults", "1", *arguments, *out, cwd=ROOT
+    )
     printed = json.loads(run)
     assert isinstance(printed, dict)
     return printed
