@@ -1,5 +1,6 @@
-# A peer on each node: it fetches models/a and each new version of it, and serves them to the others.
-# Pods of the same node read the files in /var/lib/p2p-peer/files. docs/deploy.md explains it.
+# Instead of agents.yaml, a peer on each node: it fetches models/a and each new version of it,
+# and serves them. Pods of the same node mount /var/lib/p2p-peer/files, and never its parent, which
+# has the private key. docs/deploy.md explains it.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -18,25 +19,32 @@ spec:
       initContainers:
         - name: directory
           image: p2p-cluster
-          command: [install, -d, -o, "10001", -g, "10001", /data/files]
+          # Releases before 0.3.0 kept the key among the files.
+          command:
+            - sh
+            - -c
+            - |
+              if test -d /data/files/.home; then mv -T /data/files/.home /data/home || exit; fi
+              install -d -o 10001 -g 10001 /data/files &&
+              install -d -o 10001 -g 10001 -m 700 /data/home
           securityContext: {runAsUser: 0}
           volumeMounts:
             - {name: data, mountPath: /data}
       containers:
         - name: peer
           image: p2p-cluster
-          # Joining again changes nothing.
+          # Joining again only renews an expired certificate.
           command:
             - sh
             - -c
             - p2p-cluster join && exec p2p-cluster follow models/a --seed --output /data/files/a
           env:
-            - {name: HOME, value: /data/files/.home}
+            - {name: HOME, value: /data/home}
             - name: P2P_JOIN
               valueFrom: {secretKeyRef: {name: p2p-join-peers, key: line}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: P2P_LISTEN, value: "$(POD_IP):7100"}
+            - {name: P2P_LISTEN, value: "[$(POD_IP)]:7100"}
           ports:
             - {name: peers, containerPort: 7100}
           resources:

@@ -68,16 +68,17 @@ spec:
             - |
               case $P2P_NODE_ID in *-0) ;; *) until test -s /join/line; do sleep 1; done ;; esac
               if test -s /join/line; then export P2P_NODE_JOIN="$(cat /join/line)"; fi
-              exec p2p-cluster node
+              case $POD_IP in *:*) any='[::]' ;; *) any=0.0.0.0 ;; esac
+              exec p2p-cluster node --listen "$any:7000" --http "$any:7080"
           env:
             - name: P2P_NODE_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: P2P_NODE_DATA_DIR, value: /data/node}
-            - {name: P2P_NODE_LISTEN, value: "0.0.0.0:7000"}
             - {name: P2P_NODE_ADVERTISE, value: "$(P2P_NODE_ID).p2p-tracker.$(NAMESPACE).svc:7000"}
-            - {name: P2P_NODE_HTTP, value: "0.0.0.0:7080"}
             - {name: P2P_NODE_LOG_FORMAT, value: json}
           ports:
             - {name: clients, containerPort: 7000}

@@ -20,10 +20,11 @@ def bridge() -> Iterator[Namespace]:
 
 
 def plug_in(space: Namespace, address: str, hub: Namespace) -> None:
-    """Connect ``space`` to a bridge, as ``address`` of a /24."""
-    end = f"at-{address.rpartition('.')[2]}"
+    """Connect ``space`` to a bridge, as ``address`` of a /24, or of a /64 with IPv6."""
+    end = f"at-{address.replace(':', '.').rpartition('.')[2]}"
+    own = f"{address}/64 dev eth0 nodad" if ":" in address else f"{address}/24 dev eth0"
     hub.ip(
         f"link add {end} type veth peer name eth0 netns {space.pid}",
         f"link set {end} master hub up",
     )
-    space.ip("link set lo up", f"addr add {address}/24 dev eth0", "link set eth0 up")
+    space.ip("link set lo up", f"addr add {own}", "link set eth0 up")

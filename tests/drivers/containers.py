@@ -6,6 +6,7 @@ runs as the user of the image, with the variables and volumes of the file.
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -26,11 +27,21 @@ def image_environment() -> dict[str, str]:
 
 
 class Container:
-    """One container. ``command``: with its arguments."""
+    """One container. ``command``: with its arguments. ``capabilities``: the only ones that it may
+    have; None: no limit."""
 
     def __init__(
-        self, machine: Machine, command: Sequence[str], environment: Mapping[str, str], log: Path
+        self,
+        machine: Machine,
+        command: Sequence[str],
+        environment: Mapping[str, str],
+        log: Path,
+        *,
+        user: int = USER,
+        capabilities: Sequence[str] | None = None,
     ) -> None:
+        self._user = user
+        self._capabilities = capabilities
         self.machine = machine
         self._log = log
         self._environment = {"PATH": PATH, **image_environment(), **environment}
@@ -43,9 +54,12 @@ class Container:
                 stderr=out,
             )
 
-    @staticmethod
-    def _as_user() -> tuple[str, ...]:
-        return "setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", "--"
+    def _as_user(self) -> list[str]:
+        words = ["setpriv", f"--reuid={self._user}", f"--regid={self._user}", "--clear-groups"]
+        if self._capabilities is not None:
+            kept = "".join(f",+{one.lower()}" for one in self._capabilities)
+            words.append(f"--bounding-set=-all{kept}")
+        return [*words, "--"]
 
     def execute(self, *command: str) -> str:
         """``docker exec`` and ``kubectl exec``, repeated until it works."""
@@ -71,6 +85,16 @@ class Container:
         """Send SIGTERM, and return the exit status."""
         self.process.terminate()
         return self.process.wait(LIMIT_S)
+
+
+def status_of(container: Container) -> dict[str, Any]:
+    said = container.execute("p2p-cluster", "status", "--json", "--data-dir", "/data/node")
+    found: dict[str, Any] = json.loads(said)
+    return found
+
+
+def voters(status: dict[str, Any]) -> int:
+    return sum(row["role"] in ("leader", "follower") for row in status["nodes"])
 
 
 def volume(place: Path, mode: int = 0o700, user: int = USER) -> Path:

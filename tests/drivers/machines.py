@@ -73,6 +73,11 @@ class Machine(Namespace):
         command = ["nsenter", f"--target={self.pid}", "--mount", "mount", "--bind"]
         subprocess.run([*command, str(source), there], check=True)
 
+    def make_read_only(self, target: str) -> None:
+        """Of a mount, or of ``/`` without the mounts below it."""
+        command = ["nsenter", f"--target={self.pid}", "--mount", "mount", "-o", "remount,bind,ro"]
+        subprocess.run([*command, f"{self._place}/root{target}"], check=True)
+
     def run(
         self,
         line: str,
@@ -117,7 +122,7 @@ def why_no_machines() -> str | None:
 def network(
     addresses: Mapping[str, str], place: Path, like: Path | None = None
 ) -> Iterator[dict[str, Machine]]:
-    """Machines by name, which find each other by their names too. ``addresses``: of one /24."""
+    """Machines by name, which find each other by their names too. ``addresses``: of one subnet."""
     with ExitStack() as ends:
         hub, machines = ends.enter_context(bridge()), {}
         for name, address in addresses.items():

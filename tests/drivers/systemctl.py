@@ -42,9 +42,12 @@ class Unit:
     def environment(self) -> dict[str, str]:
         words = [word for value in self.values("Environment") for word in shlex.split(value)]
         for path in self.values("EnvironmentFile"):
-            words += Path(path).read_text(encoding="utf-8").split("\n")
+            file = Path(path.removeprefix("-"))
+            if file.exists() or not path.startswith("-"):
+                words += file.read_text(encoding="utf-8").split("\n")
         pairs = (word.partition("=") for word in words if word and word[0] != "#")
-        return {"PATH": os.environ["PATH"], **{key: value for key, _, value in pairs}}
+        home = pwd.getpwnam(*self.values("User")).pw_dir
+        return {"PATH": os.environ["PATH"], "HOME": home, **{key: value for key, _, value in pairs}}
 
     def start(self) -> None:
         (user,) = self.values("User")

@@ -35,6 +35,14 @@ def answer(reader: PageReader, machine: Machine, line: str) -> str:
     return said[-1]
 
 
+def second_peer(machines: dict[str, Machine], wanted: str) -> str:
+    """Publish the name of the page's second peer unit, and return the logs of both."""
+    machines["host1"].run(f"p2p-cluster share {ROOT}/README.md --name models/b --copies 1")
+    file = "cat /var/lib/p2p-peer/files/models-b"
+    wait_until(lambda: machines["host2"].run(file, may_fail=True) == wanted, "the second file")
+    return machines["host2"].run("cat /var/log/p2p-peer@*")
+
+
 @pytest.mark.seconds(60)
 def test_three_machines_as_written(installed: Path, tmp_path: Path) -> None:
     """Broken: an operator who types what the page says has no cluster, no backup, or no file."""
@@ -50,6 +58,12 @@ def test_three_machines_as_written(installed: Path, tmp_path: Path) -> None:
             assert "serving clients on 10.0.0.1:7000" in said["journalctl -u p2p-tracker"]
             fetched = machines["host2"].run("cat /var/lib/p2p-peer/files/models-a")
             assert fetched == (ROOT / "README.md").read_text(encoding="utf-8")
+            host2 = machines["host2"]
+            assert "is in use, so this peer listens on" in second_peer(machines, fetched)
+            join = f"runuser -u ann -- env HOME=/home/ann p2p-cluster join {reader.line}"
+            host2.run(f"useradd -m ann && {join}")
+            host2.run("systemctl enable --now p2p-agent@ann")
+            wait_until(lambda: "host2" in machines["host1"].run("p2p-cluster agents"), "the agent")
         finally:
             for machine in machines.values():
                 machine.run("for pid in $(cat /run/*.pid); do kill $pid; done", may_fail=True)

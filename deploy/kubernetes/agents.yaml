@@ -1,0 +1,135 @@
+# An agent on each node. docs/deploy.md explains it. On the node:
+#   /var/lib/p2p-cluster/data/paths   what is placed there; other pods mount this, and nothing else
+#   /var/lib/p2p-cluster/data/store   the store
+#   /var/lib/p2p-cluster/home         the node's private key
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: p2p-agent
+spec:
+  selector:
+    matchLabels: {app: p2p-agent}
+  updateStrategy:
+    # No surge: a store has one agent at a time.
+    rollingUpdate: {maxUnavailable: 10%}
+  template:
+    metadata:
+      labels: {app: p2p-agent}
+    spec:
+      terminationGracePeriodSeconds: 10
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      tolerations: # the usual taints of GPU nodes; add your own
+        - {key: nvidia.com/gpu, operator: Exists}
+        - {key: amd.com/gpu, operator: Exists}
+        - {key: sku, operator: Equal, value: gpu}
+      securityContext:
+        runAsUser: 10001
+        runAsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
+      initContainers:
+        # The kubelet creates host directories for root, and fsGroup does not apply to them.
+        - name: directories
+          image: p2p-cluster
+          command:
+            - sh
+            - -c
+            - |
+              install -d -o 10001 -g 10001 -m 755 /data /data/paths &&
+              install -d -o 10001 -g 10001 -m 700 /home/p2p
+          securityContext:
+            runAsUser: 0
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL], add: [CHOWN, DAC_OVERRIDE, FOWNER]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: home, mountPath: /home/p2p}
+        # A node uses the line once. Later this only renews an expired certificate.
+        - name: join
+          image: p2p-cluster
+          command: [p2p-cluster, join]
+          env:
+            - {name: HOME, value: /home/p2p}
+            - name: P2P_HOST_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: P2P_JOIN
+              valueFrom: {secretKeyRef: {name: p2p-join-peers, key: line}}
+          securityContext:
+            runAsNonRoot: true
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: home, mountPath: /home/p2p}
+      containers:
+        - name: agent
+          image: p2p-cluster
+          # Store and paths are in one mount, because they share files by hard links. Addresses have
+          # brackets, which IPv6 needs and IPv4 may have.
+          args:
+            - agent
+            - --store=/data/store
+            - --limit=200G
+            - --paths=/data/paths
+            - --readable-by=all
+            - --listen=[$(POD_IP)]:7100
+            - --http=[$(POD_IP)]:7180
+            - --hf=[$(POD_IP)]:7181
+            - --hf-names=models/
+          env:
+            - {name: HOME, value: /home/p2p}
+            - name: P2P_HOST_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+          ports:
+            - {name: peers, containerPort: 7100}
+            - {name: http, containerPort: 7180}
+            - {name: hf, containerPort: 7181}
+          readinessProbe: # /readyz needs a certificate, which the kubelet lacks
+            tcpSocket: {port: hf}
+            periodSeconds: 5
+          resources:
+            requests: {cpu: 250m, memory: 256Mi}
+          securityContext:
+            runAsNonRoot: true
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: home, mountPath: /home/p2p}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: data
+          hostPath: {path: /var/lib/p2p-cluster/data, type: DirectoryOrCreate}
+        - name: home
+          hostPath: {path: /var/lib/p2p-cluster/home, type: DirectoryOrCreate}
+        - name: tmp
+          emptyDir: {}
+---
+# The Hugging Face mirror of the caller's own node.
+apiVersion: v1
+kind: Service
+metadata:
+  name: p2p-hf
+spec:
+  internalTrafficPolicy: Local
+  selector: {app: p2p-agent}
+  ports:
+    - {name: hf, port: 7181, targetPort: hf}
+---
+# The mirror asks for no certificate, so only pods of this namespace may reach it.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: p2p-agent
+spec:
+  podSelector:
+    matchLabels: {app: p2p-agent}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 7100}, {port: 7180}]
+    - ports: [{port: 7181}]
+      from: [{podSelector: {}}]

@@ -1,0 +1,23 @@
+# Reads a model that 'p2p-cluster place models/a' has put on its node. It needs no identity, and may
+# run as any user.
+apiVersion: v1
+kind: Pod
+metadata:
+  name: placed-model
+spec:
+  restartPolicy: Never
+  securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000}
+  containers:
+    - name: job
+      image: docker.io/library/python:3.12-slim
+      # The path appears once the whole version is there.
+      command:
+        - sh
+        - -c
+        - until test -e /p2p/models/a; do sleep 1; done; find -L /p2p/models/a -type f -exec sha256sum {} +
+      volumeMounts:
+        # The whole directory and no subPath: its links are relative, and change with each version.
+        - {name: models, mountPath: /p2p, readOnly: true}
+  volumes:
+    - name: models
+      hostPath: {path: /var/lib/p2p-cluster/data/paths, type: Directory}
