@@ -18,6 +18,7 @@ In the order to read it:
   fetched alone (:mod:`single_files`), or at its origin (:mod:`bound_file`)
 * :mod:`pieces`: hashes what is read, in limited memory
 * :mod:`grace`: keeps a fetch going between two requests
+* :mod:`lookups`: resolves the names of requests, a few at a time
 * :mod:`responses`: runs handlers in threads, and streams files with ranges and conditions
 * :mod:`interface`: what other programs of the host can ask, over HTTP; :mod:`references` decodes
   their paths

@@ -32,6 +32,7 @@ from typing import Any, Final, TypeVar
 
 from peer.agent.bound import BoundNames, BoundRead
 from peer.agent.fetches import Fetches
+from peer.agent.lookups import Lookups
 from peer.agent.opening import Files
 from peer.agent.references import meanings
 from peer.agent.responses import BYTES, Responder, Unread, unmet
@@ -77,6 +78,7 @@ class Interface:
         self._fetches = fetches
         self._trackers = trackers
         self._bound = bound
+        self._lookups = Lookups(peer)
         self.files = Files(peer, store, fetches, bound)
         self.responder = Responder()
         self.answer = self.responder.handler(self._answer)
@@ -195,7 +197,7 @@ class Interface:
 
     def _look_up(self, name: str, request: Request) -> bytes:
         """Raises also :class:`~tracker_raft.errors.NotTrusted`, as for any fetch of this user."""
-        return self._peer.resolve_first([name], fresh=_is_fresh(request)).content
+        return self._lookups.first([name], fresh=_is_fresh(request)).content
 
     def _place(self) -> dict[str, str]:
         return {"store": str(self._store.directory)}
@@ -275,7 +277,8 @@ class Interface:
         if not files.is_here(content):
             if "here" in request.query:  # the caller would rather fetch a part by itself
                 raise NotFound("the content is not here")
-            self._check_right(content)
+            if not files.is_listed(content):
+                self._check_right(content)
             manifest = files.manifest(content)
             if not path and manifest.kind is Kind.TREE:
                 if not files.has_all_files(manifest):  # else opening stores it, at no cost
@@ -317,7 +320,7 @@ class Interface:
                 return Resolved(name, content, None), path
         with suppress(NotFound):
             if paths:
-                found = self._peer.resolve_first(list(paths), fresh=_is_fresh(request))
+                found = self._lookups.first(list(paths), fresh=_is_fresh(request))
                 return found, paths[found.asked]
         raise NotFound(f"nothing is published as {reference[:200]!a}, nor as a part of it")
 

@@ -57,6 +57,10 @@ class Files:
             return ContentFile(self.stored, self._fetches, self._grace, content, path)
         return self._single.open(content, path)
 
+    def is_listed(self, content: bytes) -> bool:
+        """Whether its manifest was fetched lately."""
+        return content in self._listed
+
     def manifest(self, content: bytes) -> Manifest:
         """Raises what :meth:`Peer.list_files` raises."""
         if (stored := self._store.find(content)) is not None:

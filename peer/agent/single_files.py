@@ -21,8 +21,8 @@ from peer.node import Peer
 from peer.storage.partial import PartialChanged
 from tracker_raft.errors import LocalError, P2PError
 
-OPENING_MAX: Final = 16
-"""Downloads that begin at a time. Each dials its own connections, and peers limit new ones."""
+OPENING_MAX: Final = 4
+"""Downloads that begin at a time. Each asks the trackers, and dials its own connections."""
 UNUSED_MAX: Final = 64
 """Responses whose download is kept for the next request. Each download has a temporary file, and
 threads until it is complete."""

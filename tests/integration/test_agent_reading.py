@@ -16,7 +16,7 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer
-from peer.agent import grace, pieces
+from peer.agent import grace, lookups, pieces
 from peer.storage.store import Store
 from peer.swarm import brain, reach
 from tracker_raft.errors import Forbidden, NoTracker
@@ -158,6 +158,29 @@ def test_a_stored_name_is_served_while_no_tracker_answers(host, monkeypatch):
     reply = ask(host.agent, "/content/d/large")
     assert (reply.body, reply.headers["Age"].isdigit()) == (DATA, True)
     assert ask(host.agent, "/content/d/large", **{"Cache-Control": "no-cache"}).status == 503
+
+
+def test_readers_do_not_all_ask_the_trackers_at_once(host, monkeypatch):
+    lookup, asking, most, go_on = host.trackers.lookup, set(), [], threading.Event()
+
+    def slow(*args, **options):
+        asking.add(threading.get_ident())
+        most.append(len(asking))
+        assert go_on.wait(60)
+        asking.remove(threading.get_ident())
+        return lookup(*args, **options)
+
+    assert b'"done"' in ask(host.agent, "/fetch/d").body
+    monkeypatch.setattr(host.trackers, "lookup", slow)
+    with ExitStack() as ends:
+        readers = [ends.enter_context(connection_to(host.agent)) for _ in range(20)]
+        for reader in readers:
+            reader.request("GET", "/content/d/empty")
+        wait_until(lambda: len(asking) >= lookups.AT_ONCE_MAX, "some ask")
+        assert ask(host.agent, "/agent").status == 200
+        go_on.set()
+        assert {reader.getresponse().status for reader in readers} == {200}
+    assert max(most) == lookups.AT_ONCE_MAX
 
 
 def test_a_file_deep_in_a_directory_is_found(host, tmp_path):
