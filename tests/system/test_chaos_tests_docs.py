@@ -55,3 +55,12 @@ def test_the_report_and_the_picture_are_those_of_the_command(
     assert (result.exit_code, result.output) == (1, report)
     drawn = (DOCS / "pictures" / "stale-read.svg").read_text(encoding="utf-8")
     assert Path("run.svg").read_text(encoding="utf-8") == drawn
+
+
+@pytest.mark.full
+@pytest.mark.seconds(120)
+def test_the_example_with_agents_passes(tmp_path: Path) -> None:
+    (example,) = blocks("py")
+    imports = "import pytest\nimport peer\nfrom tracker_raft.testing import rot_store\n"
+    (tmp_path / "test_rot.py").write_text(imports + example, encoding="utf-8")
+    assert "1 passed" in python("-m", "pytest", "-p", "tracker_raft.testing.plugin", cwd=tmp_path)

@@ -83,6 +83,26 @@ class CommandProcess:
             if value.get("event") != "progress":
                 return value
 
+    def line(self, timeout_s: float) -> str:
+        """The next line of a command without ``--json``. Raises :class:`LocalError`."""
+        return self._line(time.monotonic() + timeout_s, timeout_s).decode(errors="replace")
+
+    def wait(self, timeout_s: float) -> None:
+        """Wait for its end. Raises :class:`LocalError` unless that comes in time, with status 0."""
+        try:
+            status = self._process.wait(timeout_s)
+        except subprocess.TimeoutExpired:
+            raise LocalError(f"{self.label} did not end within {timeout_s} s") from None
+        if status:
+            raise LocalError(self._why_ended())
+
+    def kill(self) -> None:
+        """SIGKILL, and wait for its end. Idempotent."""
+        self._process.kill()
+        self._process.wait()
+        if self._process.stdout is not None:
+            self._process.stdout.close()
+
     def _line(self, until: float, timeout_s: float) -> bytes:
         output = self._process.stdout
         assert output is not None
@@ -112,10 +132,7 @@ class CommandProcess:
         except subprocess.TimeoutExpired:
             pass
         finally:
-            self._process.kill()
-            self._process.wait()
-            if self._process.stdout is not None:
-                self._process.stdout.close()
+            self.kill()
 
     def __repr__(self) -> str:
         return f"<CommandProcess {self.label} pid={self._process.pid} running={self.running}>"

@@ -16,12 +16,14 @@ The map, in the order to read it:
 =======================  =========================================================================
 :mod:`.nemeses`          the faults, each a context manager: ``kill``, ``isolate``, ``slow_disk``...
 :mod:`.cluster`          :class:`ChaosCluster`, whose network, disks and clocks can be disturbed
+:mod:`.agents`           real agents beside it; :mod:`.agent_nemeses` has their faults
 :mod:`.plugin`           the fixtures and options for pytest. The only module that imports it
 :mod:`.schedule`         which fault comes when, by a seed. Pure
 :mod:`.chaos`            :class:`Chaos`: a schedule that runs beside a test
 :mod:`.linearizability`  record what clients did, and check that one order explains all of it
 :mod:`.workload`         clients that keep the trackers busy; each is a :mod:`.recorded_client`
 :mod:`.transfers`        peers that share and fetch meanwhile
+:mod:`.releases`         a publisher that pushes to the agents meanwhile, and jobs on their hosts
 :mod:`.footprint`        measures the trackers, and finds what they leave behind
 :mod:`.evidence`         what a run has left, and which promises it proves kept. Pure
 :mod:`.replay`           the log run again, to compare every answer. Pure
@@ -41,6 +43,11 @@ from typing import TYPE_CHECKING
 from tracker_raft import exports
 
 if TYPE_CHECKING:
+    from tracker_raft.testing.agent_nemeses import AGENT_NEMESES as AGENT_NEMESES
+    from tracker_raft.testing.agent_nemeses import fill_store as fill_store
+    from tracker_raft.testing.agent_nemeses import kill_agent as kill_agent
+    from tracker_raft.testing.agent_nemeses import rot_store as rot_store
+    from tracker_raft.testing.agent_nemeses import wipe_store as wipe_store
     from tracker_raft.testing.chaos import Chaos as Chaos
     from tracker_raft.testing.cluster import ChaosCluster as ChaosCluster
     from tracker_raft.testing.evidence import Finding as Finding
@@ -76,6 +83,7 @@ else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
         {
+            "agent_nemeses": "AGENT_NEMESES fill_store kill_agent rot_store wipe_store",
             "chaos": "Chaos",
             "cluster": "ChaosCluster",
             "evidence": "Observations Finding judge",

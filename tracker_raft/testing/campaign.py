@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -18,12 +18,15 @@ from tracker_raft.testing.directories import remove_leftovers
 from tracker_raft.testing.evidence import Observations
 from tracker_raft.testing.footprint import Meter, lasting_strays
 from tracker_raft.testing.linearizability import History
+from tracker_raft.testing.releases import Releases
 from tracker_raft.testing.transfers import Transfers
 from tracker_raft.testing.workload import CLIENTS, Workload
 from tracker_raft.versions import SOFTWARE
 
 HISTORY_NAME = "history.jsonl"
 RUN_NAME = "run.json"
+AGENTS = 3
+"""The default of the command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,12 +38,14 @@ class Plan:
     nodes: int = 3
     nemeses: tuple[str, ...] = ()
     """Empty: all."""
+    agents: int = 0
 
     @property
     def command(self) -> str:
         """The command line for it."""
         words = [f"p2p-cluster chaos --minutes {self.minutes:g} --seed {self.seed}"]
         words += [f"--nodes {self.nodes}"] * (self.nodes != 3)
+        words += [f"--agents {self.agents}"] * (self.agents != AGENTS)
         return " ".join([*words, *(f"--nemesis {name}" for name in self.nemeses)])
 
 
@@ -92,18 +97,24 @@ def carry_out(plan: Plan, progress: Callable[[str], None]) -> tuple[CampaignRun,
     """
     began = datetime.now(UTC).isoformat(timespec="seconds")
     remove_leftovers()
-    cluster = ChaosCluster.up(plan.nodes)
+    cluster = ChaosCluster.up(plan.nodes, agents=plan.agents)
     load = Workload(cluster)
     problems: list[str] = []
     try:
         meter = Meter(cluster, load.history.now)
         transfers = Transfers(cluster, load.history.now)
-        with load, meter, transfers:
+        releases = Releases(cluster, load.history.now)
+        with releases if plan.agents else nullcontext(), load, meter, transfers:
             _under_faults(plan, cluster, load, progress, problems)
             progress("the faults are over; waiting for clients and peers, then checking")
         evidence = load.evidence()
         evidence.samples, evidence.transfers = meter.samples, transfers.done
-        problems += transfers.problems
+        try:
+            releases.check_without_trackers()
+        except P2PError as error:
+            problems.append(f"without trackers: {error}")
+        evidence.releases = releases.done
+        problems += [*transfers.problems, *releases.problems]
         problems += [f"{name} is left" for name in lasting_strays(cluster)]
         directory = Path(cluster.keep())
     finally:

@@ -12,7 +12,7 @@ from typing import Self
 
 from tracker_raft.testing.cluster import ChaosCluster
 from tracker_raft.testing.linearizability.history import History
-from tracker_raft.testing.nemeses import NEMESES, checked, possible
+from tracker_raft.testing.nemeses import by_name, checked, possible
 from tracker_raft.testing.schedule import Step, schedule
 
 SEED_MAX = 1_000_000
@@ -49,8 +49,8 @@ class Chaos:
         history: History | None = None,
         progress: Callable[[str], None] = lambda text: None,
     ) -> None:
-        """``nemeses``: names from :data:`~tracker_raft.testing.nemeses.NEMESES`, empty: all
-        that can happen to the cluster. ``history``: where the faults are recorded as well.
+        """``nemeses``: names from ``NEMESES`` and ``AGENT_NEMESES``, empty: all that can happen to
+        the cluster. ``history``: where the faults are recorded as well.
         ``progress``: called with each fault.
         """
         self.seed = new_seed() if seed is None else seed
@@ -128,7 +128,7 @@ class Chaos:
                 with ExitStack() as stack:
                     if self._history is not None:
                         stack.enter_context(self._history.fault(step.nemesis))
-                    stack.enter_context(NEMESES[step.nemesis](self._cluster))
+                    stack.enter_context(by_name()[step.nemesis](self._cluster))
                     self._stop.wait(step.hold_s)
                 self._current = None
                 with self._changed:

@@ -16,6 +16,7 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.launch import Launch, bring_up
 from tracker_raft.errors import BadRequest, NotFound, P2PError
+from tracker_raft.testing.agents import Agents
 from tracker_raft.testing.directories import RunDirectory
 from tracker_raft.testing.namespaces import NamespaceNetwork
 from tracker_raft.testing.network import Network, ProxyNetwork
@@ -26,6 +27,7 @@ FILES_MAX = 1_000
 to an empty one."""
 START_S = 60.0
 """For a new cluster. Machines that run tests are busy."""
+AGENTS_MAX = 32
 GONE_S = 10.0
 POLL_S = 0.01
 NETWORKS: dict[str, Callable[[Path], Network]] = {
@@ -46,18 +48,27 @@ class ChaosCluster(Cluster):
     """What Python runs as a tracker. A subclass may change it, to see whether a defect is found."""
     network: Network
     """Between the trackers."""
+    agents: Agents
+    """As many as :meth:`up` was asked for."""
     _directory: RunDirectory
     _founders: tuple[str, ...]
 
     @classmethod
     def up(
-        cls, nodes: int = 3, *, network: str = "proxy", secure: bool | None = None, **settings: Any
+        cls,
+        nodes: int = 3,
+        *,
+        network: str = "proxy",
+        secure: bool | None = None,
+        agents: int = 0,
+        **settings: Any,
     ) -> Self:
         """Start ``nodes`` trackers and wait until they serve.
 
         ``network``: what a fault of the network does. ``"proxy"``: what trackers send each other
         waits. ``"namespaces"``: each tracker has a machine of its own, and packets are lost; needs
         root.
+        ``agents``: how many to start beside them (:mod:`tracker_raft.testing.agents`).
         ``secure``: as for :meth:`Cluster.up <tracker_raft.Cluster.up>`.
         ``settings``: ``election_timeout_s``, ``deadline_s``, ``log_level`` and ``log_format`` as
         for :meth:`Cluster.up <tracker_raft.Cluster.up>`, which also says what is raised.
@@ -67,6 +78,8 @@ class ChaosCluster(Cluster):
             raise BadRequest(f"a cluster for tests has no setting {', '.join(sorted(unknown))}")
         if network not in NETWORKS:
             raise BadRequest(f"no network {network!r}; expected one of {', '.join(NETWORKS)}")
+        if type(agents) is not int or not 0 <= agents <= AGENTS_MAX:
+            raise BadRequest(f"agents is {agents!r}, expected 0 to {AGENTS_MAX}")
         until = time.monotonic() + settings.pop("deadline_s", START_S)
         directory = RunDirectory()
         between = None
@@ -83,6 +96,13 @@ class ChaosCluster(Cluster):
             directory.remove()
             raise
         cluster.network, cluster._directory, cluster._founders = between, directory, cluster.nodes
+        cluster.agents = Agents(cluster, directory.path / "hosts", agents)
+        if agents:
+            try:
+                cluster.agents.wait_whole()
+            except BaseException:
+                cluster.down()
+                raise
         return cluster
 
     # -- disturbing -------------------------------------------------------------------------------
@@ -117,7 +137,9 @@ class ChaosCluster(Cluster):
                 self.resume(report.node)
             if not report.alive:
                 self.restart(report.node, wait=False, deadline_s=deadline_s)
-        return self.wait_ready(deadline_s=deadline_s)
+        leader = self.wait_ready(deadline_s=deadline_s)
+        self.agents.start(*self.agents.names)
+        return leader
 
     # -- using it again ---------------------------------------------------------------------------
 
@@ -125,10 +147,10 @@ class ChaosCluster(Cluster):
         """Remove all that was published, so that the next test finds an empty tracker.
 
         False when the cluster is not as it was made (a node is missing or was added, a fault is
-        left) or holds too much: use another one. Places in the log go on, and peers stay until
-        their leases end.
+        left), has agents or holds too much: use another one. Places in the log go on, and peers
+        stay until their leases end.
         """
-        if self.nodes != self._founders or not self._is_healthy():
+        if self.nodes != self._founders or self.agents.names or not self._is_healthy():
             return False
         try:
             with TrackerClient(self.endpoints) as client:
@@ -160,6 +182,7 @@ class ChaosCluster(Cluster):
 
         Raises :class:`AssertionError` when a process is left: then the directory stays, too.
         """
+        self.agents.close()
         ran = super().down(grace_s)
         self.network.close()
         until = time.monotonic() + GONE_S

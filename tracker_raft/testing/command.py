@@ -26,8 +26,8 @@ EXIT_BROKEN = 1
 @click.command(
     short_help="Break a local cluster under load, and check what is promised.",
     help="""\
-    Start trackers on this machine, keep clients busy, and let one fault follow the other. Then
-    check what the trackers promise, and write a report.
+    Start trackers and agents on this machine, keep clients busy, push releases, and let one fault
+    follow the other. Then check the promises, and write a report.
 
     Exit status 1: a promise was broken. The run is kept, and --judge judges it again.
 
@@ -36,7 +36,7 @@ EXIT_BROKEN = 1
       kill-leader  kill-follower  kill-majority  kill-all  pause-leader  pause-majority
       restart-leader  rolling-restart  isolate-leader  isolate-majority  bridge  mute-leader
       delay  loss  slow-disk  full-disk  failing-disk  flip-bit  lose-file  lose-disk
-      drift  add-member  replace-member
+      drift  add-member  replace-member  kill-agent  rot-store  wipe-store  fill-store
 
     \b
     Examples:
@@ -61,6 +61,13 @@ EXIT_BROKEN = 1
 )
 @click.option("--nodes", default=3, show_default=True, help="Trackers: 3, 5, 7 or 9.")
 @click.option(
+    "--agents",
+    type=click.IntRange(0, 32),
+    default=3,
+    show_default=True,
+    help="Agents that keep releases: 0, or 2 and more.",
+)
+@click.option(
     "--report",
     "path",
     type=given_path,
@@ -80,11 +87,13 @@ def chaos(
     seed: int | None,
     nemeses: tuple[str, ...],
     nodes: int,
+    agents: int,
     path: Path | None,
     kept: Path | None,
     as_json: bool,
 ) -> None:
     from tracker_raft.cluster.launch import check_nodes
+    from tracker_raft.testing.agent_nemeses import AGENT_NEMESES
     from tracker_raft.testing.campaign import CampaignRun, Plan, carry_out
     from tracker_raft.testing.chaos import new_seed
     from tracker_raft.testing.nemeses import checked
@@ -94,13 +103,17 @@ def chaos(
         check_nodes(nodes)
         if nodes == 1:
             raise BadRequest("1 tracker survives no fault, expected 3 or more")
+        if agents == 1:
+            raise BadRequest("1 agent survives no lost store, expected 0, or 2 and more")
+        if not agents and (needing := [name for name in nemeses if name in AGENT_NEMESES]):
+            raise BadRequest(f"{needing[0]} needs agents, and --agents is 0")
     except (ValueError, BadRequest) as error:
         raise click.UsageError(str(error)) from None
     if kept is not None:
         run = CampaignRun.load(kept)
         stays = _judged(run, kept, _place(path, run.plan), as_json)
     else:
-        plan = Plan(new_seed() if seed is None else seed, minutes, nodes, nemeses)
+        plan = Plan(new_seed() if seed is None else seed, minutes, nodes, nemeses, agents)
         path = _place(path, plan)
         echo(plan.command, err=True)
         with stopped_by_signals(), _silent_clients():

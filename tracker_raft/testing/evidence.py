@@ -36,6 +36,12 @@ from tracker_raft.testing.schedule import STOPPING
 RECOVERS_S = ClientConfig().deadline_s
 """The default deadline of a call: a caller that waits for it sees no error."""
 SHOWN_MAX = 5
+PUSHED, ROLLED_OUT, OFFLINE = "pushed", "rolled_out", "offline"
+RELEASE_PROMISES = {
+    PUSHED: "What was pushed stays, lost copies come back, and a repeated push makes one version.",
+    ROLLED_OUT: "After 'rollout --wait' a job on each host gets that version.",
+    OFFLINE: "What a host has, its jobs get with every tracker down, also after a restart.",
+}
 
 Span = tuple[float, float]
 """From, to."""
@@ -72,6 +78,8 @@ class Observations:
     """The last one began when all faults were over. Empty: there were no peers."""
     problems: list[str] = field(default_factory=list)
     """What went wrong beside all that: a fault that did not heal, a process that was left."""
+    releases: dict[str, list[Transfer]] = field(default_factory=dict)
+    """By the key of a promise in :data:`RELEASE_PROMISES`. Empty: there were no agents."""
 
     @property
     def writes(self) -> list[PlacedWrite]:
@@ -94,6 +102,7 @@ class Observations:
             index, position = at
             return index, position
 
+        releases = dict(value.get("releases", {}))
         return cls(
             [
                 Answer(called, returned, place(at), *rest)
@@ -106,6 +115,7 @@ class Observations:
             [Usage(*one) for one in value["samples"]],
             [Transfer(*one) for one in value["transfers"]],
             value["problems"],
+            {key: [Transfer(*one) for one in rows] for key, rows in releases.items()},
         )
 
 
@@ -133,8 +143,8 @@ def judge(
     history: History, evidence: Observations, *, recovers_s: float = RECOVERS_S
 ) -> list[Finding]:
     """Every promise with its verdict. A promise that the run did not put to the test is not kept.
-    Left out are recovery in a run without faults, transfers in one without peers, and growth in
-    one that is too short for it."""
+    Left out are recovery in a run without faults, transfers in one without peers, releases in
+    one without agents, and growth in one that is too short for it."""
     found, grown = outages(history), trends(evidence.samples)
     return [
         _present(evidence),
@@ -146,6 +156,7 @@ def judge(
         _replicas(evidence),
         *([_recovery(found, recovers_s)] if found else []),
         *([_transferred(evidence.transfers)] if evidence.transfers else []),
+        *(_released(key, evidence.releases) for key in RELEASE_PROMISES if evidence.releases),
         *([_resources(grown)] if grown else []),
         Finding(
             "Every fault heals, and no process or file is left.",
@@ -258,6 +269,19 @@ def _transferred(transfers: Sequence[Transfer]) -> Finding:
         _some(wrong)
         or f"{len(transfers) - errors:,} files arrived whole, {errors:,} commands ended with an "
         f"error",
+    )
+
+
+def _released(key: str, releases: dict[str, list[Transfer]]) -> Finding:
+    checks = releases.get(key, [])
+    errors = sum(bool(one.error) for one in checks)
+    wrong = [f"{one.command}: {one.error}" for one in checks if not one.is_right]
+    return Finding(
+        RELEASE_PROMISES[key],
+        len(checks) > errors and not wrong,
+        _some(wrong)
+        or f"{len(checks) - errors:,} checks passed, {errors:,} commands ended with a clear error "
+        f"during a fault",
     )
 
 

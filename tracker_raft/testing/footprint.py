@@ -20,7 +20,7 @@ from tracker_raft.testing.resources import Usage
 PERIOD_S = 1.0
 SETTLES_S = 30.0
 POLL_S = 0.05
-FILES = frozenset({"lock", "journal", "members", "snapshot", DIRECTORY})
+FILES = frozenset({"lock", "journal", "members", "snapshot", DIRECTORY, f".{DIRECTORY}.lock"})
 """Of a tracker, beside its log."""
 
 

@@ -29,6 +29,7 @@ from tracker_raft.errors import LocalError
 from tracker_raft.raft.log import head
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.segments import Segment
+from tracker_raft.testing.agent_nemeses import AGENT_NEMESES
 from tracker_raft.testing.cluster import ChaosCluster
 from tracker_raft.testing.conditions import CUT, Conditions
 from tracker_raft.testing.network import CLIENTS, between
@@ -365,14 +366,20 @@ NEMESES: dict[str, Nemesis] = {
 all writes."""
 
 
+def by_name() -> dict[str, Nemesis]:
+    """The faults of trackers, and those of agents."""
+    return {**NEMESES, **AGENT_NEMESES}
+
+
 def checked(names: tuple[str, ...]) -> tuple[str, ...]:
-    """The same names. Raises :class:`ValueError` for one that is not in :data:`NEMESES`."""
+    """The same names. Raises :class:`ValueError` for one that is not in :func:`by_name`."""
     for name in names:
-        if name not in NEMESES:
-            raise ValueError(f"no fault is named {name!r}; expected one of {', '.join(NEMESES)}")
+        if name not in by_name():
+            raise ValueError(f"no fault is named {name!r}; expected one of {', '.join(by_name())}")
     return names
 
 
 def possible(cluster: ChaosCluster) -> tuple[str, ...]:
     """All that can happen to ``cluster``."""
-    return tuple(name for name in NEMESES if name != "delay" or cluster.network.delays)
+    names = by_name() if cluster.agents.names else NEMESES
+    return tuple(name for name in names if name != "delay" or cluster.network.delays)

@@ -14,13 +14,14 @@ from typing import Any
 import pytest
 
 SETTINGS = (
-    *("nodes", "network", "secure"),
+    *("nodes", "network", "secure", "agents"),
     *("election_timeout_s", "deadline_s", "log_level", "log_format"),
 )
 LOG_LINES = 40
 MARKER = (
-    "tracker_cluster(nodes=3, network='proxy', election_timeout_s=0.25, fresh=False, ...): how the "
-    "cluster of the fixture tracker_cluster is started; fresh: not one that another test has used"
+    "tracker_cluster(nodes=3, network='proxy', election_timeout_s=0.25, fresh=False, agents=0, "
+    "...): how the cluster of the fixture tracker_cluster is started; fresh: not one that another "
+    "test has used"
 )
 
 Pool = dict[str, Any]
@@ -96,7 +97,7 @@ def tracker_cluster(
     ``@pytest.mark.tracker_cluster(nodes=5, election_timeout_s=1)`` starts it otherwise. Tests with
     the same settings use the same trackers one after the other: what was published is removed
     between them, which takes milliseconds. After a failed test, and after one that left a fault
-    or other members, the next one gets new trackers.
+    or other members, the next one gets new trackers. So does each test with ``agents=3``.
     """
     settings = _settings(request.node)
     fresh = settings.pop("fresh", False)
@@ -108,7 +109,8 @@ def tracker_cluster(
     if cluster is None:
         cluster = make_tracker_cluster(**settings)
     yield cluster
-    if request.node.stash.get(_failed_key, False) or key in _tracker_clusters:
+    has_failed = request.node.stash.get(_failed_key, False)
+    if has_failed or key in _tracker_clusters or settings.get("agents"):
         cluster.down()
     else:
         _tracker_clusters[key] = cluster
@@ -172,8 +174,10 @@ def _clusters(item: pytest.Item) -> list[Any]:
 
 def _said(cluster: Any, shown: dict[str, int]) -> Iterator[tuple[str, str]]:
     yield "trackers", "\n".join(str(report) for report in cluster.reports())
-    for node in cluster.nodes:
-        path = cluster.log_path(node)
+    logs = {node: cluster.log_path(node) for node in cluster.nodes}
+    if agents := getattr(cluster, "agents", None):
+        logs |= {name: agents.log_path(name) for name in agents.names}
+    for node, path in logs.items():
         if path.exists():
             with path.open("rb") as log:
                 size = shown.get(str(path), 0)

@@ -29,8 +29,9 @@ LANES: Final = {
     "disks": ("slow", "full", "failing", "flip", "lose"),
     "clocks": ("drift",),
     "members": ("add", "replace"),
+    "agents": ("agent", "store"),
 }
-"""By the first word of a nemesis."""
+"""By the last word of a nemesis, else by the first."""
 
 STYLE: Final = """
 :root{color-scheme:light dark;--paper:#fff;--card:#f6f8fa;--ink:#1f2328;--soft:#59636e;
@@ -307,8 +308,8 @@ def _stops(fault: FaultInterval) -> str:
 
 
 def _lane(nemesis: str) -> str:
-    first = nemesis.partition("-")[0]
-    return next((lane for lane, words in LANES.items() if first in words), "others")
+    ends = nemesis.rpartition("-")[2], nemesis.partition("-")[0]
+    return next((lane for end in ends for lane, words in LANES.items() if end in words), "others")
 
 
 def _round_up(value: float, factors: Sequence[float] = (1, 2, 5)) -> float:

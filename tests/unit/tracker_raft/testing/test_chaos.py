@@ -14,7 +14,7 @@ from tracker_raft.testing import NEMESES, Chaos, History
 from tracker_raft.testing.network import Network
 from tracker_raft.testing.schedule import schedule
 
-CLUSTER: Any = SimpleNamespace(network=Network)
+CLUSTER: Any = SimpleNamespace(network=Network, agents=SimpleNamespace(names=()))
 
 
 @pytest.fixture(autouse=True)

@@ -14,9 +14,9 @@ from tracker_raft.testing.campaign import CampaignRun, Plan
 from tracker_raft.testing.command import chaos
 from tracker_raft.testing.evidence import Observations
 from tracker_raft.testing.linearizability import History
-from tracker_raft.testing.nemeses import NEMESES
+from tracker_raft.testing.nemeses import by_name
 from tracker_raft.testing.replay import Answer
-from tracker_raft.testing.report import LANES
+from tracker_raft.testing.report import _lane
 
 VALUE = "0123456789abcdef"
 
@@ -34,7 +34,7 @@ def saved(directory: Path, read: str) -> None:
     answers = [Answer(0, 1, (4, 0), "publish", "x", VALUE, 1)]
     evidence = Observations(answers, [], {"x": VALUE}, replicas={"n1": (4, "ab")})
     evidence.watched = evidence.writes
-    plan = Plan(12, 0.5, nemeses=("kill-all",))
+    plan = Plan(12, 0.5, nemeses=("kill-all",), agents=3)
     CampaignRun(plan, "2026-01-02T03:04:05+00:00", "1.2.3", history, evidence).save(directory)
 
 
@@ -105,6 +105,8 @@ def test_wrong_use_starts_nothing(tmp_path: Path) -> None:
     assert (unknown.exit_code, "expected one of kill-leader, " in unknown.output) == (2, True)
     for words, why in (
         (["--nodes", "4"], "expected an odd number"),
+        (["--agents", "1"], "survives no lost store"),
+        (["--agents", "0", "--nemesis", "rot-store"], "rot-store needs agents"),
         (["--nodes", "1"], "expected 3 or more"),
         (["--report", str(tmp_path / "no" / "report.html")], "is no directory"),
         (["--report", str(tmp_path)], "is a directory"),
@@ -117,9 +119,9 @@ def test_wrong_use_starts_nothing(tmp_path: Path) -> None:
 def test_the_help_names_every_fault() -> None:
     """Broken: nobody learns of a new fault."""
     listed = run("--help").output.partition("Faults:")[2].partition("Examples:")[0]
-    assert re.findall(r"[a-z-]+", listed) == list(NEMESES)
-    lanes = {word for words in LANES.values() for word in words}
-    assert {name.partition("-")[0] for name in NEMESES} <= lanes
+    assert re.findall(r"[a-z-]+", listed) == list(by_name())
+    assert "others" not in map(_lane, by_name())
+    assert [_lane(name) for name in ("kill-all", "kill-agent")] == ["processes", "agents"]
 
 
 @pytest.mark.parametrize("text", ["{}", "[", '{"plan": 3}'])

@@ -1,0 +1,54 @@
+"""Faults of real agents: each does its damage, and pushed copies come back."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+
+import pytest
+
+import peer
+from tracker_raft import BadRequest, TrackerClient
+from tracker_raft.testing import fill_store, kill_agent, rot_store, wipe_store
+from tracker_raft.testing.agents import STORE_BYTES
+
+pytestmark = pytest.mark.full
+
+
+@pytest.mark.seconds(240)
+@pytest.mark.tracker_cluster(nodes=1, agents=2)
+def test_copies_come_back_after_each_fault(tracker_cluster, tmp_path):
+    cluster, agents, data = tracker_cluster, tracker_cluster.agents, os.urandom(1_000_000)
+    (tmp_path / "m").write_bytes(data)
+    content = peer.push(tmp_path / "m", trackers=cluster.endpoints, agent=False).record.content
+
+    def stored(name):
+        return [file.read_bytes() for file in agents.store(name).glob("files/*/*")]
+
+    with kill_agent(cluster, "a1"):
+        assert not agents.is_running("a1")
+    with rot_store(cluster, "a1"):
+        assert data not in stored("a1")
+    assert stored("a1") == [data]
+    with fill_store(cluster, "a1"), TrackerClient(cluster.endpoints) as client:
+        assert sum(map(len, stored("a1"))) > STORE_BYTES * 0.9
+        assert any(client.rollout(one.name).obstacle for one in client.placements())
+    with wipe_store(cluster, "a2"):
+        assert list(agents.store("a2").parent.glob("wiped-*")) == []
+    assert agents.holders(content) == ("a1", "a2")
+    assert data in stored("a1") and data in stored("a2")
+    with pytest.raises(BadRequest, match="no agent 'a9'"), kill_agent(cluster, "a9"):
+        pass
+
+
+@pytest.mark.seconds(240)
+def test_the_command_checks_the_promises_of_releases(tmp_path):
+    words = "chaos", "--minutes", "0.05", "--seed", "1", "--nemesis", "kill-agent", "--json"
+    command = [sys.executable, "-m", "peer", *words]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=220)
+    assert done.returncode == 0, done.stdout + done.stderr
+    findings = json.loads(done.stdout)["findings"]
+    kept = {one["promise"][:15] for one in findings if one["kept"]}
+    assert kept >= {"What was pushed", "After 'rollout ", "What a host has"}

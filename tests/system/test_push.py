@@ -1,0 +1,184 @@
+"""``push`` with real agents, and how missing copies are shown."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import threading
+
+import pytest
+from click.testing import CliRunner
+from waiting import wait_until
+
+import peer
+from peer.cli.group import main
+from peer.pushing import is_held
+from tracker_raft import BadRequest, Conflict, NotFound, TrackerClient
+from tracker_raft.client import RolloutHost
+from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.testing import ChaosCluster, placeholder
+from tracker_raft.testing.agents import STORE_BYTES
+
+pytestmark = pytest.mark.usefixtures("own_machine")
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with ChaosCluster.up(1, agents=3, secure=False) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def client(cluster):
+    with TrackerClient(cluster.endpoints) as client:
+        yield client
+
+
+@pytest.fixture
+def source(tmp_path):
+    (tmp_path / "model.bin").write_bytes(os.urandom(600_000))
+    return tmp_path / "model.bin"
+
+
+def run(cluster, *words, agent="none"):
+    words = [*map(str, words), "--trackers", ",".join(cluster.endpoints)]
+    return CliRunner().invoke(main, words, env={"P2P_AGENT": agent})
+
+
+@pytest.mark.full
+def test_a_push_leaves_two_copies_on_other_hosts(cluster, source, tmp_path):
+    local = cluster.agents.socket("a1")
+    done = run(cluster, "push", source, "--name", "a", "--tag", "stable", "--json", agent=local)
+    assert (done.exit_code, done.stderr) == (0, "")
+    result = json.loads(done.stdout.splitlines()[-1])
+    assert (result["version"], result["copies"], result["tag"]) == (1, 2, "stable")
+    assert cluster.agents.holders(bytes.fromhex(result["content"])) == ("a2", "a3")
+    peer.fetch("a@stable", tmp_path / "copy", trackers=cluster.endpoints, agent=False)
+    assert (tmp_path / "copy").read_bytes() == source.read_bytes()
+
+    everywhere = run(cluster, "push", source, "--name", "a", "--copies", "3", agent=local)
+    assert everywhere.stdout.startswith("a@v1, 600.0 kB: 3 copies on ")
+
+
+@pytest.mark.full
+def test_the_agent_of_this_machine_is_enough_and_is_named(cluster, source):
+    local = cluster.agents.socket("a1")
+    done = run(cluster, "push", source, "--name", "b", "--on", "host=a1", agent=local)
+    assert "1 copy with the agent of this machine, verified and synced" in done.stdout
+    assert "warning: no other host can keep a copy" in done.stderr
+
+
+@pytest.mark.full
+def test_an_interrupted_push_moves_no_tag_and_is_repeated(cluster, client, source):
+    own, cancel = {"trackers": cluster.endpoints, "agent": False}, threading.Event()
+    peer.push(source, "c", tag="stable", **own)
+    source.write_bytes(os.urandom(3_000_000))
+    with pytest.raises(peer.Cancelled):
+        peer.push(source, "c", tag="stable", progress=lambda _: cancel.set(), cancel=cancel,
+                  up_bytes_s=50_000, **own)  # fmt: skip
+    assert (client.lookup("c").version, client.lookup("c@stable").version) == (2, 1)
+    assert "no copy, 0 of 2 copies" in run(cluster, "ls", "c").stdout
+    wait_until(lambda: "lack" in client.stats()["verdict"]["text"], "the headline says so")
+    assert "problem  copies: nobody has c@v2" in run(cluster, "doctor").stdout
+
+    pushed = peer.push(source, "c", tag="stable", **own)
+    assert (pushed.record.version, pushed.before, len(pushed.holders)) == (2, 1, 2)
+    assert "cop" not in run(cluster, "ls", "c").stdout
+
+
+@pytest.mark.full
+def test_hosts_without_room_are_named(cluster, client, source):
+    source.write_bytes(os.urandom(STORE_BYTES + 1_000_000))
+    failed = run(cluster, "push", source, "--name", "d", "--tag", "stable", "--timeout", "60s")
+    assert failed.exit_code == 1
+    assert len(re.findall(r"a\d: no room for 33.0 MB", failed.stderr)) >= 2, failed.stderr
+    with pytest.raises(NotFound):
+        client.lookup("d@stable")
+    client.remove("d")
+
+
+@pytest.mark.full
+def test_a_slow_push_does_not_take_the_tag_from_a_newer_one(cluster, client, source):
+    def overtake(_):
+        client.publish("e", replace=True, **placeholder("newer"))
+        client.tag("e", "stable", 2)
+
+    with pytest.raises(Conflict, match="moved to the newer v2"):
+        peer.push(source, "e", tag="stable", progress=overtake, trackers=cluster.endpoints)
+    assert client.lookup("e@stable").version == 2
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("words", "why"),
+    [
+        (["--copies", "4"], "4 copies are wanted, and 3 agents run"),
+        (["--on", "gpu=none"], "no agent has the labels gpu=none"),
+    ],
+)
+def test_too_few_agents_publish_nothing(cluster, client, source, words, why, monkeypatch):
+    monkeypatch.setattr("peer.pushing.STARTING_S", 0)
+    failed = run(cluster, "push", source, "--name", "f", *words)
+    assert (failed.exit_code, why in failed.stderr) == (1, True), failed.stderr
+    assert not client.list("f").files
+
+
+@pytest.mark.full
+def test_without_an_agent_it_says_what_to_start(source, monkeypatch):
+    monkeypatch.setattr("peer.pushing.STARTING_S", 0)
+    with ChaosCluster.up(1) as bare, TrackerClient(bare.endpoints) as client:
+        with pytest.raises(peer.NotPushed, match="Start 'p2p-cluster agent'"):
+            peer.push(source, trackers=bare.endpoints)
+        assert not client.list().files
+
+
+@pytest.mark.parametrize(
+    ("arguments", "why"),
+    [
+        ({"name": "a@stable"}, "with the tag 'stable'"),
+        ({"tag": "v3"}, "tag"),
+        ({"copies": 0}, "copies"),
+        ({"on": ""}, "on is empty"),
+        ({"on": "gpu"}, "KEY=VALUE"),
+    ],
+)
+def test_wrong_arguments_are_refused_before_anything_is_asked(source, arguments, why):
+    with pytest.raises(BadRequest, match=why):
+        peer.push(source, **arguments)
+
+
+@pytest.mark.full
+def test_rm_warns_of_tags_and_placements(cluster, client):
+    for text in ("one", "two"):
+        client.publish("g", replace=True, **placeholder(text))
+    client.tag("g", "stable", 1)
+    client.place("g@stable", "agent=none")
+    assert run(cluster, "rm", "g@v2").stderr == ""
+    warned = run(cluster, "rm", "g@v1").stderr.splitlines()
+    assert "the tag g@stable is gone" in warned[0]
+    assert "g@stable is placed on agent=none" in warned[1] and "unplace g@stable" in warned[1]
+    client.unplace("g@stable")
+
+
+@pytest.mark.full
+def test_share_warns_only_when_it_leaves_with_the_only_copy(cluster, source):
+    def share_and_stop():
+        with cluster.agents.run("publisher", "share", source, "--name", "h") as share:
+            while "serving" not in share.line(60):
+                pass
+        return (cluster.data_dir.parent / "hosts/publisher" / f"{share.label}.err").read_text()
+
+    assert "this was the only copy of h@v1" in share_and_stop()
+    peer.push(source, "h", trackers=cluster.endpoints)
+    assert share_and_stop() == ""
+
+
+def test_the_local_copy_does_not_end_a_push_to_another_host():
+    def copies(other):
+        hosts = RolloutHost("here", "a", RolloutState.HAS), RolloutHost("there", "b", other)
+        return VersionCopies(None, 1, 1, hosts, (), apart="here")
+
+    states = RolloutState.FETCHING, RolloutState.HAS, RolloutState.FAILED
+    assert [is_held(copies(state)) for state in states] == [False, True, True]

@@ -1,0 +1,138 @@
+"""Faults of agents, each a context manager that waits at its end until all copies are back.
+
+``who`` is an agent such as ``"a2"``, or ``"holder"``: the one that stores most. The cluster needs
+agents: ``ChaosCluster.up(agents=3)``. At the end of the block all agents run, and each has on its
+disk what is placed there; else :class:`~tracker_raft.errors.LocalError` says what is missing.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shutil
+import stat
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from tracker_raft.client import TrackerClient
+from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.testing.agents import POLL_S, PUBLISHER, START_S, STORE_BYTES, Agents
+from tracker_raft.testing.cluster import ChaosCluster
+
+FILLER_SHARES = 2, 4, 8, 16, 32, 64
+"""The contents that fill a store have its size, divided by each of these."""
+
+Names = tuple[str, ...]
+
+
+def _chosen(agents: Agents, who: str) -> str:
+    if not agents.names:
+        raise BadRequest("the cluster has no agents; start it with agents=3")
+    if who == "holder":
+        return max(agents.names, key=lambda name: len(_files(agents, name)))
+    if who not in agents.names:
+        raise BadRequest(f"no agent {who!r}; expected holder or one of {', '.join(agents.names)}")
+    return who
+
+
+def _files(agents: Agents, name: str) -> list[Path]:
+    return [*agents.store(name).glob("files/*/*")]
+
+
+@contextmanager
+def kill_agent(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
+    """SIGKILL; at the end it is started again with its store."""
+    name = _chosen(cluster.agents, who)
+    cluster.agents.kill(name)
+    try:
+        yield (name,)
+    finally:
+        cluster.agents.wait_whole()
+
+
+@contextmanager
+def rot_store(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
+    """Flip a bit in each stored file, and keep its times. At the end ``store verify`` runs there,
+    in the place of the agent's monthly pass."""
+    agents = cluster.agents
+    name = _chosen(agents, who)
+    for file in _files(agents, name):
+        with suppress(FileNotFoundError):  # it was evicted meanwhile
+            _rot(file)
+    try:
+        yield (name,)
+    finally:
+        with agents.run(name, "store", "verify", "--store", agents.store(name)) as verify:
+            try:
+                verify.wait(START_S)
+            except LocalError:
+                if verify.exit_status != 1:  # that is its status when it finds damage
+                    raise
+        agents.wait_whole()
+
+
+def _rot(file: Path) -> None:
+    before = file.stat()
+    if not before.st_size:
+        return
+    file.chmod(0o600)
+    with file.open("r+b", buffering=0) as opened:
+        (byte,) = os.pread(opened.fileno(), 1, before.st_size // 2)
+        os.pwrite(opened.fileno(), bytes([byte ^ 1]), before.st_size // 2)
+    file.chmod(stat.S_IMODE(before.st_mode))
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+@contextmanager
+def wipe_store(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
+    """Delete the whole store while the agent runs. If it exits, it is started again at the end."""
+    name = _chosen(cluster.agents, who)
+    store = cluster.agents.store(name)
+    shutil.rmtree(store.rename(store.with_name(f"wiped-{secrets.token_hex(4)}")), True)
+    try:
+        yield (name,)
+    finally:
+        cluster.agents.wait_whole()
+
+
+@contextmanager
+def fill_store(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
+    """Place other contents there until the store is full, so that it evicts all that it may. At the
+    end they are removed."""
+    agents = cluster.agents
+    name, prefix = _chosen(agents, who), f"filler-{secrets.token_hex(4)}/"
+    with ExitStack() as ends:
+        ends.callback(agents.wait_whole)
+        client = ends.enter_context(TrackerClient(cluster.endpoints, identity=cluster.identity))
+        directory = Path(ends.enter_context(tempfile.TemporaryDirectory()))
+        for share in FILLER_SHARES:
+            (directory / str(share)).write_bytes(secrets.token_bytes(STORE_BYTES // share))
+        words = "share", directory, "--each", "--prefix", prefix, "--json"
+        seeder = ends.enter_context(agents.run(PUBLISHER, *words))
+        seeder.answer(START_S)  # all are published by one operation
+        for filler in (f"{prefix}{share}" for share in FILLER_SHARES):
+            ends.callback(client.remove, filler)
+            client.place(filler, f"host={name}")
+            ends.callback(client.unplace, filler)
+            _wait_stored_or_refused(client, filler)
+        yield (name,)
+
+
+def _wait_stored_or_refused(client: TrackerClient, filler: str) -> None:
+    until = time.monotonic() + START_S
+    while not (found := client.rollout(filler)).is_complete and not found.obstacle:
+        if time.monotonic() >= until:
+            raise LocalError(f"{filler} was neither stored nor refused within {START_S:g} s")
+        time.sleep(POLL_S)
+
+
+AGENT_NEMESES: dict[str, Callable[[ChaosCluster], AbstractContextManager[Names]]] = {
+    "kill-agent": kill_agent,
+    "rot-store": rot_store,
+    "wipe-store": wipe_store,
+    "fill-store": fill_store,
+}
+"""What a schedule also chooses from if the cluster has agents."""

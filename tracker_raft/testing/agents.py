@@ -1,0 +1,168 @@
+"""Real agents beside the trackers of a test, each a command with a store of its own."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+
+from tracker_raft.client import RolloutHost, TrackerClient
+from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.command_process import CommandProcess
+from tracker_raft.errors import LocalError, NotFound
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.settings import NO_AGENT, NO_IDENTITY
+
+STORE_BYTES = 32_000_000
+"""The limit of each store."""
+PUBLISHER = "publisher"
+"""A host without an agent, for :meth:`Agents.run`."""
+START_S = 60.0
+WHOLE_S = 180.0
+"""For all copies to be back. The lease of a lost agent takes a minute of it."""
+POLL_S = 0.1
+
+
+class Agents:
+    """The agents ``a1``, ``a2``... of a :class:`~tracker_raft.testing.ChaosCluster`.
+
+    Each stands for a host of its name, with its own store, socket, zone and known signers.
+    Any thread may use them.
+    """
+
+    def __init__(self, cluster: Cluster, directory: Path, number: int) -> None:
+        """Nothing runs before :meth:`start`."""
+        self.names = tuple(f"a{at}" for at in range(1, number + 1))
+        self.prefix = ""
+        """Only pushed versions of names with this prefix are looked for on the disks. Set it if a
+        test publishes thousands of other names."""
+        self._cluster = cluster
+        self._directory = directory
+        self._processes: dict[str, CommandProcess] = {}
+        self._peers: dict[str, str] = {}
+        self._commands = count(1)
+        # A command ends with the thread that started it, so one thread starts all agents.
+        self._parent = ThreadPoolExecutor(1, "agents")
+
+    def store(self, name: str) -> Path:
+        """The directory of its store."""
+        return self._directory / name / "store"
+
+    def socket(self, name: str) -> str:
+        """For a program that runs on its host: ``peer.fetch(..., agent=socket)``."""
+        return str(self._directory / name / "agent.sock")
+
+    def log_path(self, name: str) -> Path:
+        """What it has logged since its last start."""
+        return self._directory / name / "agent.err"
+
+    def is_running(self, name: str) -> bool:
+        return name in self._processes and self._processes[name].running
+
+    def has(self, name: str, content: bytes) -> bool:
+        """Whether a content is on its disk, whatever the trackers believe."""
+        return (self.store(name) / "contents" / content.hex() / "manifest").exists()
+
+    def holders(self, content: bytes) -> tuple[str, ...]:
+        """The agents for which :meth:`has` is true, running or not."""
+        return tuple(name for name in self.names if self.has(name, content))
+
+    def start(self, *names: str) -> None:
+        """Start those of these agents that do not run, and wait until they serve. Raises
+        :class:`LocalError`."""
+        stopped = [name for name in names if not self.is_running(name)]
+        for name in stopped:
+            self.kill(name)
+            words = "--store", self.store(name), "--limit", STORE_BYTES, "--zone", name
+            started = self._parent.submit(self._command, name, "agent", "agent", *words)
+            self._processes[name] = started.result()
+        for name in stopped:
+            self._peers[name] = self._processes[name].line(START_S).split()[-1]
+
+    def kill(self, name: str) -> None:
+        """SIGKILL, if it runs."""
+        if (process := self._processes.pop(name, None)) is not None:
+            process.kill()
+
+    def run(self, host: str, *words: object) -> CommandProcess:
+        """Start ``p2p-cluster WORDS`` on the host of an agent, or on :data:`PUBLISHER`."""
+        return self._command(host, f"{words[0]}-{next(self._commands)}", *words)
+
+    def _command(self, host: str, label: str, *words: object) -> CommandProcess:
+        home, identity = self._directory / host, self._cluster.identity
+        home.mkdir(mode=0o700, parents=True, exist_ok=True)
+        environment = {
+            "P2P_TRACKERS": ",".join(self._cluster.endpoints),
+            "P2P_IDENTITY": NO_IDENTITY if identity is None else str(identity.directory),
+            "P2P_AGENT": self.socket(host) if host in self.names else NO_AGENT,
+            "P2P_HOST_NAME": host,
+            "XDG_CACHE_HOME": str(home / "cache"),
+            "P2P_STATE_DIR": str(home / "state"),
+            "P2P_HASH_CACHE": "off",
+        }
+        return CommandProcess(label, "peer", words, home, environment)
+
+    def missing(self, client: TrackerClient) -> list[str]:
+        """What is placed or pushed, and not on the disks of running agents. Raises what trackers
+        raise."""
+        found = [*self._unknown(client)]
+        for name, hosts, file in self._wanted(client):
+            found += self._lacking(name, hosts, file)
+        short = client.missing_copies()
+        return found + [f"{one.name}@v{one.version} has {one.held} copies" for one in short]
+
+    def _unknown(self, client: TrackerClient) -> Iterator[str]:
+        live = {one.peer for one in client.agents() if one.state == "live"}
+        for name in self.names:
+            if not self.is_running(name):
+                yield f"{name} does not run"
+            elif self._peers.get(name) not in live:
+                yield f"the trackers do not know {name}"
+
+    def _wanted(
+        self, client: TrackerClient
+    ) -> Iterator[tuple[str, tuple[RolloutHost, ...], FileRecord]]:
+        """Each placement with its hosts, and each version with those that count as holders."""
+        for name in {one.name for one in client.placements()}:
+            with suppress(NotFound):  # it has ended meanwhile
+                if (placed := client.rollout(name)).file is not None:
+                    yield name, placed.hosts, placed.file
+        for newest in client.files(self.prefix):
+            with suppress(NotFound):
+                for version in client.versions(newest.name):
+                    hosts = client.copies(version.versioned).hosts
+                    has = tuple(one for one in hosts if one.state is RolloutState.HAS)
+                    yield version.versioned, has, version
+
+    def _lacking(self, name: str, hosts: Iterable[RolloutHost], file: FileRecord) -> Iterator[str]:
+        agents = {peer: agent for agent, peer in self._peers.items()}
+        for host in hosts:
+            agent = agents.get(host.peer)
+            if host.state is RolloutState.HAS:
+                if agent is None or not self.has(agent, file.content):
+                    yield f"{name}: {agent or host.peer} is counted, and does not have it"
+            elif host.state is not RolloutState.GONE:
+                yield f"{name}: {agent or host.peer} {host.state} {host.message}".rstrip()
+
+    def wait_whole(self, deadline_s: float = WHOLE_S) -> None:
+        """Start the agents that have ended, and wait until each has on its disk what is placed or
+        pushed there. Raises :class:`LocalError` with what is missing."""
+        until = time.monotonic() + deadline_s
+        with TrackerClient(self._cluster.endpoints, identity=self._cluster.identity) as client:
+            while True:
+                self.start(*self.names)
+                if not (missing := self.missing(client)):
+                    return
+                if time.monotonic() >= until:
+                    raise LocalError(f"after {deadline_s:g} s: {'; '.join(missing)}")
+                time.sleep(POLL_S)
+
+    def close(self) -> None:
+        """Kill all. Idempotent."""
+        for name in self.names:
+            self.kill(name)
+        self._parent.shutdown()

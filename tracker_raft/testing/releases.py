@@ -1,0 +1,154 @@
+"""A publisher that pushes releases to the agents while things break, and jobs that use them."""
+
+from __future__ import annotations
+
+import secrets
+import threading
+from collections.abc import Callable
+from itertools import count
+from types import TracebackType
+from typing import Any, Self
+
+from tracker_raft.client import TrackerClient
+from tracker_raft.errors import LocalError
+from tracker_raft.testing.agents import PUBLISHER
+from tracker_raft.testing.cluster import ChaosCluster
+from tracker_raft.testing.evidence import OFFLINE, PUSHED, ROLLED_OUT, Transfer
+from tracker_raft.testing.nemeses import kill
+
+SIZE_BYTES = 1024 * 1024
+COPIES = 2
+TAG = "stable"
+PREFIX = "release/"
+ARCHIVE = f"{PREFIX}archive"
+"""Pushed once, before the first fault. Only its copies keep it."""
+SERVICE = f"{PREFIX}service"
+"""Pushed again and again, and placed on all agents."""
+PAUSE_S = 3.0
+DEADLINE_S = 30
+"""For a command."""
+GRACE_S = 30.0
+"""For a process to start and to end, on a busy machine."""
+
+
+class Releases:
+    """Releases to the agents of ``cluster`` during a ``with`` block. The last one begins when the
+    block ends: end all faults before."""
+
+    def __init__(self, cluster: ChaosCluster, now: Callable[[], float]) -> None:
+        """``now``: the seconds of the run so far."""
+        self.done: dict[str, list[Transfer]] = {}
+        """By the promise that each command puts to the test."""
+        self.problems: list[str] = []
+        self._cluster = cluster
+        self._agents = cluster.agents
+        self._now = now
+        self._directory = cluster.data_dir.parent / "releases"
+        self._pushed: dict[str, tuple[dict[str, Any], bytes]] = {}
+        """By name, the result of the last push and its bytes."""
+        self._must_work = True
+        """No fault is under way, so not even a clear error is right."""
+        self._stop = threading.Event()
+        self._interrupted = False
+        self._thread = threading.Thread(target=self._run, name="releases")
+
+    def __enter__(self) -> Self:
+        self._directory.mkdir()
+        self._agents.prefix = PREFIX
+        if self._push(ARCHIVE) and self._push(SERVICE):
+            with TrackerClient(self._cluster.endpoints) as client:
+                client.place(f"{SERVICE}@{TAG}")
+            self._must_work = False
+            self._thread.start()
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        self._interrupted = error is not None
+        self._stop.set()
+        if self._thread.is_alive():
+            self._thread.join()
+
+    def check_without_trackers(self) -> None:
+        """After the block: kill all trackers, restart the agents, and start a job on each host."""
+        if SERVICE not in self._pushed:
+            return
+        with kill(self._cluster, "all"):
+            for host in self._agents.names:
+                self._agents.kill(host)
+            self._agents.start(*self._agents.names)
+            for host in self._agents.names:
+                self._job(OFFLINE, host, SERVICE)
+
+    def _run(self) -> None:
+        try:
+            while not self._stop.wait(PAUSE_S):
+                self._release()
+            if self._interrupted:
+                return
+            self._must_work = True
+            self._release()
+            self._agents.wait_whole()
+            self._count_copies(ARCHIVE, COPIES)
+            self._job(PUSHED, PUBLISHER, ARCHIVE)
+        except Exception as error:  # noqa: BLE001 a run whose releases fail has not passed
+            self.problems.append(f"releases: {error!r}")
+
+    def _release(self) -> None:
+        words = "rollout", f"{SERVICE}@{TAG}", "--wait", "--timeout", f"{DEADLINE_S}s"
+        if self._push(SERVICE) and self._command(ROLLED_OUT, PUBLISHER, *words):
+            for host in self._agents.names:
+                self._job(ROLLED_OUT, host, SERVICE)
+
+    def _push(self, name: str) -> bool:
+        """Push new bytes, and repeat that until it works or the faults are over."""
+        source = self._directory / "source"
+        source.write_bytes(content := secrets.token_bytes(SIZE_BYTES))
+        words = "push", source, "--name", name, "--tag", TAG, "--copies", COPIES
+        for attempt in count():
+            if attempt and (self._must_work or self._interrupted):
+                return False
+            if attempt and self._stop.is_set():
+                self._must_work = True
+            if result := self._command(PUSHED, PUBLISHER, *words, "--timeout", f"{DEADLINE_S}s"):
+                break
+        assert result is not None
+        expected = self._pushed[name][0]["version"] + 1 if name in self._pushed else 1
+        if result["version"] != expected:
+            self._note(PUSHED, f"push {name}", f"made v{result['version']}, expected v{expected}")
+        self._pushed[name] = result, content
+        self._count_copies(name, COPIES if self._must_work else COPIES - 1)  # one may be wiped
+        return True
+
+    def _count_copies(self, name: str, least: int) -> None:
+        found = len(self._agents.holders(bytes.fromhex(self._pushed[name][0]["content"])))
+        self._note(PUSHED, f"push {name}", f"on {found} disks of {least}" * (found < least))
+
+    def _job(self, promise: str, host: str, name: str) -> None:
+        copy = self._directory / "copy"
+        words = "get", f"{name}@{TAG}", "--output", copy, "--deadline", DEADLINE_S
+        if self._command(promise, host, *words):
+            is_wrong = copy.read_bytes() != self._pushed[name][1]
+            self._note(promise, f"get {name} on {host}", "other bytes than were pushed" * is_wrong)
+            copy.unlink()
+
+    def _command(self, promise: str, host: str, *words: object) -> dict[str, Any] | None:
+        """Its result; None after an error, which is recorded."""
+        with self._agents.run(host, *words, "--json") as command:
+            try:
+                result = command.answer(DEADLINE_S + GRACE_S)
+                command.wait(GRACE_S)
+            except LocalError as error:
+                is_clear = command.exit_status == 1 and "Traceback" not in str(error)
+                is_right = is_clear and not self._must_work
+                self._note(promise, f"{words[0]} on {host}", str(error), is_right=is_right)
+                return None
+        return result
+
+    def _note(self, promise: str, what: str, error: str, *, is_right: bool = False) -> None:
+        found = Transfer(self._now(), what, is_right or not error, error)
+        self.done.setdefault(promise, []).append(found)
