@@ -31,6 +31,8 @@ DRIP_S: Final = 3.0
 of it after this time."""
 FIRST_S: Final = 2.0
 """If no piece arrives within this time, the reserve is read at the Hub."""
+LEAD_S: Final = 2.0
+"""The headers wait this long for that, to report a Hub that is down."""
 LOOK_S: Final = 0.02
 
 
@@ -109,7 +111,7 @@ class ArrivingBody(OpenedFile):
         if not self._begins_within(FIRST_S):
             lead_end = min(start + RESERVE_BYTES, end)
             self._lead = lead = in_thread(lambda: b"".join(at_hub(start, lead_end)))
-            wait([lead], FIRST_S)
+            wait([lead], LEAD_S)
             error = lead.exception() if lead.done() else None
             if isinstance(error, P2PError) and not fetch.has_company and not self._begins_within(0):
                 raise refusal_of(error)

@@ -1,0 +1,100 @@
+"""Agents with a mirror in this process, a Hub on loopback, and trackers in memory."""
+
+import threading
+from contextlib import ExitStack, contextmanager
+
+import pytest
+import urllib3
+from agent_world import socket_directory
+from machine_client import MachineClient
+
+from bench.harness.hub import FakeHub
+from peer import Peer
+from peer.agent.agent import HostAgent
+from peer.agent.ownership import listening, owned
+from peer.content_store import ContentStore
+from peer.hub import files as hub_files
+from peer.hub.options import MirrorOptions
+from peer.origin import files, work
+from tracker_raft.config import Address, MachineLimits
+from tracker_raft.errors import NoTracker
+
+
+class Trackers(MachineClient):
+    is_down = False
+
+    def call(self, operation, **options):
+        if self.is_down:
+            raise NoTracker("no tracker answers")
+        return super().call(operation, **options)
+
+    def assignments(self, *_, **__):
+        raise NoTracker("nothing is placed in this world")
+
+
+class Host:
+    """One agent, and a client of its mirror."""
+
+    def __init__(self, directory, trackers, names=()):
+        self.store, self.said = ContentStore(directory), []
+        options = MirrorOptions(Address("127.0.0.1", 0), names)
+        with ExitStack() as ends:
+            peer_id = ends.enter_context(owned(directory))
+            socket = ends.enter_context(socket_directory()) / "agent"
+            _, listener = ends.enter_context(listening(str(socket)))
+            self.peer = ends.enter_context(Peer(client=trackers, peer_id=peer_id, agent=False))
+            parts = self.store, self.peer, trackers, listener
+            agent = ends.enter_context(HostAgent(*parts, mirror=options, on_event=self.said.append))
+            self.url = agent.mirror.endpoint
+            self._pool = ends.enter_context(urllib3.PoolManager(retries=False, timeout=60))
+            self.close = ends.pop_all().close
+
+    def ask(self, target, method="GET", token="", stream=False, body=None, **headers):
+        headers = {name.replace("_", "-"): value for name, value in headers.items()}
+        if token:
+            headers["Authorization"] = f"Bearer {token}"
+        options = {"headers": headers, "body": body, "preload_content": not stream}
+        return self._pool.request(method, self.url + target, redirect=False, **options)
+
+    def read(self, path, repo="org/model", revision="main", **options):
+        reply = self.ask(f"/{repo}/resolve/{revision}/{path}", **options)
+        assert reply.status in (200, 206), reply.data
+        return reply.data
+
+
+class World:
+    def __init__(self, directory, hub, ends):
+        self.directory, self.hub, self.ends = directory, hub, ends
+        self.trackers = Trackers(MachineLimits(origin_claim_ms=200))
+
+    def count_bytes(self):
+        """Before the first host. On a busy machine a reader may be late."""
+        self.trackers = Trackers(MachineLimits(origin_claim_ms=60_000))
+
+    def host(self, name="a", **options):
+        host = Host(self.directory / name, self.trackers, **options)
+        self.ends.callback(host.close)
+        return host
+
+    def hold_from(self, offset):
+        """The Hub sends no byte of a file from ``offset`` on, until the event is set."""
+        go = threading.Event()
+        self.ends.callback(go.set)
+
+        def alter(at, chunk):
+            assert at < offset or go.wait(60)
+            return chunk
+
+        self.hub.alter = alter
+        return go
+
+
+@contextmanager
+def mirror_world(directory):
+    with pytest.MonkeyPatch.context() as patch, FakeHub() as hub, ExitStack() as ends:
+        patch.setenv("HF_ENDPOINT", hub.url)
+        patch.setattr(files, "PAUSE_MIN_S", 0.001)
+        patch.setattr(work, "POLL_S", 0.02)
+        patch.setattr(work, "ALONE_S", 0.5)
+        patch.setattr(hub_files, "OFFER_S", 0.05)
+        yield World(directory, hub, ends)

@@ -1,0 +1,384 @@
+"""The Hugging Face mirror, asked by plain HTTP. Real clients: ``system/test_hub_clients.py``."""
+
+import hashlib
+import logging
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from mirror_world import mirror_world
+from urllib3.exceptions import ProtocolError
+from waiting import wait_until
+
+from peer import Peer
+from peer.content.manifest import FileEntry, Kind, Manifest, content_id
+from peer.hub import api, bodies, upstream
+from peer.hub.fetch import draft_for
+from peer.hub.mirror import HUB, upstream_for
+from peer.origin.lingering import ServedDraft
+from tracker_raft.config import MIB, Address
+from tracker_raft.errors import BadRequest
+
+WEIGHTS = random.Random(1).randbytes(9 * MIB + 5)
+DIGEST = hashlib.sha256(WEIGHTS).digest()
+CONFIG = b'{"layers": 2}'
+FILES = {"config.json": CONFIG, "weights": WEIGHTS, "empty": b"", "d/e/é +%41.txt": b"deep"}
+FILE = "/org/model/resolve/main/weights"
+TOKEN = "hf_secret_of_ann"
+
+
+@pytest.fixture
+def world(tmp_path):
+    with mirror_world(tmp_path) as world:
+        world.commit = world.hub.push("org/model", FILES)
+        yield world
+
+
+def offers(host, data=WEIGHTS):
+    draft = content_id(draft_for(hashlib.sha256(data).digest(), len(data)).encode())
+    return isinstance(host.peer.sources.service.contents.get(draft), ServedDraft)
+
+
+def broken_off(reply):
+    """The bytes of a response that does not end as a complete one."""
+    got = bytearray()
+    with pytest.raises(ProtocolError):
+        while chunk := reply.read1(MIB):
+            got += chunk
+    return got
+
+
+# -- what clients see -----------------------------------------------------------------------------
+
+
+def test_files_have_the_headers_of_the_hub_and_no_trace_of_xet(world):
+    host, blob = world.host(), hashlib.sha1(b"blob %d\0%s" % (len(CONFIG), CONFIG)).hexdigest()
+    for path, tag in {"weights": DIGEST.hex(), "config.json": blob}.items():
+        headers = host.ask(f"/org/model/resolve/{world.commit}/{path}", "HEAD").headers
+        assert (headers["ETag"], headers["X-Repo-Commit"]) == (f'"{tag}"', world.commit)
+        assert headers["Content-Length"] == str(len(FILES[path]))
+        assert "xet" not in str(headers).lower()
+    for call in ("", "/revision/main?blobs=true", "/tree/main", "/tree/main?expand=true"):
+        reply = host.ask(f"/api/models/org/model{call}")
+        assert reply.status == 200 and b"xet" not in reply.data
+    assert host.ask("/api/models/org/model/xet-read-token/main").status == 404
+    assert world.hub.sent == 0
+
+
+def test_only_what_is_asked_for_is_fetched(world, monkeypatch):
+    monkeypatch.setattr(bodies, "FIRST_S", 60)
+    world.count_bytes()
+    host = world.host()
+    for _ in range(2):
+        assert host.read("d/e/%C3%A9%20%2B%2541.txt") == b"deep"
+        assert (host.read("empty"), host.read("config.json")) == (b"", CONFIG)
+    assert host.read("config.json", Range="bytes=2-7") == b"layers"
+    assert host.ask("/org/model/resolve/main/config.json", Range="bytes=99-").status == 416
+    assert world.hub.sent == len(CONFIG) + 4
+
+
+def test_a_push_between_head_and_get_changes_nothing(world):
+    host = world.host()
+    location = host.ask("/org/model/resolve/main/config.json", "HEAD").headers["Location"]
+    world.hub.push("org/model", {"config.json": b"newer"})
+    world.hub.push("org/model", {"config.json": b"proposed"}, "refs/pr/5")
+    assert host.ask(location).data == CONFIG
+    assert host.read("config.json") == b"newer"
+    assert host.read("config.json", revision="refs%2Fpr%2F5") == b"proposed"
+
+
+@pytest.mark.parametrize("listed_max", [100, 1], ids=["small", "large"])
+@pytest.mark.parametrize(
+    ("target", "status", "code"),
+    [
+        ("/org/other/resolve/main/a", 401, "RepoNotFound"),
+        ("/org/model/resolve/v9/a", 404, "RevisionNotFound"),
+        ("/org/model/resolve/main/a%0D%0AX:%20y", 404, "EntryNotFound"),
+        ("/api/models/org/model/tree/main/nowhere", 404, "EntryNotFound"),
+        ("/org/model/resolve/main/..%2F..%2Fa", 400, None),
+        ("/org%3F/model/resolve/main/a", 404, "RepoNotFound"),
+        ("/", 404, None),
+    ],
+)
+def test_errors_have_the_codes_of_the_hub(world, monkeypatch, listed_max, target, status, code):
+    monkeypatch.setattr(upstream, "LISTED_MAX", listed_max)
+    reply = world.host().ask(target)
+    assert (reply.status, reply.headers.get("X-Error-Code")) == (status, code)
+    if code == "EntryNotFound" and "resolve" in target:
+        assert reply.headers["X-Repo-Commit"] == world.commit
+
+
+def test_a_large_repository_is_paged_and_not_listed_for_one_file(world, monkeypatch):
+    monkeypatch.setattr(upstream, "LISTED_MAX", 1)
+    host, rows = world.host(), []
+    assert (host.read("config.json"), host.read("weights")) == (CONFIG, WEIGHTS)
+    assert not any("/tree/" in path for path, _ in world.hub.requests)
+    link = f"<{host.url}/api/models/org/model/tree/main?recursive=true>"
+    while link:
+        reply = host.ask(link[1 : link.index(">")].removeprefix(host.url))
+        rows, link = rows + reply.json(), reply.headers.get("Link")
+    assert {row["path"] for row in rows if row["type"] == "file"} == FILES.keys()
+
+
+def test_a_few_ranges_of_a_large_file_do_not_fetch_all_of_it(world, monkeypatch):
+    monkeypatch.setattr(api, "LARGE_BYTES", MIB)
+    host = world.host()
+    assert host.read("weights", Range="bytes=-100") == WEIGHTS[-100:]
+    assert world.hub.sent == 100
+    assert host.read("weights", Range=f"bytes=7-{MIB}") == WEIGHTS[7 : MIB + 1]
+    assert len(host.store.contents()) == 1
+
+
+# -- the fleet ------------------------------------------------------------------------------------
+
+
+@pytest.mark.full
+def test_the_fleet_reads_each_byte_once_also_after_restarts(world, monkeypatch):
+    monkeypatch.setattr(bodies, "FIRST_S", 60)
+    world.count_bytes()
+    hosts = [world.host(name) for name in "abc"]
+    with ThreadPoolExecutor(6) as pool:
+        assert all(pool.map(lambda host: host.read("weights") == WEIGHTS, hosts * 2))
+    for host in hosts:
+        host.close()
+    again = world.host("a")
+    wait_until(lambda: offers(again), "it offers what it had")
+    world.hub.push("datasets/other/set", {"copy": WEIGHTS})
+    assert world.host("d").read("copy", "datasets/other/set") == WEIGHTS
+    assert world.hub.sent == len(WEIGHTS)
+
+
+def test_a_damaged_file_is_fetched_again_and_offered(world):
+    host = world.host()
+    host.read("weights")
+    wait_until(lambda: offers(host), "it is offered")
+    place = Path(host.store.find(host.store.contents()[0].content).sources[0].path)
+    place.chmod(0o600)
+    place.write_bytes(bytes(len(WEIGHTS)))
+    assert host.read("weights") == WEIGHTS
+    wait_until(lambda: offers(host), "it is offered again")
+
+
+@pytest.mark.parametrize("down", [False, True], ids=["together", "alone"])
+def test_bytes_stream_while_they_arrive(world, down):
+    host, go = world.host(), world.hold_from(2 * MIB)
+    world.trackers.is_down = down
+    reply = host.ask(FILE, stream=True)
+    first = reply.read(MIB)
+    go.set()
+    assert first + reply.read() == WEIGHTS
+
+
+def test_a_response_never_falls_silent(world, monkeypatch):
+    """Broken: clients give up after 10 s behind a slow uplink, or while a large file is hashed."""
+    monkeypatch.setattr(bodies, "DRIP_S", 0.01)
+    monkeypatch.setattr(bodies, "FIRST_S", 0.05)
+    host, go = world.host(), world.hold_from(1)  # less than a piece
+    reply = host.ask(FILE, stream=True)
+    first = reply.read(5)
+    go.set()
+    assert first + reply.read() == WEIGHTS
+    assert host.ask(FILE, Range="bytes=5-").status == 206
+
+
+# -- wrong bytes ----------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("path", ["weights", "config.json"])
+@pytest.mark.parametrize("wanted", [{}, {"Range": "bytes=0-5"}], ids=["whole", "range"])
+def test_wrong_bytes_of_the_hub_never_end_as_a_complete_response(world, path, wanted):
+    host = world.host()
+    world.hub.alter = lambda at, chunk: chunk if at else bytes(len(chunk))
+    reply = host.ask(f"/org/model/resolve/main/{path}", stream=True, **wanted)
+    if reply.status != 503:
+        assert len(broken_off(reply)) < int(reply.headers["Content-Length"])
+    assert not host.store.contents()
+    world.hub.alter = lambda at, chunk: chunk
+    assert host.read(path) == FILES[path]
+
+
+def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path):
+    lie = bytes(100) + WEIGHTS[100:]
+    (tmp_path / "lie").write_bytes(lie)
+    liar = world.ends.enter_context(Peer(client=world.trackers, agent=False))
+    service, shared = liar.sources.service, liar.share(tmp_path / "lie", "lie")
+    whole, encoded = service.contents[shared.content], draft_for(DIGEST, len(lie)).encode()
+    service.serve_content(ServedDraft(encoded, whole, service.contents.get))
+    name, hashes = world.trackers.bind_hash(DIGEST, len(lie)), whole.manifest.files[0].hashes
+    while claim := world.trackers.claim_part(name, liar.id, draft=content_id(encoded)):
+        world.trackers.report_part(name, liar.id, claim, hashes[(claim.part - 1) * 256 :][:256])
+    host, go = world.host(), world.hold_from(MIB)
+    world.hub.alter, held = lambda at, chunk: held(at or MIB, chunk), world.hub.alter
+    reply = host.ask(FILE, stream=True)
+    assert reply.read(100) == bytes(100)
+    go.set()
+    broken_off(reply)
+    wait_until(lambda: not world.trackers.origin(name).origin.known, "the lie is forgotten")
+    for _ in range(2):
+        resumed = host.ask(FILE, Range="bytes=1000-")
+        assert (resumed.status, resumed.data == WEIGHTS) == (200, True)
+        host.close()
+        host = world.host()
+
+
+# -- outages --------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("status", "told"), [(503, 503), (429, 429)])
+def test_known_revisions_are_served_without_the_hub(world, status, told):
+    first, second = world.host("a"), world.host("b")
+    first.read("weights")
+    second.read("config.json")
+    second.close()
+    wait_until(lambda: offers(first), "it is offered")
+    world.hub.status, host = status, world.host("b")
+    assert host.read("config.json", token="another") == CONFIG
+    assert host.read("weights", revision=world.commit) == WEIGHTS
+    assert host.ask("/api/models/org/model").json()["sha"] == world.commit
+    assert len(host.ask("/api/models/org/model/tree/main/d?recursive=True").json()) == 2
+    asked = host.ask("/api/models/org/model/paths-info/main", "POST", body="paths=d&expand=True")
+    assert [row["type"] for row in asked.json()] == ["directory"]
+    assert host.ask("/org/model/resolve/main/a").headers["X-Error-Code"] == "EntryNotFound"
+    assert host.ask("/org/unknown/resolve/main/a").status == told
+
+
+def test_a_file_that_nobody_has_fails_soon_without_the_hub(world, monkeypatch):
+    host = world.host()
+    host.ask(FILE, "HEAD")
+    world.hub.status = 429
+    monkeypatch.setattr(bodies, "FIRST_S", 0.1)
+    assert host.ask(FILE).status == 429
+
+
+def test_a_silent_hub_is_not_waited_for(world, monkeypatch):
+    host, go = world.host(), threading.Event()
+    world.ends.callback(go.set)
+    host.read("config.json")
+    monkeypatch.setattr(upstream, "PATIENCE_S", 0.01)
+
+    class Silent(dict):
+        def get(self, name):
+            go.wait(60)
+
+    world.hub.repositories = Silent()
+    assert host.read("config.json") == CONFIG
+
+
+def test_without_trackers_the_store_and_the_hub_are_served(world):
+    host = world.host()
+    host.read("config.json")
+    world.trackers.is_down = True
+    assert host.read("weights") == WEIGHTS
+    host.close()
+    world.hub.status = 503
+    assert world.host().read("weights") == WEIGHTS
+
+
+# -- who gets what --------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("kind", ["private", "gated"])
+def test_a_restricted_repository_goes_only_to_the_entitled(world, caplog, kind):
+    caplog.set_level(logging.DEBUG)
+    secret = random.Random(2).randbytes(20_000)
+    world.hub.push("org/closed", {"w": secret, "c": b"small"}, token=TOKEN, **{kind: True})
+    host, target = world.host(), "/org/closed/resolve/main/w"
+    for world.hub.status in (0, 503):
+        assert host.read("w", "org/closed", token=TOKEN) == secret
+        assert host.read("c", "org/closed", token=TOKEN) == b"small"
+        for token in ("", "hf_of_bob"):
+            assert host.ask(target, token=token).status in (401, 403, 404, 503)
+
+    entry = FileEntry("", len(secret), False, hashlib.sha256(secret).digest())
+    assert not host.store.pieces.has_file(entry, Manifest(Kind.FILE, MIB, (entry,)).piece_bytes)
+    assert not host.store.contents() and not host.peer.sources.service.contents
+    assert {sent for path, sent in world.hub.requests if path.startswith("/cdn/")} == {""}
+    on_disk = [one for one in host.store.directory.rglob("*") if one.is_file()]
+    seen = b"".join(one.read_bytes() + bytes(one) for one in on_disk)
+    seen += f"{caplog.text} {host.said}".encode() + b"".join(
+        world.trackers._driver.machine.snapshot()
+    )
+    assert TOKEN.encode() not in seen
+
+    world.hub.repositories["org/closed"].token = "another"
+    for world.hub.status in (0, 503):
+        assert host.ask(target, token=TOKEN).status in (403, 404, 503)
+
+
+def test_a_repository_that_becomes_private_is_not_served_in_an_outage(world):
+    host = world.host()
+    host.read("config.json")
+    vars(world.hub.repositories["org/model"]).update(private=True, token=TOKEN)
+    for world.hub.status in (0, 503):
+        for revision in ("main", world.commit):
+            assert host.ask(f"/org/model/resolve/{revision}/config.json").status in (401, 503)
+
+
+def test_web_pages_and_writers_are_refused(world):
+    host = world.host()
+    assert host.ask(FILE, Sec_Fetch_Site="cross-site").status == 403
+    assert host.ask(FILE, Host="rebound.example").status == 403
+    assert host.ask("/api/models/org/model/commit/main", "POST", body="{}").status == 405
+    assert not world.hub.requests
+
+
+def test_the_mirror_never_asks_itself(world):
+    own = Address("127.0.0.1", 7181)
+    assert upstream_for("http://localhost:7181", own, ()) == HUB
+    assert upstream_for("http://localhost:7182", own, ()) == "http://localhost:7182"
+    with pytest.raises(BadRequest, match="HF_ENDPOINT"):
+        upstream_for("huggingface.co", own, ())
+    host = world.host()
+    assert host.ask(FILE, **{upstream.VIA: host.peer.id}).status == 508
+
+
+# -- the cluster's names --------------------------------------------------------------------------
+
+
+@pytest.fixture
+def published(world, tmp_path):
+    """``models/a`` in two versions; the first is ``stable``. Returns their commits."""
+    giver, commits = world.ends.enter_context(Peer(client=world.trackers, agent=False)), []
+    for version in ("one", "two"):
+        (tmp_path / version).mkdir()
+        (tmp_path / version / "config.json").write_text(version)
+        commits.append(giver.share(tmp_path / version, "models/a", replace=True).content.hex()[:40])
+    giver.share(tmp_path / "one" / "config.json", "models-of-ann/b")
+    world.trackers.tag("models/a", "stable", 1)
+    return commits
+
+
+def test_a_name_of_the_cluster_is_a_repository(world, published):
+    host = world.host()
+    wanted = {published[0]: b"one", "main": b"two", "stable": b"one", "v2": b"two"}
+    assert {one: host.read("config.json", "models/a", one) for one in wanted} == wanted
+    assert host.read("b", "models-of-ann/b") == b"one"
+    refs = host.ask("/api/models/models/a/refs").json()
+    assert [(one["name"], one["targetCommit"]) for one in refs["tags"]] == [
+        ("stable", published[0])
+    ]
+    for revision in ("beta", "0" * 40, "No%20Tag"):
+        reply = host.ask(f"/models/a/resolve/{revision}/config.json")
+        assert reply.headers["X-Error-Code"] == "RevisionNotFound"
+    assert not world.hub.requests
+
+
+def test_without_trackers_a_name_is_served_from_the_store_and_never_by_the_hub(world, published):
+    world.hub.push("models/a", {"config.json": b"of a stranger"})
+    host = world.host()
+    assert host.ask("/api/models/models/a/p2p-stored/stable/config.json").status == 200
+    world.trackers.is_down = True
+    assert host.read("config.json", "models/a", published[0]) == b"one"
+    assert host.ask("/models/a/resolve/main/config.json").status == 503
+
+
+@pytest.mark.parametrize("names", [(), ("models",)])
+def test_other_users_get_only_the_names_that_were_opened(world, published, monkeypatch, names):
+    monkeypatch.setattr(api, "is_own_user", lambda source: False)
+    host = world.host(names=names)
+    assert host.read("config.json") == CONFIG
+    assert host.ask("/models/a/resolve/main/config.json").status == (200 if names else 401)
+    assert host.ask("/models-of-ann/b/resolve/main/b").status == 401
+    assert host.ask("/api/models/org/model/p2p-stored/main/config.json").status == 403
