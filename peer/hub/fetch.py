@@ -1,8 +1,8 @@
 """One file of the Hub on its way into a store.
 
 A public file is read *together*: it is bound by its hash, and fetched like any origin
-(:mod:`peer.origin`). If that fails for any reason but the Hub's refusal, it is read *alone*, in one
-request. So trackers that are down, and peers that lie, cost bytes and time but no download.
+(:mod:`peer.origin`). If that fails for any reason but the Hub's refusal, the rest is read *alone*.
+So trackers that are down, and peers that lie, cost bytes and time but no download.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import logging
 import os
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from peer.content.manifest import FileEntry, Manifest, content_id
+from peer.content.ranges import Ranges
 from peer.content_store import ContentStore
 from peer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.download.request import FetchRequest
@@ -29,7 +30,7 @@ from peer.hub.sent import SentParts
 from peer.hub.upstream import Hub, in_thread
 from peer.origin.checking import digest_of, new_hash
 from peer.origin.draft import draft_of
-from peer.origin.files import OriginChanged, OriginError, OriginFile, OriginRefused, read_all
+from peer.origin.files import OriginChanged, OriginFile, OriginRefused, read_all
 from peer.origin.http import HttpOrigin
 from peer.origin.work import OriginWork
 from peer.progress import Progress
@@ -45,8 +46,9 @@ LINGER_S: Final = 60.0
 """A fetch goes on for this long without a caller: clients come back after a time-out."""
 TRACKERS_S: Final = 5.0
 """Enough for an election."""
-SILENT_S: Final = 10.0
-"""Reading together ends after this time without a reader at the Hub or a byte from a peer."""
+SILENT_S: Final = 30.0
+"""Reading together ends after this time without a reader at the Hub or a byte from a peer. Not
+sooner: a fleet that reads alone needs the uplink once for each host."""
 STALL_S: Final = 120.0
 """And after this time without a piece, whatever the others claim to do."""
 CONNECTIONS: Final = 4
@@ -109,6 +111,8 @@ class FileFetch:
         self._origin = _FileOrigin(hub.origin(revision, file), file)
         self._arriving: tuple[Path, Callable[[int], bool]] | None = None
         """Where the pieces arrive, and whether one is there."""
+        self._arrived: Callable[[], Ranges] = Ranges
+        """The pieces that were read together."""
         self._lock = threading.Lock()
         self._callers, self._left_s = 0, time.monotonic()
         self._cancel = threading.Event()
@@ -165,7 +169,8 @@ class FileFetch:
     def run(self, name: str, together: tuple[Sources, OriginState] | None) -> Scanned:
         """Read, check and store it under ``name``. Afterwards call :meth:`clear`, in any case."""
         self.store.room_for(self.draft, self._draft)
-        place, read = self.store.incoming(self.draft), None
+        place, read, kept = self.store.incoming(self.draft), None, Ranges()
+        partial = part_path(place, self.draft)
         if together is not None:
             try:
                 read = self._together(*together, place)
@@ -174,9 +179,13 @@ class FileFetch:
             except P2PError as error:
                 _log.warning("%s is read without the swarm: %s", self.title, error)
                 self._arriving, self.has_company = None, False
+                if not isinstance(error, OriginChanged) and partial.exists():
+                    kept = self._arrived()
         if read is None:
-            place = place.with_name("alone")
-            read = self._alone(place)
+            place = partial
+            with suppress(OriginChanged):  # a piece from a peer may be wrong
+                read = self._alone(place, kept) if kept else None
+            read = read or self._alone(place, Ranges())
         content = content_id(read.encode())
         if self.store.room_for(content, read, replaces=self.draft):
             with explained(f"store {self.title}"):  # peers go on reading the other link
@@ -224,43 +233,55 @@ class FileFetch:
         download: Download = sources.download(
             request.resolved(self.draft, None, place), source=work
         )
-        partial = part_path(place, self.draft)
-        self._arriving = partial, has
+        self._arriving = part_path(place, self.draft), has
+        self._arrived = lambda: Ranges() if download.store is None else download.store.verified
         work.start(download)
         try:
             download.run()
-        except P2PError as error:
-            if not isinstance(error, Cancelled):
-                with suppress(OSError):
-                    partial.unlink()
-            raise
         finally:
             work.close()
             self.bytes_from_hub += work.bytes_read
         assert work.draft is not None
         return work.draft.final()
 
-    def _alone(self, place: Path) -> Manifest:
-        size, hashes, piece = self.file.size, bytearray(), bytearray()
+    def _alone(self, place: Path, kept: Ranges) -> Manifest:
+        """``kept``: pieces that ``place`` has. Raises :class:`OriginChanged` for a wrong hash."""
+        size, hashes = self.file.size, bytearray()
         whole = new_hash(len(self.file.digest), size)
         self.bytes_done = 0
         self._arriving = place, lambda number: number * self.piece_bytes < self.bytes_done
-        with explained(f"write {place}"), place.open("wb") as file:
-            for chunk in read_all(self._origin, self._origin.file, 0, size, self.pause):
-                self.pause()
-                self.bytes_from_hub += len(chunk)
-                piece += chunk
-                while 0 < (length := min(self.piece_bytes, size - self.bytes_done)) <= len(piece):
-                    data = piece[:length]
-                    del piece[:length]
-                    file.write(data)
-                    file.flush()
+        with explained(f"write {place}"):
+            if not kept:
+                place.unlink(missing_ok=True)
+            with place.open("r+b" if kept else "xb") as file:
+                arriving = self._from_hub(kept.gaps(0, self._draft.pieces.count))
+                for number in range(self._draft.pieces.count):
+                    self.pause()
+                    data = file.read(self.piece_bytes) if number in kept else next(arriving)
+                    if number not in kept:
+                        file.write(data)
+                        file.flush()
                     whole.update(data)
                     hashes += hashlib.sha256(data).digest()
-                    self.bytes_done += length
+                    self.bytes_done += len(data)
         if whole.digest() != self.file.digest:
-            raise OriginError(
+            self._arriving = None
+            raise OriginChanged(
                 f"the Hub sent bytes with the hash {whole.hexdigest()}, and lists "
                 f"{self.file.digest.hex()}; nothing was kept"
             )
         return replace(self._draft, files=(FileEntry("", size, False, bytes(hashes)),))
+
+    def _from_hub(self, runs: Iterable[tuple[int, int]]) -> Iterator[bytes]:
+        """The pieces of each (first, end), with one request for each run."""
+        size, origin = self.piece_bytes, self._origin
+        for first, end in runs:
+            data, stop = bytearray(), min(end * size, self.file.size)
+            for chunk in read_all(origin, origin.file, first * size, stop, self.pause):
+                self.bytes_from_hub += len(chunk)
+                data += chunk
+                while len(data) >= size:
+                    yield bytes(data[:size])
+                    del data[:size]
+            if data:
+                yield bytes(data)

@@ -14,7 +14,7 @@ from waiting import wait_until
 
 from peer import Peer
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
-from peer.hub import api, bodies, upstream
+from peer.hub import api, bodies, fetch, upstream
 from peer.hub.fetch import draft_for
 from peer.hub.mirror import HUB, upstream_for
 from peer.origin.lingering import ServedDraft
@@ -274,6 +274,20 @@ def test_without_trackers_the_store_and_the_hub_are_served(world):
     host.close()
     world.hub.status = 503
     assert world.host().read("weights") == WEIGHTS
+
+
+def test_trackers_that_go_down_halfway_cost_no_byte_twice(world, monkeypatch):
+    monkeypatch.setattr(fetch, "SILENT_S", 0.1)
+    monkeypatch.setattr(fetch, "CONNECTIONS", 1)
+    monkeypatch.setattr(bodies, "FIRST_S", 60)
+    world.count_bytes()
+    host, go = world.host(), world.hold_from(3 * MIB)
+    reply = host.ask(FILE, stream=True)
+    first = reply.read(2 * MIB)
+    world.trackers.is_down = True
+    go.set()
+    assert first + reply.read() == WEIGHTS
+    assert world.hub.sent <= len(WEIGHTS) + MIB  # the rest of the part that was being read
 
 
 # -- who gets what --------------------------------------------------------------------------------
