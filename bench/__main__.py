@@ -12,6 +12,7 @@ import click
 from bench.data.choice import choice
 from bench.data.download import download
 from bench.data.hashing import hashing
+from bench.data.mirror import mirror
 from bench.data.origin import origin
 from bench.data.paths import paths
 from bench.data.picker import picker
@@ -53,6 +54,7 @@ main.add_command(compare)
 main.add_command(failover)
 main.add_command(download)
 main.add_command(hashing)
+main.add_command(mirror)
 main.add_command(origin)
 main.add_command(overload)
 main.add_command(paths)

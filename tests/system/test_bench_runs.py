@@ -42,6 +42,7 @@ def test_without_a_name_the_benchmarks_are_listed() -> None:
         "download",
         "failover",
         "hashing",
+        "mirror",
         "one",
         "origin",
         "overload",
