@@ -20,7 +20,7 @@ from peer.content_store import ContentStore
 from tracker_raft.errors import Conflict, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, ready_mark
 
-LOOK_S: Final = 20.0
+LOOK_S: Final = 30.0
 """Between two looks at the store. A content that nobody waits for is synced and reported then."""
 GAP_S: Final = 0.05
 """Between two turns, so that changes share a report."""
@@ -120,23 +120,26 @@ class CopyReports:
         offer, synced = self._offer, self._store.synced()
         self._found &= synced.keys()
         self._found |= {one for one in synced.keys() - self._found if self._store.find(one)}
-        self._report(offer, {one for one in self._found if synced[one]})
+        self._report(offer, {one for one in self._found if synced[one]}, measures=sync_all)
         waiting = [one for one in self._found if not synced[one]]
         if any(sync_all or one in offer.awaited for one in waiting):  # last: it may take long
             self._store.sync()
             if self._store.synced() != synced:
                 self._wake.set()
 
-    def _report(self, offer: _Offer, held: set[bytes]) -> None:
+    def _report(self, offer: _Offer, held: set[bytes], *, measures: bool) -> None:
+        """``measures``: look at the room also if nothing else has changed, which is slow."""
         assert self._revision is not None
         self._refused.difference_update(offer.awaited)
         added, lost = to_report(self.counted, held - self._refused, offer.awaited)
         marks = ready_marks(offer.accepted, held) | {ready_mark(one, None) for one in offer.repos}
-        room, ready = self._store.room_bytes(), b"".join(sorted(marks))
-        if self._said is not None and not added and not lost:
-            said_room, said_ready = self._said
-            if ready == said_ready and not has_grown(*sorted((room, said_room))):
-                return
+        ready, said = b"".join(sorted(marks)), self._said
+        is_same = said is not None and ready == said[1] and not added and not lost
+        if is_same and not measures:
+            return
+        room = self._store.room_bytes()
+        if said is not None and is_same and not has_grown(*sorted((room, said[0]))):
+            return
         revision, self._revision = self._revision, None  # unknown, if this fails
         self._revision, refused = self._trackers.report_copies(
             self._peer, revision, added, lost, room, ready, deadline_s=CALL_S

@@ -25,7 +25,10 @@ from tracker_raft.system.own_files import (
 from tracker_raft.system.this_machine import host_name
 
 OWNER_NAME: Final = "agent"
-"""The file in a store that its agent has locked. It has the peer id, and its own inode number."""
+"""The file in a store that its agent has locked. It has the peer id."""
+_REGISTERS: Final = "registers"
+"""Its second line, for which release 0.2.0 takes a new id. That release evicts without asking, so
+it must not carry on a lease under which copies count."""
 PEER_BYTES_MAX: Final = 1024
 SOCKET_PATH_BYTES_MAX: Final = 107
 WAITING_MAX: Final = 1024
@@ -54,17 +57,17 @@ def owned(store: Path) -> Iterator[str]:
 
 
 def _peer_id(fd: int) -> str:
-    """The one in the file. A new one if there is none, or if the store was copied or comes from
-    another host: two peers with one id would end each other's lease."""
-    kept, _, inode = os.pread(fd, PEER_BYTES_MAX, 0).decode("ascii", "replace").partition("\n")
-    own_inode = f"{os.fstat(fd).st_ino}\n"
-    peer = f"{host_name()}-{secrets.token_hex(4)}"
+    """The one in the file. A new one if there is none, or if the store was copied from another
+    host: two peers with one id would end each other's lease. Clones with one host name learn of
+    each other from the trackers (:class:`~peer.agent.heartbeat.Cloned`)."""
+    text = os.pread(fd, PEER_BYTES_MAX, 0).decode("ascii", "replace")
+    kept, peer = text.partition("\n")[0].strip(), f"{host_name()}-{secrets.token_hex(4)}"
     with suppress(BadRequest):
-        if kept.startswith(f"{host_name()}-") and inode in ("", own_inode):
-            peer = check_peer(kept.strip())
-    if (peer, own_inode) != (kept, inode):
+        if kept.startswith(f"{host_name()}-"):
+            peer = check_peer(kept)
+    if text != (wanted := f"{peer}\n{_REGISTERS}\n"):
         os.ftruncate(fd, 0)
-        os.pwrite(fd, f"{peer}\n{own_inode}".encode(), 0)
+        os.pwrite(fd, wanted.encode(), 0)
     return peer
 
 

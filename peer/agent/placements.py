@@ -40,7 +40,8 @@ ROOM_S: Final = 2.0
 NO_MIRROR: Final = "this agent has no mirror; start it with --hf"
 
 OnAssigned = Callable[[Mapping[str, FileRecord | None]], Collection[bytes]]
-"""Gets each placed reference, with its record if that is verified. Returns contents to keep."""
+"""Gets each placed reference, with its record if that is verified. Returns the contents that
+their paths lead to: these must stay, and only these are ready."""
 
 _log = logging.getLogger(__name__)
 
@@ -83,7 +84,7 @@ class Placements:
         bound: BoundNames,
         preheat: Preheating | None = None,
         *,
-        on_assigned: OnAssigned = lambda assigned: (),
+        on_assigned: OnAssigned,
     ) -> None:
         self._bound = bound
         self._peer = peer
@@ -240,12 +241,11 @@ class Placements:
         mirrored = () if preheat is None else preheat.contents()
         self._store.place({*to_keep(assigned, stored), *linked, *mirrored})
         self._add_names(assigned, stored)
-        here = {one.content for one in stored}  # what arrives later has no path yet
         self._copies.offer(
             {
-                name: accepted[name]
-                for name in assigned
-                if name in accepted and assigned[name] in here
+                name: one
+                for name, one in accepted.items()
+                if name in assigned and one.content in linked
             },
             () if preheat is None else preheat.complete(),
             {one.content for one in accepted.values()},

@@ -62,8 +62,8 @@ def has_whatever_is_stored(real, progress, agent, due):
     return agent.peer in progress._holders.of(due.content)
 
 
-def report_unsynced(real, reports, offer, held):
-    return real(reports, offer, set(reports._found))
+def report_unsynced(real, reports, offer, held, measures):
+    return real(reports, offer, set(reports._found), measures=measures)
 
 
 def ignore_links(real, holdings, new, space, linked):

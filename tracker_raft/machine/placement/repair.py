@@ -94,7 +94,10 @@ class Repair:
         possible = [one for one in possible if one.peer != demand.apart] or possible
         best = self._ranked(demand, possible)[:copies]
         stay = [peer for peer in self._ranked(demand, chosen) if peer not in best]
-        self._demands.choose(demand, [*best, *stay[:EXTRA_MAX]])
+        is_met = (
+            sum(one != demand.apart and self.holds(one, demand.content) for one in best) >= copies
+        )
+        self._demands.choose(demand, best if is_met else [*best, *stay[:EXTRA_MAX]])
         return work + len(peers)
 
     def eligibility(self, demand: Demand) -> Callable[[AgentRow], bool]:

@@ -1,0 +1,90 @@
+"""Agents as processes: a drain, ``store gc``, clones, and what ends an agent."""
+
+import os
+import shutil
+import subprocess
+import sys
+from contextlib import ExitStack
+
+import pytest
+from agent_world import socket_directory
+from waiting import wait_until
+
+from peer import Peer
+from tracker_raft.client import TrackerClient
+from tracker_raft.cluster import Cluster
+
+pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
+
+
+class Site:
+    def __init__(self, ends, directory):
+        self.ends, self.directory = ends, directory
+        self.trackers = ends.enter_context(Cluster.up(1, data_dir=directory / "t")).endpoints[0]
+        self.sockets = ends.enter_context(socket_directory())
+        self.client = ends.enter_context(TrackerClient([self.trackers]))
+
+    def start(self, *arguments, agent="none"):
+        command = [sys.executable, "-m", "peer", *map(str, arguments), "--trackers", self.trackers]
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        process = subprocess.Popen(command, env={**os.environ, "P2P_AGENT": str(agent)}, **pipes)
+        self.ends.enter_context(process)
+        self.ends.callback(process.kill)
+        return process
+
+    def run(self, *arguments):
+        process = self.start(*arguments)
+        said = "".join(process.communicate(timeout=60))
+        return process.returncode, said
+
+    def agent(self, name):
+        """Returns the process and its peer id, once it is listed."""
+        process = self.start("agent", "--store", self.directory / name, agent=self.sockets / name)
+        peer = process.stdout.readline().split()[1]
+        wait_until(lambda: peer in self.live(), "the agent is listed")
+        return process, peer
+
+    def live(self):
+        return {one.peer for one in self.client.agents() if one.state == "live"}
+
+
+@pytest.fixture
+def site(own_machine):
+    with ExitStack() as ends:
+        yield Site(ends, own_machine)
+
+
+def test_a_drain_moves_the_last_copy_of_a_tagged_version(site, tmp_path):
+    _, old = site.agent("old")
+    (tmp_path / "m").write_bytes(os.urandom(100_000))
+    with Peer([site.trackers], agent=False) as publisher:
+        publisher.share(tmp_path / "m", "m")
+        site.client.keep("m", 1)
+        wait_until(lambda: site.client.copies("m").is_complete, "it is kept")
+    site.client.keep("m", 0)
+    assert site.run("tag", "m@v1", "good")[0] == 0
+    gc = "store", "gc", "--limit", "1", "--store", site.directory / "old"
+    status, said = site.run(*gc)
+    assert (status, "copies that the cluster needs" in said) == (1, True), said
+    status, said = site.run("drain", old, "--wait", "--timeout", "1s")
+    assert (status, "still needed for m@v1" in said, "no agent" in said) == (1, True, True), said
+    _, new = site.agent("new")
+    assert site.run("drain", old, "--wait")[0] == 0
+    assert site.run(*gc)[0] == 0
+    assert site.client.copies("m").holders == (new,)
+    assert site.run("drain", old, "--undo")[0] == 0
+    assert not any(one.draining for one in site.client.agents())
+
+
+def test_clones_count_separately_and_end_when_they_lose_their_store_or_socket(site):
+    first, peer = site.agent("first")
+    shutil.copytree(site.directory / "first", site.directory / "clone", symlinks=True)
+    clone, same = site.agent("clone")
+    assert same == peer
+    wait_until(lambda: len(site.live()) == 2, "one of them has a new id")
+    shutil.rmtree(site.directory / "first" / "files")
+    (site.sockets / "clone").unlink()
+    for process in (first, clone):
+        assert "the agent has lost" in process.communicate(timeout=60)[1]
+        assert process.returncode == 1
+    wait_until(lambda: not site.live(), "they have ended their leases")
