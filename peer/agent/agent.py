@@ -83,7 +83,8 @@ class HostAgent:
     ) -> None:
         with ExitStack() as ends:
             place = Path(listener.getsockname().removesuffix(".new"))  # it was renamed since
-            self._store, self._watchdog = store, Watchdog(store.directory, place)
+            identity = getattr(trackers, "identity", None)
+            self._store, self._watchdog = store, Watchdog(store.directory, place, identity)
             peer.own_store(store)
             self.paths = PlacedPaths(store, peer, paths, readers or Readers())
             ends.callback(self.paths.close)
@@ -129,6 +130,8 @@ class HostAgent:
         peer id, and the next agent takes a new one."""
         while (fatal := self._placements.heartbeat.fatal) is None:
             self._watchdog.check()
+            if self._placements.heartbeat.is_failing:
+                self._watchdog.check_identity()
             time.sleep(WATCH_S)
         if isinstance(fatal, Cloned):
             forget_peer_id(self._store.directory)

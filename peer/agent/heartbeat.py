@@ -70,6 +70,10 @@ class Heartbeat:
         self._thread = threading.Thread(target=self._repeat, name="agent-heartbeat", daemon=True)
         self._thread.start()
 
+    @property
+    def is_failing(self) -> bool:
+        return bool(self._problem)
+
     def say(self, reports: Sequence[AgentReport]) -> None:
         """What the next reports have."""
         before, self._reports = self._reports, reports

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import threading
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from peer.agent.ownership import OWNER_NAME
 from peer.storage.destination import explained
-from tracker_raft.errors import LocalError
+from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.identity.credentials import Credentials
 
 STORE_PARTS: Final = OWNER_NAME, "contents", "files", "incoming", "removed"
 THREADS: Final = frozenset(
@@ -23,7 +25,8 @@ THREADS: Final = frozenset(
 class Watchdog:
     """Made before the agent starts its threads."""
 
-    def __init__(self, store: Path, socket: Path) -> None:
+    def __init__(self, store: Path, socket: Path, identity: Credentials | None) -> None:
+        self._identity = None if identity is None else (identity.directory, identity.principal.key)
         self._others = set(threading.enumerate())
         self._threads: list[threading.Thread] = []
         with explained(f"read the store {store}"):
@@ -47,3 +50,16 @@ class Watchdog:
         for thread in self._threads:
             if not thread.is_alive():
                 raise LocalError(f"the agent has lost its thread {thread.name!r}; start it again")
+
+    def check_identity(self) -> None:
+        """Raises :class:`LocalError` if the host has joined again, as after a restore of the
+        trackers. The peer id of an agent belongs to its key."""
+        if self._identity is None:
+            return
+        directory, key = self._identity
+        with suppress(P2PError):  # it is being replaced
+            key = Credentials(directory).principal.key
+        if key != self._identity[1]:
+            raise LocalError(
+                f"no tracker answers the agent, and {directory} has a new key; start it again"
+            )
