@@ -258,6 +258,7 @@ def test_pure_modules_use_no_clock_socket_task_or_file() -> None:
 
 WALL_CLOCK = {
     "peer/cli/store.py": "how long ago, for people",
+    "peer/agent/guard.py": "the age of a file, also after a restart",
     "peer/local/bindings.py": "the age of a binding, also after a reboot",
     "peer/cli/display.py": "how long ago, for people",
     "peer/content_store/upkeep.py": "the age of verifications, also after a restart",

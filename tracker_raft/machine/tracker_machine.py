@@ -369,9 +369,11 @@ class TrackerMachine:
         """Whether ``actor`` may have the pieces of ``content``: it sees one of its names, or all
         names there are. A content that lost its last name may have been in a closed namespace."""
         sees = self._tables.namespaces.view(actor)
-        if sees is None or any(map(sees, self._tables.origins.names_of(content))):
+        if sees is None or self._registry.is_seen(content, sees):
             return True
-        return self._registry.is_seen(content, sees)
+        # A reader chooses the id of a draft, so it must not open a published content.
+        is_draft = any(map(sees, self._tables.origins.names_of(content)))
+        return is_draft and not self._registry.is_hidden(content, sees)
 
     def tracker_keys(self) -> list[str]:
         """The keys of all trackers with a valid certificate that was not revoked, in no order."""

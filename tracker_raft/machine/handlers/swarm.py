@@ -34,6 +34,7 @@ def peers(op: ops.Peers, tables: Tables, call: Call) -> Reply:
 
 def _is_hidden(tables: Tables, content: bytes, sees: View) -> bool:
     """Whether ``content`` has names, and none that is seen."""
-    if drafts := tables.origins.names_of(content):
+    drafts = tables.origins.names_of(content)
+    if drafts and not tables.registry.names_of(content, 1):
         return not any(map(sees, drafts))
     return tables.registry.is_hidden(content, sees)

@@ -243,6 +243,20 @@ def test_a_state_with_origins_survives_a_snapshot() -> None:
     assert [one["known"] for one in fresh.query(Origins())["origins"]] == [0, 0]
 
 
+def test_a_draft_with_the_id_of_a_closed_content_does_not_open_it() -> None:
+    driver = Audited(ANN)
+    driver.ok({"op": "create_namespace", "namespace": "closed"})
+    driver.ok({"op": "close_namespace", "namespace": "closed"})
+    driver.ok({**publish("closed/model"), "content": DRAFT})
+    driver.ok(join("p", "draft"))
+    driver.ok(bind("a"))
+    driver.ok(first_claim())
+    driver.ok(describe(1))
+    assert driver.machine.may_fetch(Actor(*ANN), DRAFT)
+    assert not driver.machine.may_fetch(Actor(*BOB), DRAFT)
+    assert driver.machine.query(Peers(DRAFT), Actor(*BOB))["total"] == 0
+
+
 def test_only_who_sees_a_name_reads_its_origin() -> None:
     """Broken: a stranger learns what a closed namespace will have, or gets its pieces."""
     driver = Audited(ANN)
