@@ -34,7 +34,7 @@ from tracker_raft.errors import (
     UnknownOperation,
     Unsupported,
 )
-from tracker_raft.protocol.agents import HOST_LABEL, AgentState, parse_labels
+from tracker_raft.protocol.agents import HOST_LABEL, AgentState
 from tracker_raft.protocol.commands import (
     FileRecord,
     check_int,
@@ -44,6 +44,7 @@ from tracker_raft.protocol.commands import (
 )
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.settings import NO_AGENT, Settings
+from tracker_raft.values import labels_of
 
 COPIES: Final = 2
 """Without a number: on other hosts, or on as many as there are."""
@@ -142,7 +143,7 @@ class PushRequest:
             check_tag(self.tag)
         if self.copies is not None:
             check_int("copies", self.copies, 1, COPIES_MAX)
-        if self.on is not None and not parse_labels(self.on):
+        if self.on is not None and not labels_of(self.on):
             raise BadRequest("on is empty, expected labels such as zone=a, or None for all hosts")
 
 
@@ -269,7 +270,7 @@ def is_held(found: VersionCopies) -> bool:
 
 
 def _matches(agent: AgentRecord, on: str | None) -> bool:
-    return parse_labels(on or "").items() <= {**agent.labels, HOST_LABEL: agent.host}.items()
+    return labels_of(on or "").items() <= {**agent.labels, HOST_LABEL: agent.host}.items()
 
 
 def _local_agent(named: str | None) -> str:

@@ -11,6 +11,7 @@ The map, in the order to read it:
 
 * :mod:`tracker_raft.errors`: all errors, divided by whether the operation happened
 * :mod:`tracker_raft.config`, :mod:`tracker_raft.settings`: limits and timing; settings of the user
+* :mod:`tracker_raft.values`: sizes, rates, durations, hashes and labels as people type them. Pure
 * :mod:`tracker_raft.wire`: frames; :mod:`tracker_raft.protocol`: operations, replies and log
   entries
 * :mod:`tracker_raft.machine`: the replicated state machine. Pure

@@ -11,7 +11,6 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
-import re
 import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -25,6 +24,7 @@ from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.system.own_files import read_own
 from tracker_raft.system.user_dirs import APP, user_config, user_state
+from tracker_raft.values import decoded, rate_of, switch_of, text_of
 
 TRACKERS_ENV: Final = "P2P_TRACKERS"
 CONFIG_ENV: Final = "P2P_CONFIG"
@@ -36,9 +36,6 @@ NO_IDENTITY: Final = "none"
 """The value of ``identity`` to connect without one."""
 NO_AGENT: Final = "none"
 """The value of ``agent`` to fetch without one."""
-
-_UNITS = {"": 1, "k": 10**3, "m": 10**6, "g": 10**9, "t": 10**12}
-_SIZE = re.compile(r"(\d+(?:\.\d+)?) ?([kmgt]?)b?", re.IGNORECASE)
 
 
 class PieceEncryption(StrEnum):
@@ -140,34 +137,12 @@ def _are_for(found: Credentials, trackers: Sequence[Address]) -> bool:
     return any(not is_loopback(one.host) or one.port in here for one in trackers)
 
 
-def rate_of(value: object) -> int:
-    """Parse a rate in bytes per second, with powers of 1000: ``500k``, ``12M``, ``1.5GB/s``."""
-    text = str(value).strip().lower() if isinstance(value, str | int) else ""
-    found = _bytes_in(text.removesuffix("/s"))
-    if found < 1:
-        raise BadRequest(f"{value!a}: expected bytes per second, such as 500k or 12M")
-    return found
-
-
 def pieces_of(value: object) -> PieceEncryption:
     """Parse ``tls``, ``clear`` or ``auto``."""
-    if value not in set(PieceEncryption):
+    word = text_of(value).lower() if isinstance(value, str) else ""
+    if word not in set(PieceEncryption):
         raise BadRequest(f"{value!a}: expected {', '.join(PieceEncryption)}")
-    return PieceEncryption(str(value))
-
-
-def size_of(text: str) -> int:
-    """Parse a number of bytes, with powers of 1000: ``500M``, ``1.5TB``."""
-    found = _bytes_in(text.strip())
-    if found < 1:
-        raise BadRequest(f"{text!a}: expected bytes, such as 500M or 1.5T")
-    return found
-
-
-def _bytes_in(text: str) -> int:
-    """0 if ``text`` is no number of bytes."""
-    match = _SIZE.fullmatch(text)
-    return round(float(match[1]) * _UNITS[match[2].lower()]) if match else 0
+    return PieceEncryption(word)
 
 
 def joined_identity() -> Path | None:
@@ -259,12 +234,15 @@ def _from_file(named: Path | None, environment: Mapping[str, str]) -> dict[str, 
         return {}
     try:
         with path.open("rb") as file:
-            values = tomllib.loads(file.read(FILE_BYTES_MAX).decode())
+            data = file.read(FILE_BYTES_MAX + 1)
+        if len(data) > FILE_BYTES_MAX:
+            raise BadRequest(f"more than {FILE_BYTES_MAX} bytes, the limit of a settings file")
+        values = tomllib.loads(decoded(data))
     except OSError as error:
         if named is None and not environment.get(CONFIG_ENV):
             return {}  # the default file is optional
         raise BadRequest(f"settings file {path}: {error.strerror}") from error
-    except ValueError as error:
+    except (ValueError, BadRequest) as error:
         raise BadRequest(f"{path}: {error}") from error
     found = {}
     for key, value in values.items():
@@ -304,28 +282,19 @@ def _text(value: object) -> str:
     return value
 
 
-def _switch(value: object) -> bool:
-    word = str(value).lower()
-    if word in ("1", "true", "yes", "on"):
-        return True
-    if word in ("0", "false", "no", "off"):
-        return False
-    raise BadRequest(f"{value!a}: expected true or false")
-
-
 _KEYS: Final[dict[str, tuple[str, Callable[[Any], Any]]]] = {
     "trackers": ("trackers", _addresses),
     "identity": ("identity", _text),
     "listen": ("bind", _text),
     "advertise": ("advertise", _text),
-    "insecure": ("insecure", _switch),
-    "zone": ("zone", _text),
+    "insecure": ("insecure", switch_of),
+    "zone": ("zone", lambda value: text_of(_text(value))),
     "up": ("up_bytes_s", rate_of),
     "down": ("down_bytes_s", rate_of),
     "pieces": ("pieces", pieces_of),
     "origins": ("origins", _urls),
     "agent": ("agent", _text),
-    "offline": ("offline", _switch),
+    "offline": ("offline", switch_of),
 }
 """Keys of the file, named like the options of the commands."""
 _VARIABLES: Final = {f"P2P_{key.upper()}": field for key, field in _KEYS.items()}

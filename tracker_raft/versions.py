@@ -47,6 +47,9 @@ KEYS_RENEWABLE_SINCE: Final = 4
 COPIES_SINCE: Final = 4
 """From this version on the agents of a placement with a number of copies are part of the state."""
 
+WIDE_LABELS_SINCE: Final = 4
+"""From this version on values of labels may have spaces and characters beyond ASCII."""
+
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""

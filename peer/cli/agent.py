@@ -7,7 +7,6 @@ from typing import Any
 
 import click
 
-from peer.cli.checks import byte_limit
 from peer.cli.hub import mirror_meant, mirror_options
 from peer.cli.options import (
     default_store,
@@ -19,13 +18,16 @@ from peer.cli.options import (
 from peer.local.directory import Readers
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.value_types import SIZE
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo
 from tracker_raft.output.units import size
-from tracker_raft.protocol.agents import HOST_LABEL, parse_labels
+from tracker_raft.protocol.agents import HOST_LABEL
 from tracker_raft.system.descriptors import raise_limit
 from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.system.streams import as_text
+from tracker_raft.values import labels_of
 
 WATCH_S = 10.0
 """Between two looks at the files that it serves: hardly anybody else changes a store."""
@@ -37,7 +39,7 @@ LIMIT_MIN = 1_000_000
 
 def _labels(context: click.Context, option: click.Parameter, value: tuple[str, ...]) -> Any:
     try:
-        labels = parse_labels(",".join(value))
+        labels = labels_of(as_text(",".join(value)))
     except BadRequest as error:
         raise click.BadParameter(str(error)) from None
     if HOST_LABEL in labels:
@@ -45,8 +47,7 @@ def _labels(context: click.Context, option: click.Parameter, value: tuple[str, .
     return labels
 
 
-def _limit(context: click.Context, option: click.Parameter, value: str | None) -> int | None:
-    limit = byte_limit(context, option, value)
+def _limit(context: click.Context, option: click.Parameter, limit: int | None) -> int | None:
     if limit is not None and limit < LIMIT_MIN:
         raise click.BadParameter(f"{size(limit)} are too few for a store; write 200G or 2T")
     return limit
@@ -83,6 +84,7 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
 @store_option("'store' in the user's cache directory")
 @click.option(
     "--limit",
+    type=SIZE,
     callback=_limit,
     metavar="SIZE",
     help="Bytes that the store may have: 200G, 2T. What was used longest ago goes first. Default: "

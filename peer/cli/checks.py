@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -13,7 +12,6 @@ from peer.storage.scan import share_name
 from tracker_raft.cli.common import check_no_path
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import check_new_name, parse_content_hex, split_reference
-from tracker_raft.settings import rate_of, size_of
 from tracker_raft.system.streams import as_text
 
 Callback = Callable[[click.Context, click.Parameter, Any], Any]
@@ -49,11 +47,6 @@ def check_shared_name(text: str) -> None:
         check_new_name(text)
 
 
-def check_seconds(value: float) -> None:
-    if math.isnan(value):  # no comparison refuses it
-        raise BadRequest(f"{value} is not a number of seconds")
-
-
 def check_path_names_it(path: Path, name: str | None) -> None:
     """Without ``name``, the last segment of ``path`` must be a valid name.
     :class:`click.UsageError`."""
@@ -62,19 +55,3 @@ def check_path_names_it(path: Path, name: str | None) -> None:
             check_new_name(share_name(path))
         except BadRequest as error:
             raise click.UsageError(f"{error}; give one with --name") from None
-
-
-def rate(context: click.Context, option: click.Parameter, value: str | None) -> int | None:
-    """:func:`tracker_raft.settings.rate_of`."""
-    try:
-        return None if value is None else rate_of(value)
-    except BadRequest as error:
-        raise click.BadParameter(str(error)) from None
-
-
-def byte_limit(context: click.Context, option: click.Parameter, value: str | None) -> int | None:
-    """:func:`tracker_raft.settings.size_of`."""
-    try:
-        return None if value is None else size_of(value)
-    except BadRequest as error:
-        raise click.BadParameter(str(error)) from None

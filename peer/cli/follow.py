@@ -63,7 +63,7 @@ TRACKERS_DEADLINE_S = 60.0
     help="Make hard links to the store of this machine's agent. The files are read-only.",
 )
 @click.option("--seed", is_flag=True, help="Serve each version until the next one arrives.")
-@timeout_option("Retry a fetch after this many seconds without a byte.")
+@timeout_option("Retry a fetch after this time without a byte.")
 @peer_options
 @trackers_option
 @json_option

@@ -24,6 +24,7 @@ from tracker_raft.protocol.commands import (
     parse_content_hex,
     split_version,
 )
+from tracker_raft.values import hex_digits
 
 PEERS_SHOWN_MAX = 200
 level_option = click.option(
@@ -159,8 +160,12 @@ def _notes(record: FileRecord) -> str:
 @json_option
 def peers(name_or_id: str, trackers: str | None, level: Level, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
-        content = parse_content_hex(name_or_id)
-        content = content or client.lookup(name_or_id, level=level).content
+        try:
+            content = parse_content_hex(name_or_id)
+            content = content or client.lookup(name_or_id, level=level).content
+        except NotFound:
+            if (content := parse_content_hex(hex_digits(name_or_id) or "")) is None:
+                raise
         swarm = client.peers(content, limit=PEERS_SHOWN_MAX, level=level)
     if as_json:
         rows = [record.to_wire() for record in swarm.peers]

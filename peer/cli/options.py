@@ -8,15 +8,16 @@ from typing import Any, TypeVar
 
 import click
 
-from peer.cli.checks import check_seconds, checked, rate
 from peer.node import Peer
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant
+from tracker_raft.cli.value_types import RATE, Duration
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.output.printing import echo
 from tracker_raft.settings import PieceEncryption, pieces_of
 from tracker_raft.system.user_dirs import NO_HOME, user_cache
+from tracker_raft.values import text_of
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
@@ -46,12 +47,12 @@ def peer_options(function: _Function) -> _Function:
             help="Label of this location. Peers with the same label come first.",
         ),
         click.option(
-            "--up", callback=rate, metavar="RATE", help="Upload limit in bytes/s: 500k, 12M."
+            "--up", type=RATE, metavar="RATE", help="Upload limit: 12M, 50MiB/s, 100Mbit."
         ),
-        click.option("--down", callback=rate, metavar="RATE", help="Download limit in bytes/s."),
+        click.option("--down", type=RATE, metavar="RATE", help="Download limit, as for --up."),
         click.option(
             "--pieces",
-            type=click.Choice([str(one) for one in PieceEncryption]),
+            type=click.Choice([str(one) for one in PieceEncryption], case_sensitive=False),
             help="Whether connections between peers with a certificate stay encrypted. Default: "
             "auto, which is 'clear' for one user on one machine, and 'tls' otherwise.",
         ),
@@ -140,15 +141,14 @@ signed_by_option = click.option(
 
 
 def timeout_option(text: str) -> Callable[[_Function], _Function]:
-    """``--timeout``, seconds without a byte from any peer; ``text`` describes the effect."""
+    """``--timeout``, the time without a byte from any peer; ``text`` describes the effect."""
     return click.option(
         "--timeout",
         "timeout_s",
-        type=click.FloatRange(min=0, min_open=True),
-        callback=checked(check_seconds),
+        type=Duration(),
         default=30.0,
         show_default=True,
-        metavar="S",
+        metavar="TIME",
         help=text,
     )
 
@@ -173,7 +173,7 @@ def make_peer(
         bind=listen,
         advertise=advertise,
         insecure=insecure or None,  # the option can only enable it
-        zone=zone,
+        zone=zone and text_of(zone),
         up_bytes_s=up,
         down_bytes_s=down,
         pieces=None if pieces is None else pieces_of(pieces),

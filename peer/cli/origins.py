@@ -6,9 +6,10 @@ from typing import Any
 
 import click
 
-from peer.cli.checks import checked, rate
+from peer.cli.checks import checked
 from tracker_raft.cli.common import check_no_path, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.value_types import DIGEST, RATE
 from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.errors import BadRequest, NotFound, UnknownOperation
 from tracker_raft.output.printing import echo
@@ -17,16 +18,10 @@ from tracker_raft.protocol.commands import (
     Level,
     check_new_name,
     check_new_url,
-    parse_content_hex,
 )
 from tracker_raft.protocol.origins import READERS, READERS_MAX
 from tracker_raft.protocol.placed_repos import is_repo, repo_url
 from tracker_raft.system.streams import as_text
-
-
-def _check_digest(text: str) -> None:
-    if parse_content_hex(text) is None:
-        raise BadRequest(f"{text!a}: expected 64 hexadecimal digits in lower case")
 
 
 def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
@@ -66,7 +61,7 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
 @click.option(
     "--sha256",
     metavar="HEX",
-    callback=checked(_check_digest),
+    type=DIGEST,
     help="Of the file there. Every machine compares it. Without it, each believes what the others "
     "have read.",
 )
@@ -80,9 +75,9 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
 )
 @click.option(
     "--rate",
-    callback=rate,
+    type=RATE,
     metavar="RATE",
-    help="How fast all machines together read there, in bytes/s: 500k, 12M.",
+    help="How fast all machines together read there: 12M, 50MiB/s, 100Mbit.",
 )
 @trackers_option
 @json_option

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import click
 
-from peer.cli.checks import check_name_or_id, check_seconds, checked
+from peer.cli.checks import check_name_or_id, checked
 from peer.cli.display import ProgressDisplay
 from peer.cli.options import freshness_options, signed_by_option
 from peer.node import Peer
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.output.printing import echo
 from tracker_raft.system.stopping import stopped_by_signals
 
@@ -35,10 +36,9 @@ from tracker_raft.system.stopping import stopped_by_signals
 @click.option(
     "--deadline",
     "deadline_s",
-    type=click.FloatRange(min=0, min_open=True),
-    callback=checked(check_seconds),
-    metavar="S",
-    help="Fail after this many seconds in total.",
+    type=Duration(),
+    metavar="TIME",
+    help="Fail after this time in total.",
 )
 @trackers_option
 @json_option

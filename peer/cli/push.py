@@ -16,10 +16,10 @@ from peer.cli.display import JSON_INTERVAL_S, Update, progress
 from peer.cli.options import make_peer, peer_options
 from peer.pushing import COPIES, COPIES_MAX, Push, Pushed, PushRequest, described
 from peer.storage.scan import share_name
-from tracker_raft.cli.access import Duration
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.placements import on_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import RolloutHost
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.errors import BadRequest

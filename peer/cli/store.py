@@ -14,7 +14,6 @@ import click
 
 from peer.agent_client.connection import AgentFailed, LocalAgent
 from peer.agent_client.location import find_socket
-from peer.cli.checks import byte_limit
 from peer.cli.display import progress
 from peer.cli.options import default_store, store_option
 from peer.content_store import ContentStore, StoredContent
@@ -23,12 +22,14 @@ from peer.local.bindings import Bindings
 from peer.local.location import find_store
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
+from tracker_raft.cli.value_types import Parsed
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, size
 from tracker_raft.system.stopping import stopped_by_signals
 from tracker_raft.system.streams import as_text
+from tracker_raft.values import hex_digits, size_of, text_of
 
 ID_CHARS = 16
 """Shown of a content id. The start of one is enough to name a content."""
@@ -175,11 +176,11 @@ def rm(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
     _each(contents, store, as_json, ContentStore.remove, "removed", _only)
 
 
-def _gc_limit(context: click.Context, option: click.Parameter, value: str | None) -> int | None:
+def _gc_limit(value: str) -> int:
     """A plain 1, the smallest limit, is how scripts empty a store."""
-    limit, text = byte_limit(context, option, value), (value or "").strip()
-    if limit is not None and limit < BARE_BYTES_MIN and text[-1].isdigit() and text != "1":
-        raise click.BadParameter(
+    limit, text = size_of(value), text_of(value)
+    if limit < BARE_BYTES_MIN and text[-1].isdigit() and text != "1":
+        raise BadRequest(
             f"{text} has no unit, and {size(limit)} would empty the store; nothing was removed. "
             f"Write {text}G, or {text}B if you mean bytes"
         )
@@ -189,7 +190,7 @@ def _gc_limit(context: click.Context, option: click.Parameter, value: str | None
 @store.command(short_help="Free space.")
 @click.option(
     "--limit",
-    callback=_gc_limit,
+    type=Parsed("size", _gc_limit),
     metavar="SIZE",
     help="Also remove what was used longest ago, until the rest has at most SIZE: 100G. "
     "A number below a million needs its unit; 1 or 1B removes all that may go.",
@@ -322,8 +323,8 @@ def _chosen(
     for text in map(as_text, texts):
         if named := known.named(text, contents):
             found = choose(text, named)
-        elif len(text) >= ID_CHARS_MIN:
-            starting = [one for one in contents if one.content.hex().startswith(text.lower())]
+        elif len(digits := hex_digits(text) or "") >= ID_CHARS_MIN:
+            starting = [one for one in contents if one.content.hex().startswith(digits)]
             found = _only(text, starting)
         else:
             found = []

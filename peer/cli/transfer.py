@@ -15,7 +15,6 @@ from peer.cli import status_files
 from peer.cli.checks import (
     check_name_or_id,
     check_path_names_it,
-    check_seconds,
     check_shared_name,
     checked,
 )
@@ -45,6 +44,7 @@ from tracker_raft.cli.common import (
     prefix_argument,
 )
 from tracker_raft.cli.selection import trackers_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client.shortfalls import unserved
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import BadRequest, Conflict, P2PError
@@ -264,14 +264,13 @@ def _print_copies(copies: int, as_json: bool) -> None:
 )
 @click.option("--sequential", is_flag=True, help="Fetch the pieces in order.")
 @click.option("--seed", is_flag=True, help="Serve the content afterwards, until Ctrl-C.")
-@timeout_option("Fail after this many seconds without a byte from any peer.")
+@timeout_option("Fail after this time without a byte from any peer.")
 @click.option(
     "--deadline",
     "deadline_s",
-    type=click.FloatRange(min=0, min_open=True),
-    callback=checked(check_seconds),
-    metavar="S",
-    help="Fail after this many seconds in total. The next fetch resumes.",
+    type=Duration(),
+    metavar="TIME",
+    help="Fail after this time in total. The next fetch resumes.",
 )
 @click.option(
     "--durable", is_flag=True, help="Sync to disk before the content gets its final name."

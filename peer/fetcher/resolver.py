@@ -95,8 +95,8 @@ class Resolver:
         raise."""
         if (content := parse_content_hex(request.name)) is not None:
             return self._by_id(request, content)
-        if short_ids.is_short_id(request.name):
-            return self._by_name_or_short_id(request)
+        if digits := short_ids.digits_of(request.name):
+            return self._by_name_or_digits(request, digits)
         return self.first(request, [request.name])
 
     def first(self, request: FetchRequest, names: Sequence[str]) -> Resolved:
@@ -174,11 +174,11 @@ class Resolver:
             return None  # it may be served without a name
         return checked_record(found, content.hex())
 
-    def _by_name_or_short_id(self, request: FetchRequest) -> Resolved:
+    def _by_name_or_digits(self, request: FetchRequest, digits: str) -> Resolved:
         """A name that looks like the id of another content is ambiguous: whoever may publish it
         could catch those who mean that id."""
         text, named = request.name, None
-        contents = self._host.starting_with(text)
+        contents = self._host.starting_with(digits)
         try:
             until_s = request.options.until_s
             if contents and not request.fresh:
@@ -186,8 +186,12 @@ class Resolver:
             limited = replace(request, options=replace(request.options, until_s=until_s))
             with suppress(NotFound):
                 named = self.first(limited, [text])
-            if named is None or (not named.is_local and len(text) == short_ids.SHOWN_CHARS):
-                contents |= self._published(request, required=named is None and not contents)
+            if (whole := parse_content_hex(digits)) is not None:
+                if named is None or (not named.is_local and self.record_of(request, whole)):
+                    contents.add(whole)
+            elif named is None or (not named.is_local and len(digits) == short_ids.SHOWN_CHARS):
+                required = named is None and not contents
+                contents |= self._published(request, digits, required=required)
         except _NO_ANSWER:
             if request.fresh or not (contents or named):
                 raise
@@ -196,12 +200,12 @@ class Resolver:
             raise NotFound(f"no file {text!r}, and no content id begins so")
         return named or self._by_id(request, content)
 
-    def _published(self, request: FetchRequest, *, required: bool) -> set[bytes]:
+    def _published(self, request: FetchRequest, digits: str, *, required: bool) -> set[bytes]:
         found = set[bytes]()
         try:
             if isinstance(self._trackers, TrackerClient):
                 for content in short_ids.published(self._trackers, request.left_s):
-                    if content.hex().startswith(request.name):
+                    if content.hex().startswith(digits):
                         found.add(bytes(content))
         except short_ids.TooManyNames:
             if required:

@@ -5,28 +5,29 @@ The trackers have no index for that, so their names are listed, up to a limit.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator
 from typing import Final
 
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, NotFound
+from tracker_raft.values import hex_digits
 
 SHOWN_CHARS: Final = 16
 """What ``ls`` prints. A content whose id begins with fewer given digits can be made."""
 NAMES_MAX: Final = 10_000
 HISTORIES_MAX: Final = 500
 """Names whose older versions are searched. Each takes a call."""
-_SHORT: Final = re.compile(rf"[0-9a-f]{{{SHOWN_CHARS},63}}")
 
 
 class TooManyNames(NotFound):
     """The search was given up."""
 
 
-def is_short_id(text: str) -> bool:
-    """It is also a valid name."""
-    return _SHORT.fullmatch(text) is not None
+def digits_of(text: str) -> str | None:
+    """The digits of the id that ``text`` may mean, although it is a valid name: too few of them, in
+    upper case, or after ``sha256:``."""
+    digits = hex_digits(text)
+    return digits if digits is not None and len(digits) >= SHOWN_CHARS else None
 
 
 def published(trackers: TrackerClient, deadline_s: float | None) -> Iterator[bytes]:

@@ -320,6 +320,14 @@ def test_short_ids(tmp_path: Path, monkeypatch) -> None:
         assert job.resolve("a" * 16 + "1").content == old
         assert job.resolve("b" * 16 + "@v1").content == lure
 
+        for typed in (new.hex().upper(), f"sha256:{new.hex()}", new.hex().upper()[:17]):
+            assert job.resolve(typed).content == new
+        blob = publish(f"sha256:{'f' * 64}", "f1")  # as registries name their files
+        assert job.resolve(f"sha256:{'f' * 64}").content == blob
+        publish(new.hex().upper(), "e")
+        with pytest.raises(BadRequest, match="ambiguous"):
+            job.resolve(new.hex().upper())
+
         monkeypatch.setattr(short_ids, "NAMES_MAX", 1)
         assert job.resolve("c" * 16).content == named
         with pytest.raises(NotFound, match="64 digits"):

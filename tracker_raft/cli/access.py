@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
@@ -14,6 +13,7 @@ import click
 
 from tracker_raft.cli.common import APP, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, remember_cluster, tracker_options
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import AuthorityState, KeyState, OpenJoinLine, TrackerClient
 from tracker_raft.client.calls.access import JOIN_LINE_S
 from tracker_raft.client.calls.authorities import ROTATE_S
@@ -24,7 +24,7 @@ from tracker_raft.errors import BadRequest, Conflict, LocalError
 from tracker_raft.identity.join_line import TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import SECONDS, duration
+from tracker_raft.output.units import duration
 from tracker_raft.protocol.access import AccessRole
 from tracker_raft.protocol.rollover import RotateMode
 from tracker_raft.settings import joined_identity
@@ -39,25 +39,6 @@ MAY = {
 }
 ID_CHARS, ID_CHARS_MIN = 16, 8
 """Digits of an id that ``certs`` shows, and that ``revoke`` needs."""
-_DURATION = re.compile(r"([1-9][0-9]{0,8})([smhd])")
-
-
-class Duration(click.ParamType):  # type: ignore[type-arg]  # no generic before click 8.4
-    """A time such as ``15m``, in seconds."""
-
-    name = "time"
-
-    def convert(
-        self, value: object, param: click.Parameter | None, ctx: click.Context | None
-    ) -> float:
-        if isinstance(value, float):
-            return value
-        match = _DURATION.fullmatch(str(value))
-        if match is None:
-            self.fail(
-                f"{value!r}: expected a number above 0 and s, m, h or d, as in 15m", param, ctx
-            )
-        return float(int(match[1]) * SECONDS[match[2]])
 
 
 @click.command(
@@ -100,7 +81,7 @@ class Duration(click.ParamType):  # type: ignore[type-arg]  # no generic before 
 @click.option(
     "--for",
     "valid_s",
-    type=Duration(),
+    type=Duration(least_s=1),
     default=duration(JOIN_LINE_S),
     show_default=True,
     metavar="TIME",
@@ -352,10 +333,10 @@ def authority_text(state: AuthorityState, now: datetime) -> str:
 @click.option(
     "--timeout",
     "timeout_s",
-    type=click.FloatRange(min=1),
+    type=Duration(least_s=1),
     default=ROTATE_S,
     show_default=True,
-    metavar="SECONDS",
+    metavar="TIME",
     help="Time to wait for all trackers. They continue after that.",
 )
 @tracker_options

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import click
 
-from tracker_raft.cli.access import Duration
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import TrackerClient
 from tracker_raft.output.printing import print_table
 from tracker_raft.output.units import duration

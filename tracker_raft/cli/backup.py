@@ -10,10 +10,10 @@ from pathlib import Path
 import click
 
 from tracker_raft.backup.take import DEADLINE_S, Backup, take_backup
-from tracker_raft.cli.access import Duration
 from tracker_raft.cli.common import APP, emit_json, error_text, given_path, json_option
 from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.cli.target import new_cluster_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.output.printing import echo
@@ -50,16 +50,16 @@ KEEP_DEFAULT = 24
 @click.option(
     "--deadline",
     "deadline_s",
-    type=click.FloatRange(min=0, min_open=True),
+    type=Duration(),
     default=DEADLINE_S,
     show_default=True,
-    metavar="SECONDS",
+    metavar="TIME",
     help="Fail after this time.",
 )
 @click.option(
     "--every",
     "every_s",
-    type=Duration(),
+    type=Duration(least_s=1),
     metavar="TIME",
     help="Take backups at this interval, such as 30m, 1h or 1d, into the directory FILE.",
 )

@@ -7,9 +7,9 @@ from dataclasses import asdict
 
 import click
 
-from tracker_raft.cli.access import Duration
 from tracker_raft.cli.common import APP, EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import Draining, TrackerClient
 from tracker_raft.output.printing import echo
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 
 from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.introduction import INTRODUCTION_S
 from tracker_raft.output.printing import echo
@@ -40,10 +41,10 @@ STEPS = (IdentityMode.OFFERED.value, IdentityMode.REQUIRED.value)
 @click.option(
     "--timeout",
     "timeout_s",
-    type=click.FloatRange(min=1),
+    type=Duration(least_s=1),
     default=INTRODUCTION_S,
     show_default=True,
-    metavar="SECONDS",
+    metavar="TIME",
     help="Time to wait for the trackers. The same command continues.",
 )
 @tracker_options

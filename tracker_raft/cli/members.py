@@ -10,6 +10,7 @@ import click
 from tracker_raft.cli.common import emit_json, json_option, node_id
 from tracker_raft.cli.selection import cluster_meant, elsewhere, tracker_options
 from tracker_raft.cli.target import attach
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.config import Address
@@ -20,10 +21,10 @@ TIMEOUT_S = 120.0
 timeout_option = click.option(
     "--timeout",
     "timeout_s",
-    type=click.FloatRange(min=1),
+    type=Duration(least_s=1),
     default=TIMEOUT_S,
     show_default=True,
-    metavar="SECONDS",
+    metavar="TIME",
     help="Time to wait for the change. It continues after that.",
 )
 

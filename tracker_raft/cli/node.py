@@ -23,6 +23,7 @@ from tracker_raft.cli.join import (
     line_of,
     require_joined,
 )
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.config import Address, HttpConfig, Member, NodeConfig, RaftTiming
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.identity import credentials
@@ -177,17 +178,17 @@ ORPHAN_GRACE_S = 5.0
 @click.option(
     "--election-timeout",
     "election_timeout_ms",
-    type=float,
+    type=Duration(unit="ms"),
     default=RaftTiming().election_timeout_s * 1000,
     show_default=True,
     envvar="P2P_NODE_ELECTION_TIMEOUT",
-    metavar="MS",
+    metavar="TIME",
     help="Replace a leader that is silent for this long. Use the same value on all trackers, well "
-    "above the sum of their round trip and a disk sync. 50 to 60000.",
+    "above the sum of their round trip and a disk sync. 50ms to 60s; a plain number is ms.",
 )
 @click.option(
     "--log-level",
-    type=click.Choice(logs.LOG_LEVELS),
+    type=click.Choice(logs.LOG_LEVELS, case_sensitive=False),
     default="info",
     show_default=True,
     envvar="P2P_NODE_LOG_LEVEL",
@@ -195,7 +196,7 @@ ORPHAN_GRACE_S = 5.0
 )
 @click.option(
     "--log-format",
-    type=click.Choice(logs.FORMATS),
+    type=click.Choice(logs.FORMATS, case_sensitive=False),
     default="text",
     show_default=True,
     envvar="P2P_NODE_LOG_FORMAT",

@@ -9,19 +9,20 @@ from typing import Any, TypeVar
 
 import click
 
-from tracker_raft.cli.access import Duration
 from tracker_raft.cli.common import APP, check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, size
-from tracker_raft.protocol.agents import join_labels, parse_labels
+from tracker_raft.protocol.agents import join_labels
 from tracker_raft.protocol.commands import split_reference
 from tracker_raft.protocol.placed_repos import BOUND_TO, SCHEME, is_repo, repo_name, repo_url
 from tracker_raft.protocol.placements import COPIES_MAX
 from tracker_raft.system.streams import as_text
+from tracker_raft.values import labels_of
 
 ALL = "all"
 _Function = TypeVar("_Function", bound=Callable[..., Any])
@@ -54,7 +55,7 @@ def checked_reference(ctx: click.Context, param: click.Parameter, value: str) ->
 
 def _selector(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) -> str:
     try:
-        return join_labels(parse_labels(",".join(value))) if value else OMITTED
+        return join_labels(labels_of(as_text(",".join(value)))) if value else OMITTED
     except BadRequest as error:
         raise click.BadParameter(str(error)) from None
 
@@ -119,7 +120,7 @@ def place(name: str, on: str, copies: int | str, trackers: str | None, as_json: 
 @click.option(
     "--for",
     "ttl_s",
-    type=Duration(),
+    type=Duration(least_s=1),
     default="1d",
     show_default=True,
     metavar="TIME",

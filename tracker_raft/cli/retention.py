@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import asdict
+from typing import Any
 
 import click
 
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import TrackerClient
 from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import UNSEEDED_MAX_MS, VERSIONS_KEPT_MAX
 
-SECONDS = click.IntRange(0, UNSEEDED_MAX_MS // 1000)
+AFTER = Duration(1, UNSEEDED_MAX_MS // 1000, or_zero=True)
 
 
 @click.command(
@@ -27,7 +29,7 @@ SECONDS = click.IntRange(0, UNSEEDED_MAX_MS // 1000)
     Examples:
       p2p-cluster retention
       p2p-cluster retention --versions 3
-      p2p-cluster retention --unseeded-after 86400 --remove-unseeded-after 2592000
+      p2p-cluster retention --unseeded-after 1d --remove-unseeded-after 30d
     """,
 )
 @click.option(
@@ -42,34 +44,34 @@ SECONDS = click.IntRange(0, UNSEEDED_MAX_MS // 1000)
 @click.option(
     "--unseeded-after",
     "unseeded_after_s",
-    type=SECONDS,
-    metavar="S",
-    help="Mark versions that no peer has served for S seconds; 0: never.",
+    type=AFTER,
+    metavar="TIME",
+    help="Mark versions that no peer has served for this time; 0: never.",
 )
 @click.option(
     "--remove-unseeded-after",
     "remove_unseeded_after_s",
-    type=SECONDS,
-    metavar="S",
-    help="Remove untagged versions that no peer has served for S seconds; 0: never.",
+    type=AFTER,
+    metavar="TIME",
+    help="Remove untagged versions that no peer has served for this time; 0: never.",
 )
-@click.option("--unsourced-after", type=SECONDS, hidden=True)
-@click.option("--remove-unsourced-after", type=SECONDS, hidden=True)
+@click.option("--unsourced-after", type=AFTER, hidden=True)
+@click.option("--remove-unsourced-after", type=AFTER, hidden=True)
 @trackers_option
 @json_option
 def retention(
     versions: int | None,
     no_versions: bool,
-    unseeded_after_s: int | None,
-    remove_unseeded_after_s: int | None,
-    unsourced_after: int | None,
-    remove_unsourced_after: int | None,
+    unseeded_after_s: float | None,
+    remove_unseeded_after_s: float | None,
+    unsourced_after: float | None,
+    remove_unsourced_after: float | None,
     trackers: str | None,
     as_json: bool,
 ) -> None:
     if versions is not None and no_versions:
         raise click.UsageError("--versions and --no-versions cannot be combined")
-    wanted = {
+    wanted: dict[str, Any] = {
         "versions_kept": 0 if no_versions else versions,
         "unseeded_after_s": _either("--unseeded-after", unseeded_after_s, unsourced_after),
         "remove_unseeded_after_s": _either(
@@ -95,7 +97,7 @@ def _former(name: str) -> str:
     return name.replace("unseeded", "unsourced")
 
 
-def _either(option: str, value: int | None, former: int | None) -> int | None:
+def _either(option: str, value: float | None, former: float | None) -> float | None:
     """The value of ``option``, given under its present or its former name."""
     if former is None:
         return value
@@ -106,4 +108,4 @@ def _either(option: str, value: int | None, former: int | None) -> int | None:
 
 
 def _after(seconds: float) -> str:
-    return f"after {seconds:g} s" if seconds else "never"
+    return f"after {seconds:.12g} s" if seconds else "never"

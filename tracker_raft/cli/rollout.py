@@ -12,10 +12,10 @@ from functools import partial
 
 import click
 
-from tracker_raft.cli.access import Duration
 from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.placements import reference_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
 from tracker_raft.client.old_failures import OldFailures
 from tracker_raft.output.printing import aligned, echo, echo_lines

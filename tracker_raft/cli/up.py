@@ -13,6 +13,7 @@ from tracker_raft.cli.backup import restore_here
 from tracker_raft.cli.common import APP, emit_json, given_path, json_option
 from tracker_raft.cli.selection import default_data_dir, remember_cluster
 from tracker_raft.cli.status import live_page, print_nodes
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.launch import LOG_LINES_SHOWN
@@ -81,14 +82,14 @@ WATCH_POLL_S = 0.25
 @click.option(
     "--election-timeout",
     "election_timeout_ms",
-    type=float,
-    metavar="MS",
+    type=Duration(unit="ms"),
+    metavar="TIME",
     help="Replace a leader that is silent for this long; extended while machine or disk are slow. "
-    "A killed leader is replaced at once. 50 to 60000.  [default: 250]",
+    "A killed leader is replaced at once. 50ms to 60s; a plain number is ms.  [default: 250]",
 )
 @click.option(
     "--log-format",
-    type=click.Choice(FORMATS),
+    type=click.Choice(FORMATS, case_sensitive=False),
     default="text",
     show_default=True,
     help="Format of the trackers' log files.",

@@ -19,7 +19,7 @@ from tracker_raft.output.printing import print_table
 from tracker_raft.output.units import duration
 from tracker_raft.output.units import size as bytes_text
 from tracker_raft.protocol.quotas import AS_ALL, UNLIMITED
-from tracker_raft.settings import size_of
+from tracker_raft.values import size_of, text_of
 
 
 class Limit(click.ParamType):  # type: ignore[type-arg]  # no generic before click 8.4
@@ -28,17 +28,19 @@ class Limit(click.ParamType):  # type: ignore[type-arg]  # no generic before cli
     name = "limit"
 
     def __init__(self, parse: Callable[[str], int] = int) -> None:
-        self._parse = parse
+        self.parse = parse
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
     ) -> int:
-        text = str(value)
-        if text in _WORDS:
-            return _WORDS[text]
+        text = text_of(str(value))
+        if text.lower() in _WORDS:
+            return _WORDS[text.lower()]
         try:
-            limit = self._parse(text)
-        except (ValueError, BadRequest):
+            limit = self.parse(text)
+        except BadRequest as error:
+            self.fail(f"{error}; or 'none' or 'common'", param, ctx)
+        except ValueError:
             limit = 0
         if limit < 1:
             self.fail(f"{text!r}: expected a number above 0, 'none' or 'common'", param, ctx)

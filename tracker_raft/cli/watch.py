@@ -10,6 +10,7 @@ import click
 
 from tracker_raft.cli.common import APP, emit_json, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import TrackerClient, Watch
 from tracker_raft.errors import BadRequest, Unavailable
 from tracker_raft.output.printing import echo
@@ -76,11 +77,11 @@ def _place(ctx: click.Context, param: click.Parameter, value: str | None) -> Pla
 @click.option(
     "--timeout",
     "timeout_s",
-    type=click.FloatRange(min=0.1, max=86_400),
+    type=Duration(0.1, 86_400),
     default=30.0,
     show_default=True,
-    metavar="S",
-    help="Fail after S seconds without an answer from any tracker.",
+    metavar="TIME",
+    help="Fail after this time without an answer from any tracker.",
 )
 @trackers_option
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per change.")

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.agents import check_labels_allowed
 from tracker_raft.protocol.commands import (
     DECLARED,
     RENEW_MANY,
@@ -76,7 +77,9 @@ def parse(body: Body, version: int) -> Operation:
         raise BadRequest(f"op is {type(op).__name__}, expected text")
     if version < NEWEST and (early := too_early(op, version)):
         raise early
-    return _LOGGED[op].from_wire(body)
+    operation = _LOGGED[op].from_wire(body)
+    check_labels_allowed(operation, version)
+    return operation
 
 
 def _from_row(body: tuple[Any, ...]) -> Publish:

@@ -6,6 +6,9 @@ character in one could move the cursor, clear the screen or forge a log line. A 
 all output passes through :func:`shown` or :func:`shown_lines`; ``tests/test_house_rules.py``
 forbids printing elsewhere.
 
+Joiners stay where spelling needs them: in Persian and Indic words (the contexts of RFC 5892,
+appendix A) and in emoji. Anywhere else they only make look-alikes.
+
 The escapes are those of Python and JSON (``\\x1b``, ``\\u202e``, ``\\U000e0001``). Backslashes are
 not escaped, so that paths stay readable and text can pass through twice, in a log and in its
 display. A name with the four characters ``\\x1b`` therefore looks like one with the escape
@@ -47,11 +50,29 @@ _RANGES: Final = (
 _HIDDEN: Final = re.compile(
     "[" + "".join(f"{chr(first)}-{chr(last)}" for first, last in _RANGES) + "]"
 )
+_JOINS_NEXT: Final = (
+    "\u0620\u0626\u0628\u062a-\u062e\u0633-\u063f\u0641-\u0647\u0649\u064a\u066e\u066f"
+    "\u0678-\u0687\u069a-\u06bf\u06c1\u06c2\u06cc\u06ce\u06d0\u06d1\u06fa-\u06fc\u06ff"
+)
+"""Letters of the Arabic script that join the next one, unless U+200C is between them."""
+_JOINS_LAST: Final = "\u0620\u0622-\u063f\u0641-\u064a\u0671-\u0673\u0675-\u06d3\u06d5"
+_VOWEL_MARKS: Final = "\u064b-\u065f\u0670"
+_VIRAMAS: Final = "\u094d\u09cd\u0a4d\u0acd\u0b4d\u0bcd\u0c4d\u0ccd\u0d4d\u0dca"
+_EMOJI: Final = "\u2194-\u21aa\u231a-\u23fa\u25aa-\u27bf\u2b05-\u2b55\U0001f170-\U0001faff"
+_SPELLING: Final = (
+    f"(?:(?<=[{_JOINS_NEXT}])|(?<=[{_JOINS_NEXT}][{_VOWEL_MARKS}]))\u200c(?=[{_JOINS_LAST}])"
+    f"|(?<=[{_VIRAMAS}])[\u200c\u200d]"
+    f"|(?:(?<=[{_EMOJI}])|(?<=[{_EMOJI}]\ufe0f))\u200d(?=[{_EMOJI}])"
+    f"|(?<=[{_EMOJI}])\ufe0f|(?<=[0-9#*])\ufe0f(?=\u20e3)"
+)
+"""Matches an invisible character that changes how its neighbours are drawn."""
+_JOINERS: Final = "\u200c\u200d\ufe0f"
 
 
 def has_hidden(text: str) -> str | None:
-    """The first invisible character of ``text``, escaped; None if there is none."""
-    found = _HIDDEN.search(text)
+    """The first invisible character of ``text`` that spelling does not need, escaped; None if there
+    is none."""
+    found = next((one for one in _HIDDEN.finditer(text) if not _is_spelling(one)), None)
     return None if found is None else _escaped(found)
 
 
@@ -61,16 +82,21 @@ def shown(text: object, chars_max: int = LINE_CHARS_MAX) -> str:
     if len(line) > chars_max:
         line = line[: chars_max + 1]  # the rest would be cut below anyway
     if not (line.isascii() and line.isprintable()):
-        line = _HIDDEN.sub(_escaped, line)
+        line = _HIDDEN.sub(lambda one: one[0] if _is_spelling(one) else _escaped(one), line)
     if len(line) <= chars_max:
         return line
     cut = f"... ({len(str(text))} characters)"
-    return line[: max(0, chars_max - len(cut))] + cut if chars_max > len(cut) else line[:chars_max]
+    cut = cut if chars_max > len(cut) else ""
+    return line[: chars_max - len(cut)].rstrip(_JOINERS) + cut
 
 
 def shown_lines(text: object, chars_max: int = LINE_CHARS_MAX) -> str:
     """Like :func:`shown`, but keeps line breaks: for a traceback or a file."""
     return "\n".join(shown(line, chars_max) for line in str(text).split("\n"))
+
+
+def _is_spelling(found: re.Match[str]) -> bool:
+    return found[0] in _JOINERS and bool(re.compile(_SPELLING).match(found.string, found.start()))
 
 
 def _escaped(found: re.Match[str]) -> str:

@@ -2,7 +2,7 @@
 
 An agent has *labels*, such as ``gpu=h200``. They are logged as one text, ``gpu=h200,zone=a``, in
 the order of the keys. A *selector* has the same form, and matches the agents that have all its
-labels.
+labels. :func:`tracker_raft.values.labels_of` reads them as people type them.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
@@ -29,6 +29,7 @@ from tracker_raft.protocol.operation import (
     write,
 )
 from tracker_raft.protocol.roles import READER
+from tracker_raft.versions import SOFTWARE_SINCE, WIDE_LABELS_SINCE
 
 HOST_LABEL: Final = "host"
 """The label that every agent has: the name of its host."""
@@ -41,7 +42,13 @@ REPORTS_MAX: Final = 16
 MESSAGE_BYTES_MAX: Final = 200
 HOST_CHARS_MAX: Final = 253
 _LABEL_KEY: Final = re.compile(r"[A-Za-z][A-Za-z0-9._/-]{0,62}")
-_LABEL_VALUE: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:/+-]{0,127}")
+# The log is checked with these, so they list characters and use no class of Unicode. The
+# punctuation leaves out what looks like a pattern or a comparison, which selectors do not have.
+_LABEL_VALUE: Final = re.compile(
+    r"(?:[A-Za-z0-9]|[^\x00-\xa0])(?:[A-Za-z0-9 ._:/+()@&#'-]|[^\x00-\xa0])*(?<! )"
+)
+_NARROW_LABELS: Final = re.compile(r"[A-Za-z0-9._:/+=,-]*")
+"""Valid labels of these characters may be logged at any cluster version."""
 _HOST: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._:-]{{0,{HOST_CHARS_MAX - 1}}}")
 _LIMITS: Final = MachineLimits()
 
@@ -77,15 +84,47 @@ def parse_labels(text: str) -> dict[str, str]:
         raise BadRequest(f"labels of {len(text)} characters, limit {LABELS_CHARS_MAX}")
     labels: dict[str, str] = {}
     for part in text.split(",") if text else ():
-        key, equals, value = part.strip().partition("=")
-        pattern = _HOST if key == HOST_LABEL else _LABEL_VALUE
-        if not equals or not _LABEL_KEY.fullmatch(key) or not pattern.fullmatch(value):
+        key, equals, value = part.strip(" ").partition("=")
+        if not equals or not key or not value:
             raise BadRequest(f"label {brief(part)}, expected KEY=VALUE, such as gpu=h200")
+        _check_label(key, value)
         if labels.setdefault(key, value) != value:
-            raise BadRequest(f"label {key!r} has two values, {labels[key]!r} and {value!r}")
+            raise BadRequest(f"label {key!r} has two values, {labels[key]!a} and {value!a}")
     if len(labels) > LABELS_MAX:
         raise BadRequest(f"{len(labels)} labels, limit {LABELS_MAX}")
     return dict(sorted(labels.items()))
+
+
+def _check_label(key: str, value: str) -> None:
+    if not _LABEL_KEY.fullmatch(key):
+        raise BadRequest(
+            f"label key {brief(key)}, expected up to 63 of A-Z, a-z, 0-9 and . _ / -, beginning "
+            f"with a letter"
+        )
+    if "=" in value:
+        raise BadRequest(f"label {key!r} has a second '='; write KEY=VALUE,KEY=VALUE")
+    if key == HOST_LABEL:
+        check_host(value)
+    elif not _LABEL_VALUE.fullmatch(check_text(f"label {key!r}", value, LABEL_BYTES_MAX)):
+        raise BadRequest(
+            f"label {key!r} is {brief(value)}, expected a letter or digit, then also spaces and "
+            f". _ : / + - ( ) @ & # '"
+        )
+
+
+def check_labels_allowed(operation: Operation, version: int) -> None:
+    """Raises :class:`Unsupported` if a tracker of a cluster at ``version`` may be too old to decode
+    the labels in ``operation``. Those are its fields ``labels`` and ``on``."""
+    if version >= WIDE_LABELS_SINCE:
+        return
+    for text in getattr(operation, "labels", ""), getattr(operation, "on", ""):
+        if not _NARROW_LABELS.fullmatch(text):
+            raise Unsupported(
+                f"the cluster is at version {version}, labels such as {brief(text)} need "
+                f"{WIDE_LABELS_SINCE}; it rises when all trackers run release "
+                f"{SOFTWARE_SINCE[WIDE_LABELS_SINCE]} or later. Until then values have only A-Z, "
+                f"a-z, 0-9 and . _ : / + -. Nothing was done"
+            )
 
 
 def join_labels(labels: Mapping[str, str]) -> str:
@@ -102,7 +141,7 @@ def check_labels(what: str, value: object) -> str:
     if type(value) is not str:
         raise BadRequest(f"{what} is {brief(value)}, expected text such as gpu=h200,zone=a")
     if value and join_labels(parse_labels(value)) != value:
-        raise BadRequest(f"{what} is {brief(value)}, expected its keys in order, without spaces")
+        raise BadRequest(f"{what} is {brief(value)}, expected its keys in order, with bare commas")
     return value
 
 

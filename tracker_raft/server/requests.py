@@ -27,6 +27,7 @@ from tracker_raft.identity.tickets import TicketSigner
 from tracker_raft.net.budgets import Budget, RequestRates, SessionShares, SwarmShares
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.agents import check_labels_allowed
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, Operation, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, pack_operation, pack_publish
 from tracker_raft.protocol.envelope import level_of, numbered
@@ -204,6 +205,7 @@ class Requests:
 
     def _write(self, request: ClientRequest) -> None:
         operation = commands.parse(request.message)
+        check_labels_allowed(operation, self._replica.machine.version)
         deadline_s = self._deadline_s(request)
         if isinstance(operation, commands.OpenSession):
             self._open_session(request, operation, deadline_s)

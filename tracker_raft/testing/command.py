@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from tracker_raft.cli.common import emit_json, error_text, given_path, json_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo
 from tracker_raft.system.stopping import stopped_by_signals
@@ -46,10 +47,10 @@ EXIT_BROKEN = 1
 )
 @click.option(
     "--minutes",
-    type=click.FloatRange(0.05, 24 * 60),
+    type=Duration(3, 86_400, unit="m"),
     default=1.0,
     show_default=True,
-    help="How long to inject faults.",
+    help="How long to inject faults, in minutes or with a unit: 90s.",
 )
 @click.option("--seed", type=click.IntRange(0), help="Repeat the faults of that run. Default: new.")
 @click.option(

@@ -15,6 +15,7 @@ from tracker_raft.protocol.commands import Level, check_name, content_bytes
 from tracker_raft.protocol.fields import CONTENT_ID_BYTES
 from tracker_raft.protocol.hashed_files import hashed_name
 from tracker_raft.protocol.origins import READERS
+from tracker_raft.values import digest_of
 
 PAGE = 500
 
@@ -42,6 +43,7 @@ class OriginCalls:
         together read; 0: no limit. Raises :class:`BadRequest` for a URL with credentials, and
         :class:`Conflict` if the name is published, or bound to something else.
         """
+        sha256 = digest_of(sha256) if isinstance(sha256, str) else sha256
         digest = b"" if sha256 is None else content_bytes(sha256)
         operation = commands.BindOrigin(name, url, digest, readers, bytes_s)
         commands.parse(operation.to_wire())  # credentials are not even sent

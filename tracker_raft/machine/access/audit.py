@@ -27,6 +27,7 @@ from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.protocol.access import KEY_CHARS_MIN, Actor, check_actor
+from tracker_raft.protocol.agents import LABELS_CHARS_MAX
 from tracker_raft.protocol.audit import Audit, NoteAction, check_note_id
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import (
@@ -223,5 +224,5 @@ def _check_audit(index: int, position: int, time_ms: int, count: int, packed: by
         check_actor(tuple(actor))
         check_text("action", action, LABEL_BYTES_MAX)
         check_text("name", name, NAME_BYTES_MAX + LABEL_BYTES_MAX)
-        check_text("detail", detail, NAME_BYTES_MAX)
+        check_text("detail", detail, NAME_BYTES_MAX + LABELS_CHARS_MAX)  # it may have a selector
         check_note_id(note_id)

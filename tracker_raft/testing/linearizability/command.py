@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 
 from tracker_raft.cli.common import EXIT_INTERRUPTED, emit_json, error_text, given_path, json_option
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.output.printing import echo, echo_lines, set_up
 from tracker_raft.testing.linearizability.checker import TIME_LIMIT_S, Result, Verdict, check
 from tracker_raft.testing.linearizability.history import History
@@ -47,10 +48,10 @@ EXIT_UNREADABLE = 2
 @click.option(
     "--time-limit",
     "time_limit_s",
-    type=click.FloatRange(min=0, min_open=True),
+    type=Duration(),
     default=TIME_LIMIT_S,
     show_default=True,
-    metavar="SECONDS",
+    metavar="TIME",
     help="Time limit for each file. After that the result is unknown.",
 )
 @click.option(

@@ -26,7 +26,7 @@ from tracker_raft.server.connection import OPENING_MAX
 from tracker_raft.server.fair_turns import TurnBudget
 from tracker_raft.server.requests import SHORT_PAGE
 from tracker_raft.server.server import Server
-from tracker_raft.versions import SIGNED_SINCE
+from tracker_raft.versions import SIGNED_SINCE, WIDE_LABELS_SINCE
 
 ANY = st.none() | st.booleans() | st.integers() | st.text(max_size=3) | st.just((1,))
 NUMBERS = st.sampled_from([1, 2, 7, 2**63 - 1]) | st.sampled_from([0, -1, 2**63, True, 1.0, "1"])
@@ -168,6 +168,20 @@ def test_signatures_are_logged_where_all_store_them() -> None:
             ((packed, _, _),) = asked.given
             assert (SIGNED[:SIGNER_BYTES] in packed) is kept
             assert kept or "versions" not in unpack_operation(packed)[3]
+
+
+def test_wide_labels_are_logged_only_where_all_decode_them() -> None:
+    """Broken: a tracker that is not upgraded yet refuses an entry that the others apply."""
+    for operation in (
+        commands.AddPlacement("a", "gpu=NVIDIA H200"),
+        commands.KeepVersion("a", on="site=zürich"),
+        commands.RegisterAgent("p", "h", "site=zürich", run=1),
+    ):
+        message = {"id": 1, **operation.to_wire(), "session": 3, "seq": 2, "low": 1}
+        assert "need 4" in str(Asked(WIDE_LABELS_SINCE - 1).outcome(message))
+        asked = Asked(WIDE_LABELS_SINCE)
+        asked.request(message)
+        assert len(asked.given) == 1
 
 
 def test_a_signature_from_the_future_is_refused() -> None:

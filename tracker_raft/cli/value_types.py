@@ -1,0 +1,55 @@
+"""The types of options whose values :mod:`tracker_raft.values` parses."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+import click
+
+from tracker_raft import values
+from tracker_raft.errors import BadRequest
+from tracker_raft.output.units import duration
+
+
+class Parsed(click.ParamType):  # type: ignore[type-arg]  # no generic before click 8.4
+    """What ``parse`` returns. Its :class:`BadRequest` is a usage error."""
+
+    def __init__(self, name: str, parse: Callable[[Any], Any]) -> None:
+        self.name, self.parse = name, parse
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        try:
+            return self.parse(value)
+        except BadRequest as error:
+            self.fail(str(error), param, ctx)
+
+
+class Duration(Parsed):
+    """A time above 0. ``unit``: of a number without one, and of the result. ``or_zero``: 0 is
+    allowed too, whatever ``least_s`` is."""
+
+    def __init__(
+        self,
+        least_s: float = 0.0,
+        most_s: float = values.DURATION_MAX_S,
+        *,
+        unit: str = "s",
+        or_zero: bool = False,
+    ) -> None:
+        super().__init__("time", self._within_limits)
+        self._least_s, self._most_s, self._unit, self._or_zero = least_s, most_s, unit, or_zero
+
+    def _within_limits(self, value: object) -> float:
+        seconds = values.seconds_of(value, self._unit)
+        if seconds > self._most_s:
+            raise BadRequest(f"{value!a}: expected at most {duration(self._most_s)}")
+        if (seconds < self._least_s) if seconds else not self._or_zero:
+            least = f"at least {self._least_s:g}s" if self._least_s else "more than 0"
+            raise BadRequest(f"{value!a}: expected {'0, or ' * self._or_zero}{least}")
+        return seconds / values.seconds_of(1, self._unit)
+
+
+SIZE: Final = Parsed("size", values.size_of)
+RATE: Final = Parsed("rate", values.rate_of)
+DIGEST: Final = Parsed("hex", lambda text: values.digest_of(text).hex())
