@@ -8,7 +8,7 @@ from itertools import islice
 
 import pytest
 
-from tracker_raft.testing.evidence import Observations, Transfer, judge, outages
+from tracker_raft.testing.evidence import RELEASE_PROMISES, Observations, Transfer, judge, outages
 from tracker_raft.testing.linearizability import History
 from tracker_raft.testing.replay import Answer, PlacedWrite
 from tracker_raft.testing.resources import Usage
@@ -263,3 +263,18 @@ def test_a_seed_gives_the_same_faults_again() -> None:
     assert first != list(islice(schedule(8, names), 9))
     for at in (0, 3, 6):
         assert sorted(step.nemesis for step in first[at : at + 3]) == ["a", "b", "c"]
+
+
+def test_releases_are_kept_only_if_each_promise_was_tried_and_nothing_was_wrong() -> None:
+    """Broken: a run in which no push ever worked, or a job got other bytes, passes."""
+    good, excused = Transfer(1, "get", True, ""), Transfer(2, "push", True, "no tracker")
+    wrong = Transfer(3, "get on a1", False, "other bytes than were pushed")
+
+    def kept(releases: dict[str, list[Transfer]]) -> list[bool]:
+        evidence = Observations.from_json(Observations(releases=releases).to_json())
+        promises = RELEASE_PROMISES.values()
+        return [one.kept for one in judge(History(), evidence) if one.promise in promises]
+
+    assert kept({}) == []
+    assert kept({"pushed": [good, excused], "rolled_out": [good, wrong]}) == [True, False, False]
+    assert kept({"pushed": [excused], "offline": [good]}) == [False, False, True]
