@@ -15,7 +15,7 @@ import json
 import os
 import socket
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import as_completed
 from contextlib import closing
 from fnmatch import fnmatch
 from pathlib import Path
@@ -26,6 +26,7 @@ from peer.content.manifest import check_path
 from peer.content_store.layout import write
 from peer.hub.listing import Repo, is_within
 from peer.hub.routes import STORED
+from peer.hub.upstream import in_thread
 from peer.origin.hub import HubPath
 from peer.storage.destination import explained
 from tracker_raft.config import Address
@@ -77,11 +78,14 @@ def link_snapshot(
             _replace(pointer, lambda new: new.symlink_to(os.path.relpath(blob, pointer.parent)))
         on_file(path)
 
-    pool = ThreadPoolExecutor(AT_ONCE_MAX)
+    waiting = iter(paths)
+    # Not an executor: after Ctrl-C the process would wait for the running fetches.
+    workers = [in_thread(lambda: [*map(link, waiting)]) for _ in range(AT_ONCE_MAX)]
     try:
-        [*pool.map(link, paths)]
+        for worker in as_completed(workers):
+            worker.result()
     finally:
-        pool.shutdown(wait=False, cancel_futures=True)
+        paths.clear()
     if at.revision != commit:
         ref = top / "refs" / check_path(at.revision)
         with explained(f"write {ref}"):
@@ -140,4 +144,4 @@ def _ask(mirror: Address, target: str, credentials: Mapping[str, str]) -> Any:
             f"no mirror answers at {mirror}: {reason}. 'p2p-cluster agent --hf' starts one"
         ) from None
     error_type = NotFound if reply.status in (401, 404) else LocalError
-    raise error_type(f"{unquote(target)}: {body.decode(errors='replace').strip()[:500]}")
+    raise error_type(body.decode(errors="replace").strip()[:500])

@@ -51,6 +51,11 @@ LISTED_MAX: Final = 2000
 """Files. The tree of a larger repository is not read for the sake of one file."""
 VIA: Final = "X-P2P-Mirror"
 """Has the id of the mirror that asks, so that it notices when it asks itself."""
+_CAUSES: Final = {
+    "RepoNotFound": "there is no such repository, or it needs a valid token with access",
+    "GatedRepo": "the repository is gated, and needs the token of an accepted user",
+    "RevisionNotFound": "the repository has no such revision",
+}
 
 _log = logging.getLogger(__name__)
 
@@ -293,9 +298,10 @@ def refusal_of(error: P2PError) -> HubRefusal | Unavailable:
     if isinstance(error, HubRefusal):
         return error
     if isinstance(error, OriginRefused) and 400 <= error.status < 500:
-        text = error.headers.get("X-Error-Message") or f"the Hub answers {error.status}"
-        bare = "RepoNotFound" if error.status == 401 else ""
-        return HubRefusal(text, error.status, error.headers.get("X-Error-Code", bare))
+        reason = error.headers.get("X-Error-Code", "RepoNotFound" if error.status == 401 else "")
+        cause = _CAUSES.get(reason) or error.headers.get("X-Error-Message") or reason
+        text = f"the Hub answers {error.status}: {cause}".removesuffix(": ")
+        return HubRefusal(text, error.status, reason)
     return Unavailable(error.message, retry_after_s=error.retry_after_s)
 
 

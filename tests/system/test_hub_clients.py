@@ -19,6 +19,7 @@ from tracker_raft import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster import Cluster
 from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.protocol.placed_repos import repo_name
 
 pytestmark = pytest.mark.usefixtures("own_machine")
 
@@ -191,7 +192,8 @@ def test_a_placed_repository_is_read_once_and_loads_without_the_hub(fleet):
     assert "2 of 2 hosts have it" in fleet.p2p("", "rollout", "hf://org/model", "--wait")
     assert fleet.hub.sent == sum(map(len, FILES.values()))
     fleet.p2p("", "place", "hf://org/misspelt")
-    assert "401" in fleet.p2p("", "rollout", "hf://org/misspelt", "--wait", status=1)
+    wait_until(lambda: fleet.client.rollout(repo_name("hf://org/misspelt")).obstacle, "it fails")
+    assert "401" in fleet.p2p("", "rollout", "hf://org/misspelt")
     fleet.p2p("", "unplace", "hf://org/misspelt")
     assert len([*fleet.client.origins()]) == 1
     fleet.hub.status = 503
