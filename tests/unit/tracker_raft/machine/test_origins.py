@@ -247,7 +247,7 @@ def test_a_draft_with_the_id_of_a_closed_content_does_not_open_it() -> None:
     driver = Audited(ANN)
     driver.ok({"op": "create_namespace", "namespace": "closed"})
     driver.ok({"op": "close_namespace", "namespace": "closed"})
-    driver.ok({**publish("closed/model"), "content": DRAFT})
+    driver.ok(publish("closed/model", "draft"))
     driver.ok(join("p", "draft"))
     driver.ok(bind("a"))
     driver.ok(first_claim())
