@@ -30,6 +30,7 @@ class Release:
 
     source: Path
     home: Path
+    interpreter: Path = Path(sys.executable)
 
     @classmethod
     def of(cls, commit: str, home: Path) -> Release:
@@ -50,7 +51,7 @@ class Release:
             place.mkdir(mode=0o700, exist_ok=True)
             own[f"XDG_{kind}"] = str(place)
         return subprocess.Popen(
-            [sys.executable, "-P", *map(str, arguments)],
+            [self.interpreter, "-P", *map(str, arguments)],
             cwd=self.home,
             env={**own, "HOME": str(self.home), "PYTHONPATH": str(self.source)},
             stdin=subprocess.DEVNULL,

@@ -1,0 +1,86 @@
+"""The package as users install it, outside the checkout: up, agent, push, get and backup."""
+
+import os
+import random
+import shutil
+import subprocess
+import sys
+
+import pytest
+from releases import ROOT, Release
+
+pytestmark = [pytest.mark.full, pytest.mark.seconds(40)]
+
+WITHOUT_LINUX_CALLS = """
+import ctypes, os, socket
+
+for name in "eventfd fdatasync posix_fallocate copy_file_range preadv RWF_NOWAIT".split():
+    vars(os).pop(name, None)
+for name in "TCP_CONGESTION TCP_QUICKACK MSG_MORE SO_PEERCRED AF_NETLINK".split():
+    vars(socket).pop(name, None)
+look_up = ctypes.CDLL.__getattr__
+
+def without(library, name):
+    if name in ("fallocate64", "syncfs", "renameat2", "prctl"):
+        raise AttributeError(name)
+    return look_up(library, name)
+
+ctypes.CDLL.__getattr__ = without
+"""
+
+
+def run(*command):
+    environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
+    done = subprocess.run(
+        [*map(str, command)], cwd=ROOT, env=environment, capture_output=True, text=True, timeout=240
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def wheel(directory):
+    run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", directory)
+    return next(directory.glob("*.whl"))
+
+
+def installed(requirement, directory):
+    """The Python of a new environment that has only ``requirement``."""
+    run(sys.executable, "-m", "venv", "--without-pip", directory)
+    python = directory / "bin" / "python"
+    run(sys.executable, "-m", "pip", "--python", python, "install", "-q", requirement)
+    return python
+
+
+def try_everyday_commands(python, home, sitecustomize=""):
+    (home / "site").mkdir()
+    (home / "site" / "sitecustomize.py").write_text(sitecustomize)
+    user = Release(home / "site", home, python)
+    assert user.python("-c", "import peer; print(peer.__file__)").startswith(str(python.parents[1]))
+    assert "push" in user.python(python.with_name("p2p-cluster"), "--help")
+
+    model = random.Random(1).randbytes(3_000_000)
+    (home / "model.bin").write_bytes(model)
+    with user.cluster("data"), user.serving("agent"):
+        user.run("push", "model.bin", "--name", "models/a", "--tag", "stable")
+        user.run("get", "models/a@stable", "-o", "from-the-store")
+        user.run("get", "models/a@stable", "-o", "from-a-peer", "--no-agent")
+        user.run("backup", "saved")
+    user.run("verify", "saved")
+    assert (home / "from-the-store").read_bytes() == (home / "from-a-peer").read_bytes() == model
+
+
+def test_the_wheel_works_without_the_calls_that_only_linux_has(tmp_path):
+    python = installed(wheel(tmp_path), tmp_path / "venv")
+    try_everyday_commands(python, tmp_path, WITHOUT_LINUX_CALLS)
+
+
+@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this is no git checkout")
+def test_a_git_url_works(tmp_path):
+    try_everyday_commands(installed(f"git+{ROOT.as_uri()}", tmp_path / "venv"), tmp_path)
+
+
+@pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba is not installed")
+def test_the_wheel_works_on_the_newest_python_of_conda_forge(tmp_path):
+    place = tmp_path / "conda"
+    run("micromamba", "create", "-qy", "-p", place, "-c", "conda-forge", "python", "pip")
+    run(place / "bin" / "python", "-m", "pip", "install", "-q", wheel(tmp_path))
+    try_everyday_commands(place / "bin" / "python", tmp_path)
