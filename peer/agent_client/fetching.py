@@ -227,6 +227,7 @@ def _fetched(
         peers=len(by_peer),
         bytes_by_peer=by_peer,
         bytes_resumed=kept if isinstance(kept, int) else 0,
+        bytes_saved=saved if isinstance(saved := done.get("saved"), int) else 0,
         holes=holes if isinstance(holes, int) else 0,
         by_agent=True,
     )

@@ -8,7 +8,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import partial
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from pathlib import Path
 
 from peer.storage.scan import Scanned, SourceFile
@@ -44,9 +44,9 @@ class Base:
         sources = [source for _, source in found]
         return cls([(path, source.size) for path, source in found], partial(_open_source, sources))
 
-    def starts(self) -> dict[str, int]:
-        """Where each file begins, by path."""
-        return {path: start for (path, _), start in zip(self.files, self._starts, strict=False)}
+    def extents(self) -> dict[str, tuple[int, int]]:
+        """The start and the end of each file, by path."""
+        return dict(zip((path for path, _ in self.files), pairwise(self._starts), strict=True))
 
     def read(self, offset: int, length: int) -> bytes:
         """Returns less at the end, and from a file on that is changed or gone."""

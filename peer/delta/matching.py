@@ -15,7 +15,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Iterator, Sequence
 from functools import lru_cache, partial
-from operator import gt
+from itertools import compress
 from typing import Final, NamedTuple
 from zlib import crc32
 
@@ -29,6 +29,8 @@ SAMPLE_CHUNKS: Final = 2
 INDEX_STEP_BYTES: Final = 1024 * 1024
 BLOCK_BYTES: Final = 64 * 1024
 BLOCKS_KEPT: Final = 16
+EQUAL_MIN: Final = 1 / 32
+"""Of a piece; less is not taken from the base."""
 _CHECK_BITS: Final = 12
 """Of an anchor, kept beside its position."""
 
@@ -80,8 +82,8 @@ class Plan(NamedTuple):
     """Of lacking chunks whose anchors are in the base."""
 
     @classmethod
-    def whole(cls, length: int) -> Plan:
-        return cls((), (Part(0, length, NOWHERE),))
+    def whole(cls, length: int, source: int = NOWHERE) -> Plan:
+        return cls([], [Part(0, length, source)])
 
     @property
     def unexplained_bytes(self) -> int:
@@ -134,13 +136,13 @@ def _joined(
     anchored: Sequence[bool],
 ) -> Plan:
     here, lacking, similar = list[Part](), list[Part](), 0
-    changed = sum(map(gt, anchored, equal))
-    # Among scattered changes the few equal chunks are tiny: naming them costs more than it saves.
-    scattered = 4 * changed > len(chunks) > 4 * sum(equal)
+    # Among scattered changes a few tiny chunks are equal. Without them all ask for the same patch.
+    equal_bytes = sum(chunk.end - chunk.start for chunk in compress(chunks, equal))
+    is_worth_it = equal_bytes >= EQUAL_MIN * chunks[-1].end
     for chunk, shift, is_equal, is_anchored in zip(chunks, shifts, equal, anchored, strict=True):
         length = chunk.end - chunk.start
         source = NOWHERE if shift is None else chunk.start + shift
-        is_here = is_equal and not (scattered and length < 1024)
+        is_here = is_equal and is_worth_it
         similar += length if is_anchored and not is_here else 0
         _append(here if is_here else lacking, chunk.start, length, max(source, 0))
     return Plan(here, lacking, similar)

@@ -78,7 +78,7 @@ class DeltaReceiver:
     ) -> None:
         self._store, self._previous, self._may_read = store, previous, may_read
         self._sender, self._stopped = sender, stopped
-        self._pieces = store.manifest.pieces
+        self._pieces, self.piece_bytes = store.manifest.pieces, store.manifest.piece_bytes
         self._missing = store.wanted.minus(store.verified)
         self._missing_bytes = sum(self._pieces.bytes_of(a, b - a) for a, b in self._missing)
         self._probes = min(max(self._missing.count // 8, PROBES_MIN), PROBES_MAX)
@@ -97,7 +97,7 @@ class DeltaReceiver:
         self._is_hashed = False
         self._published: tuple[bytes, Base] | None = None
         self._named, self._ask_at_s = b"", 0.0
-        self._plain = Ranges()
+        self._plain, self._built = Ranges(), Ranges()
         self._bad = Counter[str]()
 
     @property
@@ -182,8 +182,8 @@ class DeltaReceiver:
         return Base.at(self._store.destination)
 
     @cached_property
-    def _starts(self) -> dict[str, int]:
-        return self._base.starts()
+    def _extents(self) -> dict[str, tuple[int, int]]:
+        return self._base.extents()
 
     @cached_property
     def _index(self) -> AnchorIndex:
@@ -200,10 +200,12 @@ class DeltaReceiver:
     def plan(self, span: Span, chunks: Sequence[Chunk]) -> Plan:
         """Find the chunks of a piece in the base."""
         with self._reading:
-            index, starts = self._index, self._starts
+            index, extents = self._index, self._extents
         position = self._pieces.bytes_of(0, span.piece) if span.piece else 0
         path, shift = self._store.manifest.files[span.file].path, self._last_shift
-        guesses = [starts[path] + span.offset if path in starts else position]
+        guesses = [extents[path][0] + span.offset if path in extents else position]
+        if (in_place := self.in_place(span)) is not None:
+            guesses.append(in_place.lacking[0].source)
         guesses += () if shift is None else (position + shift,)
         indexed = index.bytes_read
         plan = plan_piece(chunks, self._base.read, index, guesses)
@@ -220,6 +222,14 @@ class DeltaReceiver:
         if plan.here:
             self._last_shift = plan.here[-1].source - plan.here[-1].offset - position
         return plan
+
+    def in_place(self, span: Span) -> Plan | None:
+        """The plan for a piece whose bytes have changed and stayed where they were in the file of
+        this path, counted from its end: a header may have grown. None: there was no such file."""
+        entry = self._store.manifest.files[span.file]
+        if (extent := self._extents.get(entry.path)) is None:
+            return None
+        return Plan.whole(span.length, max(extent[1] - entry.size + span.offset, 0))
 
     def base_id(self) -> bytes:
         """The content id to name in requests; empty: none."""
@@ -261,6 +271,9 @@ class DeltaReceiver:
 
     # -- pieces -----------------------------------------------------------------------------------
 
+    def spans(self, run: Run) -> list[Span]:
+        return list(self._pieces.spans(run.first, run.count))
+
     def put(self, peer: str, span: Span, plan: Plan, named: bytes, payload: bytes) -> bool:
         """Put a piece together from the base and the ``payload`` for its lacking parts, and store
         it. False: that gave another piece. Raises :class:`LocalError`."""
@@ -273,7 +286,8 @@ class DeltaReceiver:
                 self._plain.add(span.piece, span.piece + 1)
                 self._bad[peer] += 1
                 self._saved_bytes -= len(payload)
-            elif is_new:
+            elif is_new and span.piece not in self._built:
+                self._built.add(span.piece, span.piece + 1)
                 self._saved_bytes += span.length - len(payload)
         if is_right and self._sender is not None and len(payload) < bytes_of(plan.lacking):
             self._sender.pass_on(self._store.id, span, plan.lacking, named, payload)

@@ -19,11 +19,10 @@ from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from peer.content.pieces import Run, Span, batches
 from peer.content.ranges import Ranges
-from peer.delta.exchange import RunDelta
-from peer.delta.receiving import DeltaReceiver
 from peer.download.task import Task
 from peer.limits import PEER_PROTOCOL_VERSION, PeerLimits
 from peer.protocol import messages
@@ -53,6 +52,9 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol.commands import Operation, PeerRecord
 from tracker_raft.system import syscalls
+
+if TYPE_CHECKING:
+    from peer.delta.exchange import DeltaExchange, RunDelta
 
 BUFFER_BYTES_MIN = 256 * 1024
 """Small pieces are received together, up to this size."""
@@ -109,7 +111,7 @@ class DownloadConnection:
         self._early_bitmap = b""
         self._tickets: dict[bytes, bytes] = {}
         """Those that the peer was shown, by content."""
-        self._deltas: DeltaReceiver | None = None
+        self._exchange: DeltaExchange | None = None
         """Once the manifest has arrived, if there is a base and the peer makes deltas."""
         self.places: set[str] = set()
         """The addresses dialled for it."""
@@ -293,7 +295,9 @@ class DownloadConnection:
                 self._task.waiting.add(self)
         frames = [self._new_ticket(self._task.content)]
         for one in asked:
-            one.is_outline = self._deltas is not None and self._deltas.suits(self.peer, one.run)
+            if self._exchange is not None and self._exchange.suits(one.run):
+                one.delta = self._exchange.guessed(one.run)
+                one.is_outline = one.delta is None
             frames.append(self._request(one, queue))
         if self._has_turn and not any(one.is_outline for one in self._pending):
             frames.append(messages.encode_request(0, Pass()))
@@ -374,7 +378,7 @@ class DownloadConnection:
             result = messages.parse_reply(pending.number, self._frame())
             spans = list(store.manifest.pieces.spans(run.first, run.count))
             if pending.is_outline:
-                goes_on = self._take_outline(pending, spans, result)
+                goes_on = self._take_outline(pending, result)
                 return
             expected = sum(span.length for span in spans)
             announced = result.get("bytes")
@@ -470,16 +474,18 @@ class DownloadConnection:
 
     @property
     def _is_base_new(self) -> bool:
-        return "delta" in self._features and self._deltas is not self._task.deltas
+        return "delta" in self._features and self._exchange is None and bool(self._task.deltas)
 
     def _begin_deltas(self) -> None:
         """Learn whether the base has anything in common with the content. No request is
         outstanding."""
+        from peer.delta.exchange import DeltaExchange  # most fetches have no base
+
         with self._task.changed:
-            deltas, store = self._task.deltas, self._task.store
-            has = self._task.swarm.has_of(self.peer)
-        assert deltas is not None and store is not None
-        self._deltas, content, busy = deltas, self._task.content, None
+            deltas, has = self._task.deltas, self._task.swarm.has_of(self.peer)
+        assert deltas is not None
+        exchange = self._exchange = DeltaExchange(deltas, self.peer, self._receive_bytes)
+        content, busy = self._task.content, None
         with suppress(Busy), deltas.probe(has) as pieces:
             asked = dict(enumerate(pieces, self._number + 1))
             self._number += len(asked)
@@ -493,50 +499,43 @@ class DownloadConnection:
                     if not isinstance(busy := error.error, Busy):
                         raise
                 else:
-                    self._take_probe(deltas, list(store.manifest.pieces.spans(piece, 1)), result)
+                    self._take_probe(exchange, exchange.outlined(Run(piece, 1), result))
             if busy is not None:
                 raise busy  # so that the probe does not count
 
-    def _take_probe(
-        self, deltas: DeltaReceiver, spans: list[Span], result: messages.Result
-    ) -> None:
+    def _take_probe(self, exchange: DeltaExchange, delta: RunDelta) -> None:
         """Keep the piece if the base has all of it."""
-        delta = RunDelta.receive(deltas, spans, result, self._receive_bytes)
-        if delta.is_all_here:
-            for piece, _ in delta.put(deltas, self.peer, [0], self._receive_bytes):
-                self.bytes_payload += delta.outline_bytes
-                self.bytes_verified += delta.outline_bytes
-                with self._task.changed:
-                    self._task.swarm.verified(piece, 1)
-                    self._task.wake()
-                self._task.gained(piece, 1)
+        for piece, size in exchange.put(delta, [0]) if delta.is_all_here else ():
+            self.bytes_payload += size
+            self.bytes_verified += size
+            with self._task.changed:
+                self._task.swarm.verified(piece, 1)
+                self._task.wake()
+            self._task.gained(piece, 1)
 
-    def _take_outline(self, pending: _Pending, spans: list[Span], result: messages.Result) -> bool:
+    def _take_outline(self, pending: _Pending, result: messages.Result) -> bool:
         """Request what the base lacks of a run. False: nothing is left to request."""
-        assert self._deltas is not None
-        delta = RunDelta.receive(self._deltas, spans, result, self._receive_bytes)
+        assert self._exchange is not None
+        delta = self._exchange.outlined(pending.run, result)
         if pending.cancelled:
             return False
         if delta.is_all_here:
-            self._receive_deltas(pending.run, delta, [0] * len(spans))
+            self._receive_deltas(pending.run, delta, [0] * pending.run.count)
             return False
-        delta = delta.against(self._deltas)
+        self._number += 1
+        rest = _Pending(self._number, pending.run, delta=self._exchange.to_request(delta))
         with self._task.changed:
             queue = self._task.swarm.in_crowd and self._takes_turns
-        self._number += 1
-        rest = _Pending(self._number, pending.run, delta=delta if delta.is_of_use else None)
         self._send(self._request(rest, queue))
         self._pending.append(rest)
         return True
 
     def _receive_deltas(self, run: Run, delta: RunDelta, sizes: Sequence[int]) -> None:
         """A piece that comes out wrong is free again, with those after it."""
-        assert self._deltas is not None
-        extra = delta.outline_bytes
-        for piece, size in delta.put(self._deltas, self.peer, sizes, self._receive_bytes):
-            self.bytes_payload += size + extra
-            self._report(run, piece, 1, size + extra)
-            extra = 0
+        assert self._exchange is not None
+        for piece, size in self._exchange.put(delta, sizes):
+            self.bytes_payload += size
+            self._report(run, piece, 1, size)
 
     def _receive_bytes(self, size: int) -> bytes:
         self._task.down.wait(size, self._task.pause)

@@ -24,13 +24,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from peer.content.manifest import Manifest, content_id, decode
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.counters import DownloadCounts, FetchCounters
-from peer.delta.receiving import DeltaReceiver
 from peer.download.arriving import Demand
 from peer.download.connections import DownloadConnections
 from peer.download.former_arguments import takes_former_arguments
@@ -60,6 +59,9 @@ from peer.throttle import Throttle
 from tracker_raft import deprecated
 from tracker_raft.errors import BadRequest, P2PError, Unavailable
 from tracker_raft.protocol.commands import ContentId, PeerRecord
+
+if TYPE_CHECKING:
+    from peer.delta.receiving import DeltaReceiver
 
 TICK_S = 0.1
 """Interval of time checks and progress reports."""
@@ -384,6 +386,8 @@ class Download:
         replaces = self._options.update and exists(self._destination)
         if self._source is not None or (previous is None and not replaces):
             return None
+        from peer.delta.receiving import DeltaReceiver  # most fetches have no base
+
         sender = self._service.deltas
         return DeltaReceiver(store, previous, self._may_read, sender, lambda: self.stopped)
 

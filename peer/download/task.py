@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import threading
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
-from peer.delta.receiving import DeltaReceiver
 from peer.protocol.tls import PeerTls
 from peer.storage.store import Store
 from peer.swarm.brain import Swarm
 from peer.throttle import Throttle
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import PeerRecord
+
+if TYPE_CHECKING:
+    from peer.delta.receiving import DeltaReceiver
 
 
 class IdleConnection(Protocol):

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from functools import partial
 
 from peer.agent_client.connection import LocalAgent
 from peer.agent_client.fetching import AgentFetch
 from peer.agent_client.location import find_socket
 from peer.announce.service import SharingService, local_address
 from peer.announce.tracker_location import TrackerLocation
-from peer.announce.trackers import PeerFinder, Trackers
+from peer.announce.trackers import PeerFinder, Trackers, may_read
 from peer.counters import FetchCounters
 from peer.download.downloader import Download
 from peer.download.interfaces import PieceSource, TrackerView
@@ -104,7 +105,12 @@ class Sources:
         download = Download(
             content,
             request.destination,
-            TrackerView(finder, record.manifest_bytes if record else None, self.location.any_local),
+            TrackerView(
+                finder,
+                record.manifest_bytes if record else None,
+                self.location.any_local,
+                partial(may_read, self.trackers),
+            ),
             own,
             request.options,
             service=service,

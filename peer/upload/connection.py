@@ -60,7 +60,7 @@ from tracker_raft.errors import (
     P2PError,
 )
 from tracker_raft.identity.principal import Principal
-from tracker_raft.net.acceptor import TLS_FIRST_BYTE, TLS_REFUSAL
+from tracker_raft.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.protocol.commands import Operation, PeerRecord
 
 REQUESTS_QUEUED_MAX = 64
