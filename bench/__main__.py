@@ -10,6 +10,7 @@ import os
 import click
 
 from bench.data.choice import choice
+from bench.data.delta import delta
 from bench.data.download import download
 from bench.data.hashing import hashing
 from bench.data.mirror import mirror
@@ -20,6 +21,7 @@ from bench.data.repair import repair
 from bench.data.rollout import rollout
 from bench.data.small import one, small
 from bench.data.tls import tls
+from bench.report.command import report
 from bench.swarm_sim.run import swarm
 from bench.tracker.agents import agents
 from bench.tracker.attack import attack
@@ -52,6 +54,7 @@ main.add_command(capacity)
 main.add_command(choice)
 main.add_command(compare)
 main.add_command(failover)
+main.add_command(delta)
 main.add_command(download)
 main.add_command(hashing)
 main.add_command(mirror)
@@ -62,6 +65,7 @@ main.add_command(picker)
 main.add_command(publish)
 main.add_command(reads)
 main.add_command(repair)
+main.add_command(report)
 main.add_command(rollout)
 main.add_command(scale)
 main.add_command(snapshot)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 import shutil
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,7 @@ from typing import Any
 import pytest
 from processes import python
 
+from bench.data.delta_models import Tensor, save
 from bench.data.swarms import rival_absent
 
 ROOT = Path(__file__).resolve().parent.parent.parent
@@ -39,6 +41,7 @@ def test_without_a_name_the_benchmarks_are_listed() -> None:
         "capacity",
         "choice",
         "compare",
+        "delta",
         "download",
         "failover",
         "hashing",
@@ -51,6 +54,7 @@ def test_without_a_name_the_benchmarks_are_listed() -> None:
         "publish",
         "reads",
         "repair",
+        "report",
         "rollout",
         "scale",
         "small",
@@ -268,3 +272,18 @@ def test_scale_measures_connected_clients_and_catching_up(tmp_path: Path) -> Non
     assert result["figures"]["5 connected"]["failed"]["median"] == 0
     assert result["figures"]["catch-up"]["operations"]["median"] >= 100
     assert result["figures"]["1000 files"]["cpu_us"]["median"] > 0
+
+
+@pytest.mark.slow
+def test_deltas_are_measured_beside_plain_pieces(tmp_path: Path) -> None:
+    """Broken: what a changed model costs could not be had, or would stand alone."""
+    values = random.Random(0)
+    tensors = [Tensor(f"t{n}", "F32", [200_000], values.randbytes(800_000)) for n in range(10)]
+    [model] = save(tmp_path / "model", tensors).iterdir()
+    arguments = ["delta", "--model", str(model), "--runs", "1", "--agents", "2"]
+    result = result_of(tmp_path / "kept", *arguments)
+
+    sent = {name: one.get("percent", {}).get("median") for name, one in result["figures"].items()}
+    assert sent["header plain"] >= 100
+    assert max(sent["header"], sent["resharded"], sent["step"]) < 3
+    assert "agents" in result["absent"] or "agents step" in sent
