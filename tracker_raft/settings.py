@@ -11,6 +11,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
+import re
 import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -22,6 +23,7 @@ from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
+from tracker_raft.protocol.fields import brief
 from tracker_raft.system.own_files import read_own
 from tracker_raft.system.user_dirs import APP, user_config, user_state
 from tracker_raft.values import decoded, rate_of, switch_of, text_of
@@ -221,7 +223,7 @@ def addresses_among(
 def config_file(named: Path | None, environment: Mapping[str, str] = os.environ) -> Path | None:
     """The path of the settings file, which may not exist. None: the user has no home directory."""
     if named is None and environment.get(CONFIG_ENV):
-        named = Path(environment[CONFIG_ENV])
+        named = Path(environment[CONFIG_ENV].rstrip("\r\n"))
     if named is not None:
         return named
     place = user_config()
@@ -237,7 +239,7 @@ def _from_file(named: Path | None, environment: Mapping[str, str]) -> dict[str, 
             data = file.read(FILE_BYTES_MAX + 1)
         if len(data) > FILE_BYTES_MAX:
             raise BadRequest(f"more than {FILE_BYTES_MAX} bytes, the limit of a settings file")
-        values = tomllib.loads(decoded(data))
+        values = _toml(decoded(data))
     except OSError as error:
         if named is None and not environment.get(CONFIG_ENV):
             return {}  # the default file is optional
@@ -251,6 +253,17 @@ def _from_file(named: Path | None, environment: Mapping[str, str]) -> dict[str, 
         name, read = _KEYS[key]
         found[name] = _read(f"{path}: {key}", read, value)
     return found
+
+
+def _toml(text: str) -> dict[str, Any]:
+    """An error quotes its line, escaped: the cause is often a character that looks like another."""
+    try:
+        return tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        if (place := re.search(r"at line (\d+)", str(error))) is None:
+            raise
+        line = text.split("\n")[int(place[1]) - 1]
+        raise BadRequest(f'{error}: {brief(line)}; expected lines such as up = "50M"') from None
 
 
 def _read(where: str, read: Callable[[Any], Any], value: object) -> Any:

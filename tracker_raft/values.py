@@ -23,7 +23,7 @@ from tracker_raft.protocol.fields import CONTENT_HEX_CHARS, INTEGER_MAX, brief
 CHARS_MAX: Final = 100
 """Of a size, a rate or a duration."""
 DURATION_MAX_S: Final = 36_500.0 * SECONDS["d"]
-"""A hundred years, which is also what ``inf`` means."""
+"""A hundred years. Longer times, and ``inf``, are read as this."""
 
 # Patterns are compiled when they are first used: most commands need none.
 _NUMBER: Final = r"(?:\d+(?:_\d+)*(?:\.\d+)?|\.\d+)"
@@ -124,17 +124,13 @@ def seconds_of(value: object, bare: str = "s") -> float:
     """A duration, 0 or more: ``30s``, ``1h30m``, ``1.5h``, ``30min``, ``7d``, ``1w``. ``bare``: the
     unit of a number that has none."""
     text = _with_number(value)
-    if text.lower() in ("inf", "infinity"):
-        return DURATION_MAX_S
     try:
         seconds = float(text) * _UNITS_S[bare]
     except ValueError:
         seconds = _sum_of_parts(value, text)
     if not seconds >= 0:
         raise BadRequest(f"{brief(value)}: expected a time, such as 30s, 15m, 1h30m or 7d")
-    if seconds > DURATION_MAX_S:
-        raise BadRequest(f"{brief(value)}: expected at most 100 years")
-    return seconds
+    return min(seconds, DURATION_MAX_S)
 
 
 def _sum_of_parts(value: object, text: str) -> float:

@@ -61,6 +61,7 @@ READ = {
         "1e3": 1000,
         "0": 0,
         "inf": values.DURATION_MAX_S,
+        "1e99": values.DURATION_MAX_S,
     },
     labels_of: {
         "gpu = H200": {"gpu": "H200"},
@@ -98,7 +99,6 @@ REFUSED = {
         "nan": "a time",
         "-1": "a time",
         "5x": "the unit 'x'",
-        "1e99": "100 years",
         "": "a time",
     },
     labels_of: {
@@ -211,8 +211,9 @@ def test_a_settings_file_from_windows(tmp_path, encoding, mark) -> None:
         (b'\nzone = "z\xfcrich"', "line 2 is not UTF-8"),
         (b"#" * FILE_BYTES_MAX + b'\nup = "1M"', "more than"),
         (b'pieces = ["tls"]', "expected tls"),
+        ('\nup =\u00a0"1M"\n'.encode(), r"line 2.*up =\\xa0"),
     ],
-    ids=["latin-1", "long", "list"],
+    ids=["latin-1", "long", "list", "no-break space"],
 )
 def test_a_settings_file_that_cannot_be_read(tmp_path, data, cause) -> None:
     (tmp_path / "p2p.toml").write_bytes(data)

@@ -30,6 +30,7 @@ from tracker_raft.protocol.rollover import RotateMode
 from tracker_raft.settings import joined_identity
 from tracker_raft.system import arguments
 from tracker_raft.system.user_dirs import NO_HOME
+from tracker_raft.values import decoded
 
 MAY = {
     AccessRole.READER: "fetch files",
@@ -160,14 +161,16 @@ def join(line: str, name: str | None, replace: bool) -> None:
 
 def _typed_line() -> str:
     """Read stdin until a join line is complete: a terminal sends no end of file."""
-    text = ""
-    while len(text) <= TEXT_CHARS_MAX and (row := sys.stdin.readline(TEXT_CHARS_MAX + 1)):
-        text += row
+    data = b""
+    while len(data) <= TEXT_CHARS_MAX and (row := sys.stdin.buffer.readline(TEXT_CHARS_MAX + 1)):
+        data += row
         with suppress(BadRequest):
-            return str(JoinLine.parse(text))
-        if sys.stdin.isatty() and text.strip() and not row.strip():
+            return str(JoinLine.parse(decoded(data)))
+        if sys.stdin.isatty() and data.strip() and not row.strip():
             break  # an empty row after a wrong line
-    return text
+    with suppress(BadRequest):
+        return decoded(data)
+    return data.decode(errors="replace")  # the line is ASCII, whatever is around it
 
 
 @click.command(

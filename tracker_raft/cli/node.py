@@ -23,7 +23,7 @@ from tracker_raft.cli.join import (
     line_of,
     require_joined,
 )
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import Duration, OrVariable
 from tracker_raft.config import Address, HttpConfig, Member, NodeConfig, RaftTiming
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.identity import credentials
@@ -73,6 +73,7 @@ ORPHAN_GRACE_S = 5.0
     "node",
     default="n1",
     show_default=True,
+    cls=OrVariable,
     envvar="P2P_NODE_ID",
     metavar="ID",
     help="Id of the node. It stays the same when the address changes.",
@@ -80,6 +81,7 @@ ORPHAN_GRACE_S = 5.0
 @click.option(
     "--data-dir",
     required=True,
+    cls=OrVariable,
     envvar="P2P_NODE_DATA_DIR",
     type=given_path,
     metavar="DIR",
@@ -89,12 +91,14 @@ ORPHAN_GRACE_S = 5.0
     "--listen",
     default="127.0.0.1:7000",
     show_default=True,
+    cls=OrVariable,
     envvar="P2P_NODE_LISTEN",
     metavar="HOST:PORT",
     help="Address for clients.",
 )
 @click.option(
     "--raft-listen",
+    cls=OrVariable,
     envvar="P2P_NODE_RAFT_LISTEN",
     metavar="HOST:PORT",
     help="Address for the other trackers. Default: its own --member address, or the port after "
@@ -104,6 +108,7 @@ ORPHAN_GRACE_S = 5.0
     "--member",
     "members",
     multiple=True,
+    cls=OrVariable,
     envvar="P2P_NODE_MEMBERS",
     metavar="ID=HOST:PORT",
     help="A voter, and the address where the other trackers reach it. Give it once for each "
@@ -112,6 +117,7 @@ ORPHAN_GRACE_S = 5.0
 )
 @click.option(
     "--join",
+    cls=OrVariable,
     envvar="P2P_NODE_JOIN",
     metavar="LINE|HOST:PORT,...",
     help="Join a cluster with a LINE from 'invite --as tracker'. For a cluster without identity, "
@@ -120,6 +126,7 @@ ORPHAN_GRACE_S = 5.0
 )
 @click.option(
     "--advertise",
+    cls=OrVariable,
     envvar="P2P_NODE_ADVERTISE",
     metavar="HOST:PORT",
     help="The client address announced to others. Default: that of --listen.",
@@ -128,6 +135,7 @@ ORPHAN_GRACE_S = 5.0
     "--cluster",
     default="p2p",
     show_default=True,
+    cls=OrVariable,
     envvar="P2P_NODE_CLUSTER",
     metavar="NAME",
     help="Name of the cluster. Trackers of other clusters are refused.",
@@ -135,6 +143,7 @@ ORPHAN_GRACE_S = 5.0
 @click.option(
     "--insecure",
     is_flag=True,
+    cls=OrVariable,
     envvar="P2P_NODE_INSECURE",
     help="Allow listening on other than loopback addresses without an identity. Nobody is "
     "authenticated.",
@@ -142,12 +151,14 @@ ORPHAN_GRACE_S = 5.0
 @click.option(
     "--secure",
     is_flag=True,
+    cls=OrVariable,
     envvar="P2P_NODE_SECURE",
     help="Give a new cluster an identity also on loopback addresses. On others it always gets one, "
     "unless --insecure is given.",
 )
 @click.option(
     "--http",
+    cls=OrVariable,
     envvar="P2P_NODE_HTTP",
     metavar="HOST:PORT|off",
     help="Address for health checks, metrics and the live page. Default: 127.0.0.1, with the port "
@@ -157,11 +168,13 @@ ORPHAN_GRACE_S = 5.0
 @click.option(
     "--http-open",
     is_flag=True,
+    cls=OrVariable,
     envvar="P2P_NODE_HTTP_OPEN",
     help="Show everything there to everybody who reaches that address.",
 )
 @click.option(
     "--http-cert",
+    cls=OrVariable,
     envvar="P2P_NODE_HTTP_CERT",
     type=given_path,
     metavar="FILE",
@@ -170,6 +183,7 @@ ORPHAN_GRACE_S = 5.0
 )
 @click.option(
     "--http-key",
+    cls=OrVariable,
     envvar="P2P_NODE_HTTP_KEY",
     type=given_path,
     metavar="FILE",
@@ -181,6 +195,7 @@ ORPHAN_GRACE_S = 5.0
     type=Duration(unit="ms"),
     default=RaftTiming().election_timeout_s * 1000,
     show_default=True,
+    cls=OrVariable,
     envvar="P2P_NODE_ELECTION_TIMEOUT",
     metavar="TIME",
     help="Replace a leader that is silent for this long. Use the same value on all trackers, well "
@@ -191,6 +206,7 @@ ORPHAN_GRACE_S = 5.0
     type=click.Choice(logs.LOG_LEVELS, case_sensitive=False),
     default="info",
     show_default=True,
+    cls=OrVariable,
     envvar="P2P_NODE_LOG_LEVEL",
     help="Lowest level of messages on stderr.",
 )
@@ -199,6 +215,7 @@ ORPHAN_GRACE_S = 5.0
     type=click.Choice(logs.FORMATS, case_sensitive=False),
     default="text",
     show_default=True,
+    cls=OrVariable,
     envvar="P2P_NODE_LOG_FORMAT",
     help="Text for people, or one JSON object per line.",
 )

@@ -20,7 +20,7 @@ from tracker_raft.output.units import duration, size
 from tracker_raft.protocol.agents import join_labels
 from tracker_raft.protocol.commands import split_reference
 from tracker_raft.protocol.placed_repos import BOUND_TO, SCHEME, is_repo, repo_name, repo_url
-from tracker_raft.protocol.placements import COPIES_MAX
+from tracker_raft.protocol.placements import COPIES_MAX, TTL_MAX_MS, TTL_MIN_MS
 from tracker_raft.system.streams import as_text
 from tracker_raft.values import labels_of
 
@@ -120,7 +120,7 @@ def place(name: str, on: str, copies: int | str, trackers: str | None, as_json: 
 @click.option(
     "--for",
     "ttl_s",
-    type=Duration(least_s=1),
+    type=Duration(TTL_MIN_MS / 1000, TTL_MAX_MS / 1000),
     default="1d",
     show_default=True,
     metavar="TIME",

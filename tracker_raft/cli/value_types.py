@@ -50,6 +50,13 @@ class Duration(Parsed):
         return seconds / values.seconds_of(1, self._unit)
 
 
+class OrVariable(click.Option):
+    """An option with a variable. A file of variables from Windows leaves ``\\r`` at its end."""
+
+    def resolve_envvar_value(self, ctx: click.Context) -> str | None:
+        return (super().resolve_envvar_value(ctx) or "").rstrip("\r\n") or None
+
+
 SIZE: Final = Parsed("size", values.size_of)
 RATE: Final = Parsed("rate", values.rate_of)
 DIGEST: Final = Parsed("hex", lambda text: values.digest_of(text).hex())

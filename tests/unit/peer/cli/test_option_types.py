@@ -45,6 +45,16 @@ def test_no_option_has_a_parser_of_its_own() -> None:
     assert {"get --up", "publish --rate"} <= {*rates}
 
 
+def test_variables_of_a_tracker_may_come_from_windows(monkeypatch) -> None:
+    given = {"DATA_DIR": "d", "LOG_LEVEL": "DEBUG", "ELECTION_TIMEOUT": "1s"}
+    for name, value in given.items():
+        monkeypatch.setenv(f"P2P_NODE_{name}", f"{value}\r")
+    node = main.get_command(click.Context(main), "node")
+    found = node.make_context("node", ["--id", "n1"]).params
+    assert (str(found["data_dir"]), found["log_level"]) == ("d", "debug")
+    assert found["election_timeout_ms"] == 1000
+
+
 def test_a_bare_number_keeps_its_unit_and_limits_hold() -> None:
     found = dict(options())
 

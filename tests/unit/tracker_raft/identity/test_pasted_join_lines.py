@@ -27,8 +27,9 @@ PASTED = [
 @pytest.mark.parametrize("text", PASTED)
 def test_what_surrounds_a_line_is_ignored(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: a correct line is refused, in an argument or on stdin."""
-    monkeypatch.setattr("sys.stdin", io.StringIO(text))
-    assert JoinLine.parse(text) == JoinLine.parse(_typed_line()) == MEANT
+    for encoding in "utf-8", "utf-16":  # the second as PowerShell saves it
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(text.encode(encoding))))
+        assert JoinLine.parse(text) == JoinLine.parse(_typed_line()) == MEANT
 
 
 def test_a_line_may_be_wrapped_at_any_width() -> None:
