@@ -15,16 +15,17 @@
 from __future__ import annotations
 
 import logging
+import math
 import socket
 import time
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol, Self
 
 from peer.agent.bound import BoundNames
 from peer.agent.fetches import Fetches
-from peer.agent.guard import TrackerGuard, note_holder
+from peer.agent.guard import FORMER_S, TrackerGuard, forget_former, note_holder
 from peer.agent.heartbeat import Cloned
 from peer.agent.interface import Interface
 from peer.agent.ownership import forget_peer_id
@@ -40,6 +41,7 @@ from peer.hub.options import MirrorOptions
 from peer.local.directory import Readers
 from peer.local.location import advertised
 from peer.node import Peer
+from tracker_raft.errors import LocalError
 from tracker_raft.http.port import DATA
 from tracker_raft.http.thread import HttpThread
 
@@ -128,10 +130,15 @@ class HostAgent:
         """Block until the agent has lost something that it cannot repair. Raises
         :class:`LocalError`, :class:`Forbidden`, or :class:`Cloned`; after that the store has no
         peer id, and the next agent takes a new one."""
+        former_until_s = time.monotonic() + FORMER_S
         while (fatal := self._placements.heartbeat.fatal) is None:
             self._watchdog.check()
             if self._placements.heartbeat.is_failing:
                 self._watchdog.check_identity()
+            if time.monotonic() >= former_until_s:
+                former_until_s = math.inf
+                with suppress(LocalError):  # on a full disk the store only stays careful
+                    forget_former(self._store.directory)
             time.sleep(WATCH_S)
         if isinstance(fatal, Cloned):
             forget_peer_id(self._store.directory)

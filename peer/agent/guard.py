@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Collection
 from pathlib import Path
 from typing import Final
@@ -25,8 +24,18 @@ def note_holder(store: Path, peer: str) -> None:
     """Raises :class:`LocalError`."""
     known = holders_of(store)
     if known[:1] != [peer]:
-        with explained(f"write {store / HOLDER_NAME}"):
-            write(store / HOLDER_NAME, "\n".join([peer, *known[:1]]).encode())
+        _write(store, [peer, *known[:1]])
+
+
+def forget_former(store: Path) -> None:
+    """The agent has run for :data:`FORMER_S`. Raises :class:`LocalError`."""
+    if len(known := holders_of(store)) > 1:
+        _write(store, known[:1])
+
+
+def _write(store: Path, peers: list[str]) -> None:
+    with explained(f"write {store / HOLDER_NAME}"):
+        write(store / HOLDER_NAME, "\n".join(peers).encode())
 
 
 def holders_of(store: Path) -> list[str]:
@@ -39,13 +48,10 @@ class TrackerGuard:
     """A :class:`~peer.content_store.eviction.CopyGuard` for the store in ``directory``."""
 
     def __init__(self, directory: Path, trackers: AgentTrackers) -> None:
-        self._trackers = trackers
+        self._directory, self._trackers = directory, trackers
         if not (holders := holders_of(directory)):
             raise LocalError(f"{directory / HOLDER_NAME} names no agent")
-        self._peer, *self._former = holders
-        with explained(f"read {directory / HOLDER_NAME}"):
-            age_s = time.time() - (directory / HOLDER_NAME).stat().st_mtime
-        self._former_until_s = time.monotonic() + FORMER_S - max(age_s, 0.0)
+        self._peer = holders[0]
 
     def needed(self) -> Collection[bytes]:
         try:
@@ -63,10 +69,10 @@ class TrackerGuard:
 
     def _counted_twice(self) -> frozenset[bytes]:
         """The copies of the former id, while that may be this very store."""
-        if not self._former or time.monotonic() >= self._former_until_s:
+        if not (former := holders_of(self._directory)[1:]):
             return frozenset()
         try:
-            return self._trackers.held_copies(self._former[0], deadline_s=CALL_S).contents
+            return self._trackers.held_copies(former[0], deadline_s=CALL_S).contents
         except NotFound:
             return frozenset()
 
@@ -81,7 +87,7 @@ class TrackerGuard:
             return False
         swarm = self._trackers.peers(content, limit=PEERS_ASKED, deadline_s=CALL_S).peers
         lower = {one.peer for one in swarm if one.complete and one.peer < self._peer}
-        lower.difference_update(self._former)
+        lower.difference_update(holders_of(self._directory))
         agents = self._trackers.agents(deadline_s=CALL_S) if lower else ()
         return not any(one.peer in lower and one.state is AgentState.LIVE for one in agents)
 

@@ -25,8 +25,10 @@ THREADS: Final = frozenset(
 class Watchdog:
     """Made before the agent starts its threads."""
 
-    def __init__(self, store: Path, socket: Path, identity: Credentials | None) -> None:
-        self._identity = None if identity is None else (identity.directory, identity.principal.key)
+    def __init__(self, store: Path, socket: Path, identity: object) -> None:
+        self._identity: tuple[Path, str] | None = None
+        if isinstance(identity, Credentials):
+            self._identity = identity.directory, identity.principal.key
         self._others = set(threading.enumerate())
         self._threads: list[threading.Thread] = []
         with explained(f"read the store {store}"):

@@ -26,6 +26,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import check_labels, join_labels, parse_labels
 from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
+from tracker_raft.values import labels_of
 
 PAGE = 500
 SILENCE_S = 5.0
@@ -148,7 +149,7 @@ class PlacementCalls:
         operation = make(
             peer,
             host,
-            join_labels(labels or {}),
+            ordered_selector(join_labels(labels or {})),
             store_bytes,
             store_limit_bytes or 0,
             milliseconds("lease_s", lease_s),
@@ -175,7 +176,7 @@ class PlacementCalls:
 
 def ordered_selector(on: str) -> str:
     """A selector as people write it, in the order of its keys."""
-    return join_labels(parse_labels(on))
+    return join_labels(labels_of(on))
 
 
 def _key_of(placement: Placement) -> tuple[str, str]:

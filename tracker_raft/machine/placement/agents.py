@@ -247,9 +247,9 @@ class AgentTable:
         agent = self.get(peer)
         return None if agent is None or agent.gone else agent
 
-    def peers(self) -> Iterable[str]:
-        peers: Iterable[str] = self._agents
-        return peers
+    def rows(self) -> Iterator[AgentRow]:
+        """In the order of peers."""
+        return map(self._agents.__getitem__, self._agents)
 
     def is_draining(self, agent: AgentRow) -> bool:
         return agent.peer in self._drains or agent.about.host in self._drains

@@ -86,10 +86,10 @@ class Repair:
         if len(holding) >= copies:
             self._demands.choose(demand, self._ranked(demand, holding)[:copies])
             return work
-        if sum(not one.has_failed(demand.content) for one in others) >= copies:
-            peers = {**demand.chosen, **dict.fromkeys(self._holders.of(demand.content))}
-        else:
-            peers = dict.fromkeys(self._agents.peers())
+        peers = {**demand.chosen, **dict.fromkeys(self._holders.of(demand.content))}
+        if sum(not one.has_failed(demand.content) for one in others) < copies:
+            peers.update(dict.fromkeys(self._heaviest(demand, may_have)))
+            work += len(self._agents)
         possible = self._live(peers, may_have)
         possible = [one for one in possible if one.peer != demand.apart] or possible
         best = self._ranked(demand, possible)[:copies]
@@ -99,6 +99,17 @@ class Repair:
         )
         self._demands.choose(demand, best if is_met else [*best, *stay[:EXTRA_MAX]])
         return work + len(peers)
+
+    def _heaviest(self, demand: Demand, may_have: Callable[[AgentRow], bool]) -> list[str]:
+        """Agents by weight, until enough of them have room. It is slow to look at all."""
+        number, left, found = number_of(demand.name), demand.copies + CANDIDATES_MAX, list[str]()
+        for agent in sorted(self._agents.rows(), key=lambda one: -weight_of(one.number, number)):
+            if not agent.gone and may_have(agent):
+                found.append(agent.peer)
+                left -= self._has_room(agent, demand.size)
+                if not left:
+                    break
+        return found
 
     def eligibility(self, demand: Demand) -> Callable[[AgentRow], bool]:
         """Tells whether a live agent may be chosen."""

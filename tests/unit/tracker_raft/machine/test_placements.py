@@ -11,7 +11,7 @@ from test_audit import ANN, BOB, Audited
 from tracker_raft import wire
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.placement import placements
+from tracker_raft.machine.placement import copies, placements
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import ReadAgents, ReadPlacements, ReadRollout
 from tracker_raft.protocol.fields import NAME_BYTES_MAX
@@ -281,7 +281,8 @@ def test_all_placements_on_one_agent_fit_into_a_reply() -> None:
     """Broken: one placement more, and the agents never hear of any again."""
     limits = MachineLimits()
     driver = Audited(BOSS)
-    driver.ok(report("a"))
+    driver.raw(0, 0, 0, {"op": RAISE_VERSION, "version": 4})
+    driver.ok({**report("a"), "op": "register_agent"})
     space = "n" * 100
     signature = Signature(1, bytes(16), bytes(32), 1, bytes(64)).packed()
     for number in range(limits.placements_max):
@@ -290,7 +291,9 @@ def test_all_placements_on_one_agent_fit_into_a_reply() -> None:
         driver.ok(publish(name, name, **more))
         driver.ok({"op": "tag", "name": name, "tag": "t" * 63, "version": 1})
         driver.ok(place(f"{name}@{'t' * 63}"))
+        driver.ok({"op": "keep", "name": name})
     reply = driver.machine.placements.assignments("a")
+    assert len(reply["kept"]) == copies.TO_FETCH_MAX
     assert len(reply["assignments"]) == limits.placements_max
     assert len(wire.pack(reply)) < WireLimits().client_frame_bytes_max - 1_000
 
