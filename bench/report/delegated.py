@@ -21,7 +21,13 @@ class _Outcome:
     """The result of ``python -m bench ARGUMENTS``."""
 
     def __init__(self, folder: Path, *arguments: object) -> None:
-        command = [sys.executable, "-m", "bench", *map(str, arguments), "--json", "--out", folder]
+        command = [
+            sys.executable,
+            "-m",
+            "bench",
+            *map(str, (*arguments, "--out", folder)),
+            "--json",
+        ]
         done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True)
         self._samples: list[dict[str, Any]] = json.loads(done.stdout)["samples"]
 

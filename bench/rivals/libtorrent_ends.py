@@ -80,7 +80,8 @@ def _start(torrent: str, directory: str, seeding: bool, host: str) -> tuple[Any,
     """A session with the torrent in it, listening."""
     import libtorrent as lt
 
-    session = lt.session(settings(lt, host))
+    chosen: Any = settings(lt, host)
+    session = lt.session(chosen)
     until_s = time.monotonic() + STARTED_S
     parameters = lt.add_torrent_params()
     parameters.ti = lt.torrent_info(torrent)
