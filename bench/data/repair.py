@@ -21,7 +21,7 @@ import click
 
 from bench.harness import measure
 from bench.harness.hosts import Host, hosts, wait_until
-from peer.agent.placements import LEASE_S
+from peer.agent.heartbeat import LEASE_S
 
 COPIES = 2
 WAITER = """
