@@ -316,7 +316,7 @@ class SharingService:
         self._open_files.close()
 
     def __repr__(self) -> str:
-        return f"<Serving {len(self.contents)} contents at {self.address}>"
+        return f"<SharingService {len(self.contents)} contents at {self.address}>"
 
 
 def parse_bind(text: str) -> Address:

@@ -10,9 +10,9 @@ import click
 from click.shell_completion import get_completion_class
 
 from tracker_raft.cli.common import APP
-from tracker_raft.cluster.state import write_whole
 from tracker_raft.errors import LocalError
 from tracker_raft.output.printing import echo, echo_part
+from tracker_raft.system.own_files import write_whole
 from tracker_raft.system.user_dirs import NO_HOME, user_config
 
 VARIABLE = "_P2P_CLUSTER_COMPLETE"
@@ -53,7 +53,7 @@ def completion(context: click.Context, shell: str, only_print: bool) -> None:
     if shell == "fish":
         path = place.parent / "fish" / "completions" / f"{APP}.fish"
     path.parent.mkdir(parents=True, exist_ok=True)
-    write_whole(path, script)
+    write_whole(path, script.encode())
     echo(f"wrote {path}")
     if shell != "fish":
         _read_at_start(shell, path)

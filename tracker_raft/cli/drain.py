@@ -12,11 +12,11 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import Draining, TrackerClient
 from tracker_raft.output.printing import echo
+from tracker_raft.output.units import first_few
 
 TURN_S = 1.0
 NOTE_S = 30.0
 """Between two lines of progress."""
-NAMES_SHOWN = 5
 
 
 @click.command(
@@ -86,9 +86,7 @@ def _state(found: Draining) -> str:
         )
     if not found.needed:
         return f"{found.host} is drained: the cluster needs none of its copies"
-    more = len(found.needed) - NAMES_SHOWN
-    names = ", ".join(found.needed[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
-    return f"{found.host} is still needed for {names}"
+    return f"{found.host} is still needed for {first_few(found.needed)}"
 
 
 def _lacking_hosts(client: TrackerClient) -> str:

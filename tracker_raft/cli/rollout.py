@@ -20,7 +20,7 @@ from tracker_raft.client import Rollout, RolloutHost, TrackerClient
 from tracker_raft.client.old_failures import OldFailures
 from tracker_raft.output.printing import aligned, echo, echo_lines
 from tracker_raft.output.screen import Line, screen
-from tracker_raft.output.units import size
+from tracker_raft.output.units import first_few, size
 from tracker_raft.protocol.commands import RolloutState
 from tracker_raft.system.stopping import stopped_by_signals
 
@@ -144,9 +144,7 @@ def _follow(
 
 
 def _named(found: Rollout, state: RolloutState) -> str:
-    names = sorted(one.host for one in found.hosts if one.state is state)
-    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    return ", ".join(names[:NAMED_MAX]) + more
+    return first_few(sorted(one.host for one in found.hosts if one.state is state), NAMED_MAX)
 
 
 def frame(found: Rollout, columns: int, rows: int) -> list[Line]:

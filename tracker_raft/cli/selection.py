@@ -12,7 +12,7 @@ import click
 from click.core import ParameterSource
 
 from tracker_raft.cli.common import CLUSTER_MEANT, error_text, given_path
-from tracker_raft.cluster.state import LAYOUT_NAME, Layout, write_whole
+from tracker_raft.cluster.state import LAYOUT_NAME, Layout
 from tracker_raft.errors import (
     BadRequest,
     LocalError,
@@ -30,7 +30,7 @@ from tracker_raft.settings import (
     config_file,
     last_recorded,
 )
-from tracker_raft.system.own_files import make_directories
+from tracker_raft.system.own_files import make_directories, write_whole
 from tracker_raft.system.user_dirs import APP, NO_HOME, user_data, user_state
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
@@ -211,7 +211,7 @@ def remember_cluster(data_dir: Path | None) -> None:
         value = {"data_dir": str(data_dir.absolute()), "trackers": trackers}
     try:
         make_directories(path.parent)
-        write_whole(path, json.dumps(value) + "\n")
+        write_whole(path, json.dumps(value).encode() + b"\n")
     except OSError as error:
         raise LocalError(f"cannot record the cluster in {path}: {error_text(error)}") from error
 

@@ -9,7 +9,6 @@ Rules
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import secrets
@@ -33,7 +32,6 @@ from tracker_raft.cluster.state import (
     NodePlace,
     read_json,
     require_directory,
-    write_whole,
 )
 from tracker_raft.cluster.status import NodeReport, leader_of
 from tracker_raft.config import ELECTION_TIMEOUT_MAX_S, ELECTION_TIMEOUT_MIN_S, RaftTiming
@@ -42,6 +40,8 @@ from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.output.log_format import FORMATS, LOG_LEVELS
 from tracker_raft.settings import NO_IDENTITY
+from tracker_raft.system.locks import lock_within
+from tracker_raft.system.own_files import write_whole
 
 NODES_MAX = 9
 """Nodes on one machine. Each one adds a copy of every write, but no protection against the loss of
@@ -83,7 +83,7 @@ class Launch:
         if self.election_timeout_s is not None:
             value["election_timeout_ms"] = self.election_timeout_ms
         with _usable(data_dir):
-            write_whole(data_dir / LAUNCH_NAME, json.dumps(value) + "\n")
+            write_whole(data_dir / LAUNCH_NAME, json.dumps(value).encode() + b"\n")
 
 
 def as_before(data_dir: Path) -> Launch:
@@ -342,19 +342,10 @@ def _check_same(directory: Path, layout: Layout, nodes: int, base_port: int | No
 def locked(directory: Path, timeout_s: float) -> Iterator[None]:
     """Hold the lock for starting nodes of a directory. Raises :class:`LocalError` after
     ``timeout_s``."""
-    until = time.monotonic() + timeout_s
     handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        while True:
-            try:
-                fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                break
-            except BlockingIOError:
-                if time.monotonic() >= until:
-                    raise LocalError(
-                        f"another process is starting nodes in {directory}; nothing was done"
-                    ) from None
-                time.sleep(POLL_S)
+        if not lock_within(handle, timeout_s):
+            raise LocalError(f"another process is starting nodes in {directory}; nothing was done")
         yield
     finally:
         os.close(handle)

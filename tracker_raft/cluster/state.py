@@ -21,8 +21,6 @@ from __future__ import annotations
 
 import errno
 import json
-import os
-import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -31,26 +29,17 @@ import psutil
 
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest, Damaged, LocalError
-from tracker_raft.system.own_files import make_directories, read_own, require_own_directory
+from tracker_raft.system.own_files import (
+    make_directories,
+    read_own,
+    require_own_directory,
+    write_whole,
+)
 from tracker_raft.system.this_machine import boot_id
 
 LAYOUT_FORMAT = 1
 LAYOUT_NAME = "cluster.json"
 LAUNCH_NAME = "launch.json"
-
-
-def write_whole(path: Path, text: str) -> None:
-    """Write ``text`` to ``path`` atomically."""
-    handle, beside = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
-    try:
-        with os.fdopen(handle, "w") as file:
-            file.write(text)
-            file.flush()
-            os.fsync(file.fileno())
-        Path(beside).replace(path)
-    except BaseException:
-        Path(beside).unlink(missing_ok=True)
-        raise
 
 
 def read_json(path: Path) -> dict[str, Any] | None:
@@ -114,7 +103,7 @@ class Layout:
                 for place in self.nodes
             ],
         }
-        write_whole(data_dir / LAYOUT_NAME, json.dumps(value, indent=2) + "\n")
+        write_whole(data_dir / LAYOUT_NAME, json.dumps(value, indent=2).encode() + b"\n")
 
     @classmethod
     def load(cls, data_dir: Path) -> Layout | None:
@@ -172,7 +161,7 @@ class ProcessMark:
         return process if _start_time(self.pid) == self.born else None
 
     def save(self, path: Path) -> None:
-        write_whole(path, json.dumps({"pid": self.pid, "born": self.born}) + "\n")
+        write_whole(path, json.dumps({"pid": self.pid, "born": self.born}).encode() + b"\n")
 
     @classmethod
     def load(cls, path: Path) -> ProcessMark | None:

@@ -14,17 +14,16 @@ T = TypeVar("T")
 class Document(Generic[T]):
     """``make`` returns it. Whoever asks meanwhile gets the same one."""
 
-    def __init__(self, make: Callable[[], Awaitable[T]], fresh_s: float = FRESH_S) -> None:
+    def __init__(self, make: Callable[[], Awaitable[T]]) -> None:
         self._make = make
-        self._fresh_s = fresh_s
         self._loop = asyncio.get_running_loop()
         self._made: T | None = None
         self._made_s = 0.0
         self._making: asyncio.Task[T] | None = None
 
     async def get(self) -> T:
-        """The newest document, at most as old as ``fresh_s``. Raises what ``make`` raises."""
-        if self._made is not None and self._loop.time() < self._made_s + self._fresh_s:
+        """The newest document, at most as old as :data:`FRESH_S`. Raises what ``make`` raises."""
+        if self._made is not None and self._loop.time() < self._made_s + FRESH_S:
             return self._made
         return await self.make()
 

@@ -32,7 +32,6 @@ from __future__ import annotations
 import datetime
 import hashlib
 import os
-import secrets
 import shutil
 import ssl
 import stat
@@ -50,7 +49,7 @@ from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import Principal
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.system.durable import sync_directory
-from tracker_raft.system.own_files import make_directories, open_own
+from tracker_raft.system.own_files import make_directories, write_whole
 
 DIRECTORY = "identity"
 """Name of the directory: in the data directory of a tracker, or beside a user's settings file."""
@@ -379,16 +378,9 @@ def read(path: Path) -> bytes:
 def write(path: Path, content: bytes) -> None:
     """Write a file with mode 0600 completely or not at all. Raises :class:`LocalError`."""
     make_directories(path.parent)
-    # Each write has a file of its own: many commands may renew one certificate at the same time.
-    beside = path.with_name(f".{path.name}.{secrets.token_hex(4)}.new")
     try:
-        with os.fdopen(open_own(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
-        beside.replace(path)
+        write_whole(path, content)
     except OSError as error:
-        beside.unlink(missing_ok=True)
         raise LocalError(f"cannot write {path}: {error.strerror or error}") from error
 
 

@@ -6,23 +6,21 @@ such locks to its server, so hosts that share a home directory exclude each othe
 
 from __future__ import annotations
 
-import fcntl
 import logging
 import os
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from tracker_raft.errors import LocalError
+from tracker_raft.system.locks import lock_within
 from tracker_raft.system.own_files import make_directories, open_own
 
 log = logging.getLogger(__name__)
 
 WAIT_S = 60.0
 """Longer than a join, which holds the lock while it waits for trackers."""
-PAUSE_S = 0.02
 _held: set[tuple[int, Path]] = set()
 """Threads, and the locks that they hold."""
 
@@ -50,18 +48,11 @@ def locked(directory: Path, wait_s: float = WAIT_S) -> Iterator[None]:
 
 
 def _acquire(handle: int, directory: Path, wait_s: float) -> None:
-    until_s = time.monotonic() + wait_s
-    while True:
-        try:
-            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return
-        except BlockingIOError:
-            if time.monotonic() >= until_s:
-                raise LocalError(
-                    f"another process has been changing {directory} for {wait_s:.0f} s; nothing "
-                    f"was done"
-                ) from None
-        except OSError as error:
-            log.warning("%s cannot be locked (%s): join on one host at a time", directory, error)
-            return
-        time.sleep(PAUSE_S)
+    try:
+        if not lock_within(handle, wait_s):
+            raise LocalError(
+                f"another process has been changing {directory} for {wait_s:.0f} s; nothing "
+                f"was done"
+            )
+    except OSError as error:
+        log.warning("%s cannot be locked (%s): join on one host at a time", directory, error)

@@ -90,9 +90,9 @@ def shown(text: object, chars_max: int = LINE_CHARS_MAX) -> str:
     return line[: chars_max - len(cut)].rstrip(_JOINERS) + cut
 
 
-def shown_lines(text: object, chars_max: int = LINE_CHARS_MAX) -> str:
+def shown_lines(text: object) -> str:
     """Like :func:`shown`, but keeps line breaks: for a traceback or a file."""
-    return "\n".join(shown(line, chars_max) for line in str(text).split("\n"))
+    return "\n".join(shown(line, LINE_CHARS_MAX) for line in str(text).split("\n"))
 
 
 def _is_spelling(found: re.Match[str]) -> bool:

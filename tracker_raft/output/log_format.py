@@ -73,8 +73,8 @@ def set_up(level: str, form: str, node: str) -> None:
     logging.basicConfig(level=level.upper(), handlers=[handler])
 
 
-def to_stderr(log: logging.Logger, form: str = TEXT_ALONE) -> None:
+def to_stderr(log: logging.Logger) -> None:
     """Send one logger to stderr, for a program that has not configured logging."""
     handler = logging.StreamHandler()
-    handler.setFormatter(TextLines(form))
+    handler.setFormatter(TextLines(TEXT_ALONE))
     log.addHandler(handler)

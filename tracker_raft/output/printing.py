@@ -14,7 +14,6 @@ import threading
 import traceback
 from collections.abc import Iterable, Sequence
 from types import TracebackType
-from typing import TextIO
 
 import click
 
@@ -113,10 +112,10 @@ def set_up() -> None:
         logging.lastResort.setFormatter(TextLines("%(message)s"))
 
 
-def print_traceback(error: BaseException, file: TextIO | None = None) -> None:
+def print_traceback(error: BaseException) -> None:
     """Print the traceback of ``error`` on stderr, as Python does."""
     text = "".join(traceback.format_exception(error))
-    click.echo(shown_lines(text), err=True, nl=False, file=file)
+    click.echo(shown_lines(text), err=True, nl=False)
 
 
 def _defect(kind: type[BaseException], error: BaseException, place: TracebackType | None) -> None:

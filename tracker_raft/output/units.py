@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
@@ -23,3 +24,9 @@ def duration(seconds: float) -> str:
     """A time in its largest unit, rounded down: ``15m``."""
     unit = next((one for one in "dhm" if seconds >= SECONDS[one]), "s")
     return f"{int(seconds // SECONDS[unit])}{unit}"
+
+
+def first_few(texts: Sequence[str], most: int = 5) -> str:
+    """A list that is cut after ``most``: ``a, b and 3 more``."""
+    more = f" and {len(texts) - most} more" if len(texts) > most else ""
+    return ", ".join(texts[:most]) + more

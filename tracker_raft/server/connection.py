@@ -1,6 +1,6 @@
 """One client connection: decodes frames into requests, and encodes replies.
 
-:mod:`tracker_raft.server.requests` runs the requests. Under overload (D10), refusing must be cheap
+:mod:`tracker_raft.server.requests` runs the requests. Under overload, refusing must be cheap
 and must not delay other clients:
 
 * A turn of the event loop spends 2 to 10 ms on requests. Further ones wait in fair order

@@ -48,7 +48,6 @@ class PeerPolls:
         end: Callable[[PeerPoll], None],
     ) -> None:
         self.what = what
-        self._loop = loop
         self._boundary = boundary
         self._waiting: dict[str, dict[PeerPoll, None]] = {}
         self._owned: dict[Hashable, dict[PeerPoll, None]] = {}

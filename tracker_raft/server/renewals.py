@@ -1,4 +1,4 @@
-"""Collects lease renewals, which each tracker logs together (D4). Pure."""
+"""Collects lease renewals, which each tracker logs together. Pure."""
 
 from __future__ import annotations
 

@@ -94,3 +94,18 @@ def read_own(path: Path) -> str:
     """The text of a file, opened by :func:`open_own`. May raise ``UnicodeDecodeError``."""
     with os.fdopen(open_own(path, os.O_RDONLY), encoding="utf-8") as file:
         return file.read()
+
+
+def write_whole(path: Path, content: bytes) -> None:
+    """Write a file with mode 0600 completely or not at all. Raises ``OSError``."""
+    # Each write has a file of its own: many processes may write one path at the same time.
+    beside = path.with_name(f".{path.name}.{os.urandom(4).hex()}.new")
+    try:
+        with os.fdopen(open_own(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:
+            file.write(content)
+            file.flush()
+            os.fsync(file.fileno())
+        beside.replace(path)
+    except BaseException:
+        beside.unlink(missing_ok=True)
+        raise

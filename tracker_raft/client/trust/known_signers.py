@@ -12,11 +12,9 @@ only.
 
 from __future__ import annotations
 
-import fcntl
 import logging
 import os
 import threading
-import time
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -29,6 +27,7 @@ from tracker_raft.client.trust.delegation import Pinned
 from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.identity import credentials
 from tracker_raft.protocol.commands import PublisherList, namespace_of
+from tracker_raft.system.locks import lock_within
 from tracker_raft.system.own_files import make_directories, open_own, read_own
 
 FILE_NAME: Final = "known-signers.txt"
@@ -36,7 +35,6 @@ LISTS_NAME: Final = "known-publishers.txt"
 LINES_MAX: Final = 10_000
 LOCK_S: Final = 5.0
 """Time to wait for another process, which may be paused."""
-_PAUSE_S: Final = 0.01
 _NOBODY: Final = "-"
 
 _log = logging.getLogger(__name__)
@@ -188,15 +186,8 @@ class SharedLines:
         make_directories(self.path.parent)
         flags = os.O_RDWR | os.O_CREAT
         with os.fdopen(open_own(self.path.with_suffix(".lock"), flags), "r+b") as lock:
-            until_s = time.monotonic() + LOCK_S
-            while True:
-                try:
-                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                    break
-                except BlockingIOError:
-                    if time.monotonic() >= until_s:
-                        raise LocalError(f"another process keeps {lock.name} locked") from None
-                    time.sleep(_PAUSE_S)
+            if not lock_within(lock.fileno(), LOCK_S):
+                raise LocalError(f"another process keeps {lock.name} locked")
             yield
 
 
