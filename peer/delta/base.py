@@ -30,7 +30,7 @@ class Base:
     @classmethod
     def served(cls, content: Content) -> Base:
         files = [(entry.path, entry.size) for entry in content.manifest.files]
-        return cls(files, content.open)
+        return cls(files, partial(_open_served, content))
 
     @classmethod
     def scanned(cls, found: Scanned) -> Base:
@@ -61,6 +61,11 @@ class Base:
                     break
                 offset += wanted
         return b"".join(found)
+
+
+def _open_served(content: Content, file: int) -> AbstractContextManager[int]:
+    content.check(file)  # it may be open from before a change
+    return content.open(file)
 
 
 @contextmanager

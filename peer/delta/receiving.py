@@ -18,7 +18,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import cached_property
 from typing import Final
 
@@ -52,6 +52,7 @@ SIMILAR_MIN: Final = 1 / 500
 """The part of the base that must be similar before it is named."""
 MAY_READ_S: Final = 60.0
 """The trackers are asked again after this time, which also renews the ticket for the base."""
+RETRY_S: Final = 10.0
 BAD_MAX: Final = 3
 BUILDERS: Final = 2
 """Pieces that are put together at a time; each takes a few times its size in memory."""
@@ -240,11 +241,13 @@ class DeltaReceiver:
                 self._is_hashed, self._published = True, self._hashed()
             if self._published is not None and time.monotonic() >= self._ask_at_s:
                 content, base = self._published
-                with suppress(P2PError):  # without trackers it stays as it was
-                    may_read = self._may_read(content)
-                    self.close()
-                    self._named = content if may_read else b""
-                self._ask_at_s = time.monotonic() + MAY_READ_S
+                try:
+                    may_read, again_s = self._may_read(content), MAY_READ_S
+                except P2PError:  # without trackers it stays as it was
+                    may_read, again_s = bool(self._named), RETRY_S
+                self.close()
+                self._named = content if may_read else b""
+                self._ask_at_s = time.monotonic() + again_s
                 if self._sender is not None and self._named:
                     self._sender.lent[content] = base
             return self._named

@@ -112,7 +112,9 @@ def _read(content: Content, span: Span) -> memoryview:
 
 def _patch(content: Content, span: Span, parts: Sequence[Part], base: Base) -> bytes:
     """Empty: it is of no use."""
-    if not (reference := reference_of(parts, base.read)):
+    reference = reference_of(parts, base.read)
+    expected = sum(min(part.length, max(base.size - part.source, 0)) for part in parts)
+    if not 0 < len(reference) == expected:  # else a file of the base has changed
         return b""
     piece = _read(content, span)
     data = b"".join(piece[part.offset : part.offset + part.length] for part in parts)

@@ -314,3 +314,16 @@ def test_a_sender_refuses_parts_that_do_not_fit(
     request = GetDelta(shared.record.content, 0, count, parts=(parts.encode_parts(wanted),) * count)
     with Asker(shared.address) as asker, pytest.raises(Answered, match=error):
         asker.ask(request)
+
+
+def test_no_patch_is_made_against_a_base_that_was_overwritten(
+    versions: Versions, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: until the file monitor notices, wrong patches are sent and cached."""
+    made = spy(monkeypatch, sending, "make_patch")
+    versions.publisher = versions.peer(watch_s=3600.0)
+    versions.publish(noise(2 * MB), stepped(noise(2 * MB)), keeps_old=True)
+    versions.peer().fetch("m@v1", versions.directory / "first")  # so its file is open
+    (versions.directory / "v1").write_bytes(versions.new + b"x")
+    versions.update()
+    assert not made
