@@ -80,6 +80,8 @@ class Pushed:
     """The version that had the tag until now; 0: none."""
     warning: str = ""
     """Why hosts may refuse the tag; empty: they should accept it."""
+    bytes_sent: int = 0
+    """By this process. Less than the size where agents had an earlier version."""
 
 
 def push(
@@ -184,6 +186,7 @@ class Push:
             if on_hashed is not None:
                 on_hashed(done, total)
 
+        served = self._peer.bytes_served
         record = self._peer.share(
             request.path,
             request.name,
@@ -209,7 +212,8 @@ class Push:
             warning = self._client.tag_warning(record.name, request.tag, record.version)
             before = _move(self._client, record, request.tag, tagged)
         is_local = [one.peer for one in holders] == [local]
-        return Pushed(record, holders, failed, is_local, request.tag, before, warning)
+        sent = self._peer.bytes_served - served
+        return Pushed(record, holders, failed, is_local, request.tag, before, warning, sent)
 
     def _find_agents(self) -> tuple[str, str]:
         """The peer id of this machine's agent, and the same if it is to be avoided. Raises

@@ -160,6 +160,7 @@ def _as_json(pushed: Pushed) -> dict[str, Any]:
         "local": pushed.is_local,
         "tag": pushed.tag,
         "before": pushed.before,
+        "sent": pushed.bytes_sent,
     }
 
 
@@ -168,6 +169,8 @@ def lines(pushed: Pushed) -> Iterator[str]:
     copies = "1 copy" if count == 1 else f"{count} copies"
     where = "with the agent of this machine" if pushed.is_local else f"on {_hosts(pushed.holders)}"
     yield f"{record.versioned}, {size(record.size)}: {copies} {where}, verified and synced"
+    if 0 < pushed.bytes_sent < record.size:
+        yield f"only {size(pushed.bytes_sent)} of it had to be sent"
     if pushed.tag is not None:
         before = f", before v{pushed.before}" if pushed.before not in (0, record.version) else ""
         yield f"{record.name}@{pushed.tag} is v{record.version}{before}"
