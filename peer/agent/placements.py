@@ -215,6 +215,7 @@ class Placements:
                 self._running[content] = self._fetches.join(content, self._missing[content])
             except Busy:  # programs of this host fetch as much as possible
                 break
+            self._running[content].done.add_done_callback(lambda _: self._changed.set())
         self.heartbeat.say(self._reports())
 
     def _look_at_store(self) -> None:

@@ -19,23 +19,23 @@ STEPS = 150
 
 
 def play(seed: int, directory: Path) -> Fleet:
+    print("seed", seed)
     fleet = Fleet(seed, directory / str(seed))
     fleet.play(STEPS)
     return fleet
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(2), *(pytest.param(n, marks=pytest.mark.full) for n in range(2, 12))]
+    "seeds",
+    [
+        range(2),
+        pytest.param(range(2, 12), marks=pytest.mark.full),
+        pytest.param(range(12, 1000), marks=pytest.mark.slow),
+    ],
+    ids=str,
 )
-def test_the_promises_hold(seed, tmp_path):
-    assert play(seed, tmp_path).evictions
-
-
-@pytest.mark.slow
-def test_the_promises_hold_for_many_seeds(tmp_path):
-    for seed in range(12, 1000):
-        print("seed", seed)
-        play(seed, tmp_path)
+def test_the_promises_hold(seeds, tmp_path):
+    assert sum(play(seed, tmp_path).evictions for seed in seeds) > len(seeds)
 
 
 def release_ends_no_copy(real, table, wanted, now_ms):
@@ -108,6 +108,5 @@ def test_a_mutant_is_caught(mutant, tmp_path, monkeypatch):
         except Broken as error:
             broken.append(str(error))
             if any(words in str(error) for words in promise.split("|")):
-                print("seed", seed)
                 return
     pytest.fail(f"not caught for {promise!r}; others: {broken}")

@@ -50,7 +50,7 @@ class VersionCopies:
             return "no agent matches"
         if len(self.hosts) < self.wanted:
             return f"{self.wanted} copies are wanted, and there are agents for {len(self.hosts)}"
-        if len(self.hosts) - failed < self.wanted:
+        if self.held < self.wanted and self.held + failed == len(self.hosts):
             return f"{failed} of {len(self.hosts)} hosts failed"
         return ""
 

@@ -17,7 +17,7 @@ from sortedcontainers import SortedDict, SortedList, SortedSet
 from tracker_raft.errors import NotFound
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.holders import HolderTable
-from tracker_raft.machine.placement.rendezvous import PlacementKey
+from tracker_raft.machine.placement.rendezvous import PlacementKey, number_of
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
@@ -51,6 +51,12 @@ class Demand:
     @property
     def is_kept(self) -> bool:
         return self.key[1] == KEPT
+
+    @property
+    def number(self) -> int:
+        """For weights. The kept versions of a name share it, so that each goes to hosts which have
+        the one before, and only the change travels."""
+        return number_of(self.name.partition("@")[0] if self.is_kept else self.name)
 
     @property
     def is_met(self) -> bool:

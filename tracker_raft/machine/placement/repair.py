@@ -20,8 +20,8 @@ from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.placement.agents import AgentRow, AgentTable
 from tracker_raft.machine.placement.demands import Demand, DemandTable
 from tracker_raft.machine.placement.holders import HolderTable
-from tracker_raft.machine.placement.rendezvous import number_of, weight_of
-from tracker_raft.machine.placement.spread import Candidate, spread
+from tracker_raft.machine.placement.rendezvous import weight_of
+from tracker_raft.machine.placement.spread import Candidate, Outlook, spread
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table
@@ -30,7 +30,8 @@ from tracker_raft.protocol.agents import ZONE_LABEL, parse_labels
 from tracker_raft.protocol.fields import check_int
 
 EXTRA_MAX: Final = 8
-"""Agents that stay chosen beyond the number of copies."""
+"""Agents that stay chosen beyond the number of copies. Then no more are tried: what fails on so
+many hosts would go round the fleet for ever."""
 CANDIDATES_MAX: Final = 128
 """Beyond the number of copies, only so many of the best agents are compared by zone."""
 SLICE_AGENTS: Final = 2_000
@@ -87,7 +88,8 @@ class Repair:
             self._demands.choose(demand, self._ranked(demand, holding)[:copies])
             return work
         peers = {**demand.chosen, **dict.fromkeys(self._holders.of(demand.content))}
-        if sum(not one.has_failed(demand.content) for one in others) < copies:
+        working = sum(not one.has_failed(demand.content) for one in others)
+        if working < copies and len(others) < copies + EXTRA_MAX:
             peers.update(dict.fromkeys(self._heaviest(demand, may_have)))
             work += len(self._agents)
         possible = self._live(peers, may_have)
@@ -102,7 +104,7 @@ class Repair:
 
     def _heaviest(self, demand: Demand, may_have: Callable[[AgentRow], bool]) -> list[str]:
         """Agents by weight, until enough of them have room. It is slow to look at all."""
-        number, left, found = number_of(demand.name), demand.copies + CANDIDATES_MAX, list[str]()
+        number, left, found = demand.number, demand.copies + CANDIDATES_MAX, list[str]()
         for agent in sorted(self._agents.rows(), key=lambda one: -weight_of(one.number, number)):
             if not agent.gone and may_have(agent):
                 found.append(agent.peer)
@@ -131,7 +133,7 @@ class Repair:
         return [one for one in map(self._agents.live, peers) if one is not None and may_have(one)]
 
     def _ranked(self, demand: Demand, agents: Iterable[AgentRow]) -> list[str]:
-        number = number_of(demand.name)
+        number = demand.number
         candidates = (self._candidate(demand, agent, number) for agent in agents)
         return spread(nlargest(demand.copies + CANDIDATES_MAX, candidates))
 
@@ -139,11 +141,11 @@ class Repair:
         peer = agent.peer
         holds, is_chosen = self.holds(peer, demand.content), peer in demand.chosen
         if is_chosen:  # its room may be less by what it has reserved for this
-            is_able = not agent.has_failed(demand.content)
+            outlook = Outlook.FAILED if agent.has_failed(demand.content) else Outlook.ABLE
         else:
-            is_able = holds or self._has_room(agent, demand.size)
+            outlook = Outlook.ABLE if holds or self._has_room(agent, demand.size) else Outlook.FULL
         where = agent.labels.get(ZONE_LABEL, ""), agent.about.host
-        return Candidate(is_able, holds, is_chosen, weight_of(agent.number, number), peer, *where)
+        return Candidate(outlook, holds, is_chosen, weight_of(agent.number, number), peer, *where)
 
     def _has_room(self, agent: AgentRow, size: int) -> bool:
         holder, limit = self._holders.get(agent.peer), agent.about.store_limit_bytes

@@ -8,14 +8,21 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable
+from enum import IntEnum
 from typing import NamedTuple
+
+
+class Outlook(IntEnum):
+    FAILED = 0
+    FULL = 1
+    """By an estimate, which ignores the files that versions share."""
+    ABLE = 2
 
 
 class Candidate(NamedTuple):
     """Those that compare higher are better, apart from their zones and hosts."""
 
-    is_able: bool
-    """It has not failed, and has room."""
+    outlook: Outlook
     holds: bool
     is_chosen: bool
     weight: int
@@ -31,10 +38,10 @@ def spread(candidates: Iterable[Candidate]) -> list[str]:
 
 
 def _in_turns(ranked: list[Candidate], group: Callable[[Candidate], str]) -> list[Candidate]:
-    """The best of each group, then the second of each, and so on; the unable ones last."""
+    """The best of each group, then the second of each, and so on; a worse outlook comes last."""
     seen: Counter[str] = Counter()
-    turns = list[tuple[bool, int, int]]()
+    turns = list[tuple[int, int, int]]()
     for at, one in enumerate(ranked):
-        turns.append((not one.is_able, seen[group(one)], at))
+        turns.append((-one.outlook, seen[group(one)], at))
         seen[group(one)] += 1
     return [ranked[at] for *_, at in sorted(turns)]

@@ -4,7 +4,7 @@ import pytest
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.placement import copies, holders
+from tracker_raft.machine.placement import copies, holders, repair
 from tracker_raft.protocol import commands as ops
 
 ONE = content("one")
@@ -61,6 +61,16 @@ def test_kept_versions_use_up_the_room_of_a_host(trackers):
     assert [len(trackers.machine.placements.assignments(peer)["kept"]) for peer in "ab"] == [2, 4]
 
 
+def test_the_versions_of_a_name_go_to_the_same_hosts(trackers):
+    for number in range(20):
+        trackers.enter(f"a{number}")
+    chosen = set()
+    for label in "xyz":
+        trackers.ok(publish("m", label, replace=True))
+        chosen.update(one["peer"] for one in trackers.do(ops.KeepVersion("m", 2))["hosts"])
+    assert len(chosen) == 2
+
+
 def test_hosts_that_join_move_no_copy(trackers):
     trackers.enter("old", held=[ONE])
     trackers.do(ops.KeepVersion("m", 1))
@@ -79,6 +89,17 @@ def test_a_host_that_fails_is_joined_by_another_in_the_same_entry(trackers):
     trackers.hold(other, ONE)
     assert trackers.chosen() == [other]
     assert trackers.machine.placements.assignments(first["peer"])["kept"] == []
+
+
+def test_what_fails_everywhere_does_not_go_round_the_fleet(trackers):
+    for number in range(30):
+        trackers.enter(f"a{number}", room=9)
+    trackers.do(ops.KeepVersion("m", 2))
+    tried = set()
+    while fresh := sorted({*trackers.chosen()} - tried):
+        tried.add(fresh[0])
+        trackers.do(ops.ReportAgent(fresh[0], fresh[0], reports=((ONE, "failed", 0, 0, ""),)))
+    assert len(tried) == 2 + repair.EXTRA_MAX
 
 
 def test_the_publishers_agent_is_the_last_resort(trackers):
