@@ -5,3 +5,9 @@
 :mod:`.targets` (one for each decoder), :mod:`.mutate` (how inputs are changed), :mod:`.campaign`
 (running a target and keeping what it finds), :mod:`.__main__`.
 """
+
+import sys
+from pathlib import Path
+
+# The drivers import each other by their bare names, for which pytest sets the path.
+sys.path.append(str(Path(__file__).resolve().parent.parent / "drivers"))
