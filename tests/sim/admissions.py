@@ -85,7 +85,7 @@ class Admissions:
             members = machine.query(commands.NamespaceMembers(namespace))["members"]
             if not any(member["role"] == "owner" for member in members):
                 raise Violation(Rule.NO_OWNER, f"{namespace!r} has the members {members}")
-        last = machine.rollover
+        last = machine.rollover.last
         if same_members and last is not None and last.issued_ms and last.members != last.holders:
             raise Violation(Rule.ISSUED_EARLY, f"{last}")
 

@@ -82,13 +82,13 @@ def due(replica: Replica, node: str, key: str) -> list[Operation]:
     machine: TrackerMachine = replica.machine
     if not machine.key_left_ms(key):
         return [commands.RenewKey(key, AccessRole.TRACKER.value, node)]
-    wanted = machine.rollover
+    wanted = machine.rollover.last
     if wanted is None or wanted.issued_ms:
         return []
     steps: list[Operation] = []
-    if key not in wanted.holders.split() and machine.may_hold(node, key):
+    if key not in wanted.holders.split() and machine.rollover.may_hold(node, key):
         steps.append(commands.AdvanceRollover(wanted.trackers, RolloverStep.HOLD.value, key))
     members = [one.node for one in replica.membership.in_force.members]
-    if replica.leads and not machine.lacking(members):
+    if replica.leads and not machine.rollover.lacking(members):
         steps.append(commands.AdvanceRollover(wanted.trackers, RolloverStep.ISSUE.value))
     return steps

@@ -187,7 +187,7 @@ class Watch:
         if self.admissions is None or self.changes.newest is not None:
             return None  # somebody who lost its directory may count as a member, and has no key
         for replica in replicas:
-            last = None if replica is None else replica.machine.rollover
+            last = None if replica is None else replica.machine.rollover.last
             if last is not None and not last.issued_ms and None not in replicas:
                 return Rule.NO_PROGRESS, f"new authorities are not in use: {last}"
         return None

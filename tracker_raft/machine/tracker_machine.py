@@ -35,8 +35,6 @@ from tracker_raft.errors import (
     P2PError,
     Unsupported,
 )
-from tracker_raft.machine.access.namespaces import View
-from tracker_raft.machine.access.rollover import Rollover
 from tracker_raft.machine.applied import Applied, Outcome
 from tracker_raft.machine.handlers import HANDLERS, Call
 from tracker_raft.machine.kept_reply import UNREADABLE, mark_of
@@ -55,7 +53,6 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (
     RENEW_MANY,
     FileRecord,
-    IdentityMode,
     Join,
     OpenSession,
     Operation,
@@ -106,6 +103,12 @@ class TrackerMachine:
         """Changes of files, for watches. Read only."""
         self.placements = tables.placements
         """Which agents should have what. Read only."""
+        self.namespaces = tables.namespaces
+        """Who sees and writes which names. Read only."""
+        self.settings = tables.settings
+        """The replicated settings. Read only."""
+        self.rollover = tables.rollover
+        """The replacement of the authorities. Read only."""
         self._sessions, self._registry = tables.sessions, tables.registry
         self._timed = [part for part in tables.parts if isinstance(part, TimedPart)]
         self._expiring = [part for part in self._timed if type(part).expire is not TimedPart.expire]
@@ -219,7 +222,7 @@ class TrackerMachine:
             operation = parse(body, self.version)
             mark = 0 if self.version < SESSIONS_GUARDED else mark_of(operation)
             self._tables.access.require_valid(actor)
-            self._tables.namespaces.check(actor, names_written(operation))
+            self.namespaces.check(actor, names_written(operation))
             call = Call(actor, self.time_ms, self.time_ms, position)
             ok = HANDLERS[type(operation)](operation, self._tables, call)
             if actor is not None:
@@ -327,14 +330,6 @@ class TrackerMachine:
         call = Call(actor, self.time_ms, max(now_ms, self.time_ms))
         return HANDLERS[type(operation)](operation, self._tables, call)
 
-    def sees(self, actor: Actor | None, name: str) -> bool:
-        """Whether ``actor`` may know of ``name``."""
-        return self._tables.namespaces.sees(actor, name)
-
-    def view(self, actor: Actor | None) -> View | None:
-        """:meth:`sees` for one actor; None: it sees all names."""
-        return self._tables.namespaces.view(actor)
-
     def secret_hash(self, session: int) -> bytes | None:
         """The hash of a session's secret; empty: it has none; None: the session is unknown."""
         return self._sessions.secret_hash(session)
@@ -342,7 +337,7 @@ class TrackerMachine:
     def refusal(self, actor: Actor | None, names: Sequence[str]) -> Forbidden | None:
         """Why ``actor`` may not write these names, as far as the applied entries tell."""
         try:
-            self._tables.namespaces.check(actor, names)
+            self.namespaces.check(actor, names)
         except Forbidden as error:
             return error
         return None
@@ -368,7 +363,7 @@ class TrackerMachine:
     def may_fetch(self, actor: Actor | None, content: bytes) -> bool:
         """Whether ``actor`` may have the pieces of ``content``: it sees one of its names, or all
         names there are. A content that lost its last name may have been in a closed namespace."""
-        sees = self._tables.namespaces.view(actor)
+        sees = self.namespaces.view(actor)
         if sees is None or self._registry.is_seen(content, sees):
             return True
         # A reader chooses the id of a draft, so it must not open a published content.
@@ -388,33 +383,9 @@ class TrackerMachine:
         """Role and name of the owner of a key; None if it is revoked, or not known any more."""
         return self._tables.access.owner_of(key, self.time_ms)
 
-    @property
-    def identity_mode(self) -> IdentityMode:
-        """Off also for a cluster that has had an identity from the start."""
-        return self._tables.settings.identity
-
-    @property
-    def backup_made_s(self) -> int:
-        """Unix time of the last backup by the clock that made it; 0: none was noted."""
-        return self._tables.settings.backup_made_s
-
     def has_certificate(self, node: str) -> bool:
         """Whether the tracker ``node`` has a valid certificate."""
         return self._tables.access.has_certificate(node, self.time_ms)
-
-    @property
-    def rollover(self) -> Rollover | None:
-        """The last replacement of the authorities."""
-        return self._tables.rollover.last
-
-    def may_hold(self, node: str, key: str) -> bool:
-        """Whether the tracker linked as ``node`` gets the private keys of the newest authorities:
-        :meth:`RolloverTable.may_hold`."""
-        return self._tables.rollover.may_hold(node, key)
-
-    def lacking(self, nodes: Iterable[str]) -> tuple[str, ...]:
-        """Those of ``nodes`` that do not have the keys of the newest authorities."""
-        return self._tables.rollover.lacking(nodes)
 
     def clients_issued_before(self, time_ms: int) -> int:
         """How many clients have a valid certificate that was issued before ``time_ms``."""

@@ -218,7 +218,7 @@ METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
     Metric(
         "p2p_tracker_backup_timestamp_seconds",
         "when the last backup of the cluster was made. Absent if the cluster knows of none",
-        lambda now: now.source.replica.machine.backup_made_s or None,
+        lambda now: now.source.replica.machine.settings.backup_made_s or None,
     ),
     # -- clients
     Metric("p2p_tracker_limit_used", "what clients use of a limit", _limits("used"), "limit"),

@@ -274,7 +274,7 @@ class Admin:
             "clients_max": config.limits.client_connections_max,
             **self._identity.status(),
             "snapshot": status.snapshot,
-            "backup_made_s": replica.machine.backup_made_s,
+            "backup_made_s": replica.machine.settings.backup_made_s,
             "clock_ms": round(time.time() * 1000),
             "log_entries": status.log_entries,
             "journal_syncs": status.journal_syncs,

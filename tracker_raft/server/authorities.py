@@ -77,7 +77,7 @@ class Authorities:
         """Renew the certificate of this tracker: by a new authority as soon as it is there. Raises
         ``OSError``, :class:`Damaged` or :class:`LocalError`."""
         async with self._changing:
-            wanted, following = self._replica.machine.rollover, self._next
+            wanted, following = self._replica.machine.rollover.last, self._next
             place = self._directory
             if wanted and following and following.ids == wanted.authorities != self.issuer.ids:
                 place /= rollover.NEXT
@@ -91,7 +91,7 @@ class Authorities:
         """Begin or finish a replacement: :class:`RotateAuthorities`. ``answer`` is called once.
         Raises as :meth:`Replica.submit`, and then does not call it."""
         if mode == RotateMode.FINISH:
-            last = self._replica.machine.rollover
+            last = self._replica.machine.rollover.last
             if last is None:
                 raise Conflict("the authorities were never replaced; nothing was done")
             self._submit(
@@ -108,7 +108,7 @@ class Authorities:
             async with self._making:
                 # Otherwise a tracker that was just removed could still count as a member.
                 await self._catch_up(deadline_s)
-                last, ready = self._replica.machine.rollover, self._next
+                last, ready = self._replica.machine.rollover.last, self._next
                 begun = last and ready and ready.ids == last.authorities and not last.issued_ms
                 if begun and not urgent:
                     answer({"ok": {}}, NOWHERE)  # the same request again: it is under way
@@ -147,7 +147,7 @@ class Authorities:
     def require_ready(self, role: str) -> None:
         """Raise :class:`Unavailable` if nobody should get a certificate with ``role`` now: it would
         be one by the old authorities, and with their keys for a new tracker."""
-        wanted = self._replica.machine.rollover
+        wanted = self._replica.machine.rollover.last
         if wanted is None or wanted.authorities == self.issuer.ids:
             return
         if wanted.issued_ms or role == AccessRole.TRACKER:
@@ -165,13 +165,13 @@ class Authorities:
     def _progress(self) -> dict[str, Any] | None:
         """None: no replacement is under way."""
         machine = self._replica.machine
-        last = machine.rollover
+        last = machine.rollover.last
         if last is None or last.is_finished(machine.time_ms):
             return None
         issued = bool(last.issued_ms)
         return {
             "id": last.trackers.hex(),
-            "lacking": () if issued else machine.lacking(self._members()),
+            "lacking": () if issued else machine.rollover.lacking(self._members()),
             "ends_ms": last.ends_ms - machine.time_ms if issued else None,
             "clients": machine.clients_issued_before(last.issued_ms) if issued else None,
         }
@@ -181,7 +181,7 @@ class Authorities:
     async def keep_current(self) -> None:
         """Take part in replacements, until cancelled."""
         while True:
-            wanted = self._replica.machine.rollover
+            wanted = self._replica.machine.rollover.last
             if wanted is not None:
                 try:
                     await self._go_on(wanted)
@@ -196,7 +196,11 @@ class Authorities:
             self._next, self._arrived = self._arrived, None
         if not wanted.issued_ms or wanted.ends_ms > machine.time_ms:
             self._hand_out(wanted)
-        if not wanted.issued_ms and self._replica.leads and not machine.lacking(self._members()):
+        if (
+            not wanted.issued_ms
+            and self._replica.leads
+            and not machine.rollover.lacking(self._members())
+        ):
             self._advance(wanted, RolloverStep.ISSUE)
         own = self._credentials.principal
         match rollover.task_for(
@@ -244,15 +248,15 @@ class Authorities:
             return
         machine = self._replica.machine
         files = Issuer.of(found.trackers, found.clients).files()
-        for node in machine.lacking(self._links.connected):
-            if machine.may_hold(node, self._links.key_of(node)):
+        for node in machine.rollover.lacking(self._links.connected):
+            if machine.rollover.may_hold(node, self._links.key_of(node)):
                 self._links.send(node, {"type": "authorities", "files": files})
         self._links.flush()
 
     def _received(self, message: Message) -> None:
         """Take what another tracker sent, if it is what the log names. Raises
         :class:`BadRequest`."""
-        wanted = self._replica.machine.rollover
+        wanted = self._replica.machine.rollover.last
         try:
             found = Issuer.parse(
                 {str(name): bytes(data) for name, data in message["files"].items()}

@@ -105,7 +105,7 @@ class OwnIdentity:
             is_known = own_key.record()
             if (
                 self.protection.offered
-                and self._replica.machine.identity_mode is IdentityMode.REQUIRED
+                and self._replica.machine.settings.identity is IdentityMode.REQUIRED
             ):
                 self.protection.require()
                 log.info("connections without a certificate are refused from now on")
@@ -141,7 +141,7 @@ class OwnIdentity:
     def obtain(self, line: str, answer: ReplyCallback) -> None:
         """Get credentials, and use them from now on: :class:`ObtainIdentity`. ``answer`` is called
         once."""
-        if self._replica.machine.identity_mode is IdentityMode.OFF:
+        if self._replica.machine.settings.identity is IdentityMode.OFF:
             raise Conflict("identity is not offered in this cluster; nothing was done")
         parsed = JoinLine.parse(line) if line else None
         self._keep(self._loop.create_task(self._obtain(parsed, answer)))

@@ -184,7 +184,7 @@ class Watches:
         """The ``ok`` map of a reply, and whether all changes were examined. Raises
         :class:`Compacted`."""
         machine = self._source.machine
-        sees = machine.view(actor)
+        sees = machine.namespaces.view(actor)
         found, after = machine.changes.read(wanted.prefix, place, wanted.limit, sees)
         at_end = after is None
         if after is None:  # continue after the last applied entry
@@ -236,7 +236,7 @@ class Watches:
     def _examine(self, place: Place, name: str) -> None:
         """Find the watches that match one change."""
         self._reach(place)
-        sees = self._source.machine.sees
+        sees = self._source.machine.namespaces.sees
         for length in list(self._lengths):
             groups = self._groups.get(name[:length]) if length <= len(name) else None
             for group in list(groups.values()) if groups else ():
@@ -274,7 +274,11 @@ class Watches:
         """Raises :class:`Compacted` or :class:`NoLeader`."""
         wanted = waiting.wanted
         actor = waiting.actor
-        alike = "" if actor is None or self._source.machine.view(actor) is None else actor.key
+        alike = (
+            ""
+            if actor is None or self._source.machine.namespaces.view(actor) is None
+            else actor.key
+        )
         asked = alike, wanted.prefix, waiting.place, wanted.limit
         if self._packed_at != self._applied:
             self._packed_at = self._applied

@@ -30,7 +30,7 @@ def test_it_is_offered_before_it_is_required_and_never_taken_back() -> None:
     found = [change(driver, step) for step in steps]
     assert found == ["conflict", "ok", "ok", "conflict", "ok", "ok", "conflict"]
     again = TrackerMachine.restore(driver.machine.snapshot())
-    assert again.identity_mode is IdentityMode.REQUIRED
+    assert again.settings.identity is IdentityMode.REQUIRED
     assert driver.ok({"op": "set_retention", "versions_kept": 3})["versions_kept"] == 3
 
 

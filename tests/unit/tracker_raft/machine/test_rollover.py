@@ -41,8 +41,8 @@ def advance(driver: Driver, step: str, key: str = "", new: bytes = NEW) -> dict[
 
 
 def state(driver: Driver) -> Rollover:
-    assert driver.machine.rollover is not None
-    return driver.machine.rollover
+    assert driver.machine.rollover.last is not None
+    return driver.machine.rollover.last
 
 
 def test_old_certificates_count_until_every_one_of_them_has_ended() -> None:
@@ -50,11 +50,11 @@ def test_old_certificates_count_until_every_one_of_them_has_ended() -> None:
     driver = trackers(("n1", N1), ("n2", N2))
     driver.tick(5)
     assert begin(driver) == DONE
-    assert driver.machine.lacking(NODES) == NODES
+    assert driver.machine.rollover.lacking(NODES) == NODES
     assert not state(driver).is_finished(driver.machine.time_ms)
     for key in N1, N2:
         assert advance(driver, "hold", key) == DONE
-    assert driver.machine.lacking(NODES) == ()
+    assert driver.machine.rollover.lacking(NODES) == ()
     assert (advance(driver, "issue"), state(driver).issued_ms) == (DONE, 5)
     assert driver.machine.next_expiry_ms() is not None
     driver.tick(5 + ACCEPTED_MS - 1)
@@ -95,7 +95,7 @@ def test_only_the_keys_of_members_get_the_new_ones() -> None:
     driver = trackers(("n1", N1), ("n2", N2), ("n3", N3))
     inside(driver, op="renew_key", key=ANN, role="publisher", name="ann")
     begin(driver, urgent=True)
-    may = driver.machine.may_hold
+    may = driver.machine.rollover.may_hold
     assert may("n1", N1) and may("n2", N2)
     assert not may("n2", N3) and not may("n2", N1) and not may("n2", content("x").hex())
     assert not may("n3", N3) and driver.machine.is_revoked(N3)
@@ -135,7 +135,7 @@ def test_steps_may_be_repeated_and_belong_to_one_replacement() -> None:
     assert state(driver) == before
     begin(driver, OTHER, urgent=True)
     assert advance(driver, "issue", new=NEW)["error"] == "conflict"
-    assert driver.machine.lacking(NODES) == NODES
+    assert driver.machine.rollover.lacking(NODES) == NODES
 
 
 def test_two_at_the_same_time_are_one() -> None:
@@ -174,5 +174,5 @@ def test_a_snapshot_has_it_and_a_new_cluster_does_not() -> None:
     for body in rollover("n1", N1, urgent=True):
         driver.raw(0, 0, 0, body)
     again = TrackerMachine.restore(driver.machine.snapshot())
-    assert (again.rollover, again.state_hash) == (state(driver), driver.machine.state_hash)
-    assert driver.machine.for_new_cluster(2**40).rollover is None
+    assert (again.rollover.last, again.state_hash) == (state(driver), driver.machine.state_hash)
+    assert driver.machine.for_new_cluster(2**40).rollover.last is None

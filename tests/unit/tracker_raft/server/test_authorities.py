@@ -22,7 +22,7 @@ class Trackers:
     linearizable read that n3 was removed."""
 
     def __init__(self) -> None:
-        self.machine = SimpleNamespace(rollover=None)
+        self.machine = SimpleNamespace(rollover=SimpleNamespace(last=None))
         self.begun: list[BeginRollover] = []
         self._are("n1", "n2", "n3")
 
@@ -39,7 +39,9 @@ class Trackers:
         *_, body = unpack_operation(packed)
         wanted = BeginRollover.from_wire(as_map(body))
         self.begun.append(wanted)
-        self.machine.rollover = Rollover(wanted.trackers, wanted.clients, wanted.urgent, "", "")
+        self.machine.rollover.last = Rollover(
+            wanted.trackers, wanted.clients, wanted.urgent, "", ""
+        )
         done({"ok": {}}, (0, 0))
 
 
@@ -70,4 +72,4 @@ def test_a_repeated_request_does_not_lose_the_keys(tmp_path: Path) -> None:
     authorities, trackers = asyncio.run(rotated(directory, *modes))
     assert [one.urgent for one in trackers.begun] == [False, True, True]
     stored = Authorities(authorities._credentials, trackers, trackers)._next  # type: ignore[arg-type]
-    assert stored is not None and stored.ids == trackers.machine.rollover.authorities
+    assert stored is not None and stored.ids == trackers.machine.rollover.last.authorities
