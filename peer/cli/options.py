@@ -11,7 +11,7 @@ import click
 from peer.node import Peer
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant
-from tracker_raft.cli.value_types import RATE, Duration
+from tracker_raft.cli.value_types import RATE, time_option
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.output.printing import echo
@@ -142,15 +142,7 @@ signed_by_option = click.option(
 
 def timeout_option(text: str) -> Callable[[_Function], _Function]:
     """``--timeout``, the time without a byte from any peer; ``text`` describes the effect."""
-    return click.option(
-        "--timeout",
-        "timeout_s",
-        type=Duration(),
-        default=30.0,
-        show_default=True,
-        metavar="TIME",
-        help=text,
-    )
+    return time_option("--timeout", text, default=30.0)
 
 
 def make_peer(

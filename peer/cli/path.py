@@ -10,7 +10,7 @@ from peer.cli.options import freshness_options, signed_by_option
 from peer.node import Peer
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.output.printing import echo
 from tracker_raft.system.stopping import stopped_by_signals
 
@@ -33,13 +33,7 @@ from tracker_raft.system.stopping import stopped_by_signals
 @click.argument("name_or_id", metavar="NAME|ID", callback=checked(check_name_or_id))
 @signed_by_option
 @freshness_options
-@click.option(
-    "--deadline",
-    "deadline_s",
-    type=Duration(),
-    metavar="TIME",
-    help="Fail after this time in total.",
-)
+@time_option("--deadline", "Fail after this time in total.")
 @trackers_option
 @json_option
 def path(

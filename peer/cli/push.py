@@ -19,7 +19,7 @@ from peer.storage.scan import share_name
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.placements import on_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import RolloutHost
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.errors import BadRequest
@@ -65,13 +65,7 @@ from tracker_raft.system.stopping import stopped_by_signals
     help="Exactly K agents keep it; fail if there are fewer.",
 )
 @on_option("Only hosts with all these labels. Repeatable. Default: any host.")
-@click.option(
-    "--timeout",
-    "timeout_s",
-    type=Duration(),
-    metavar="TIME",
-    help="Fail after 90s, 15m, 2h or 7d. Default: only when the hosts fail.",
-)
+@time_option("--timeout", "Fail after 90s, 15m, 2h or 7d. Default: only when the hosts fail.")
 @click.option("--follow-links", is_flag=True, help="Push the targets of links, not the links.")
 @click.option("--rehash", is_flag=True, help="Hash every file again, whatever the cache says.")
 @peer_options

@@ -44,7 +44,7 @@ from tracker_raft.cli.common import (
     prefix_argument,
 )
 from tracker_raft.cli.selection import trackers_option
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.client.shortfalls import unserved
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import BadRequest, Conflict, P2PError
@@ -265,13 +265,7 @@ def _print_copies(copies: int, as_json: bool) -> None:
 @click.option("--sequential", is_flag=True, help="Fetch the pieces in order.")
 @click.option("--seed", is_flag=True, help="Serve the content afterwards, until Ctrl-C.")
 @timeout_option("Fail after this time without a byte from any peer.")
-@click.option(
-    "--deadline",
-    "deadline_s",
-    type=Duration(),
-    metavar="TIME",
-    help="Fail after this time in total. The next fetch resumes.",
-)
+@time_option("--deadline", "Fail after this time in total. The next fetch resumes.")
 @click.option(
     "--durable", is_flag=True, help="Sync to disk before the content gets its final name."
 )

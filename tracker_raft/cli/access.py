@@ -13,7 +13,7 @@ import click
 
 from tracker_raft.cli.common import APP, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, remember_cluster, tracker_options
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import Duration, time_option
 from tracker_raft.client import AuthorityState, KeyState, OpenJoinLine, TrackerClient
 from tracker_raft.client.calls.access import JOIN_LINE_S
 from tracker_raft.client.calls.authorities import ROTATE_S
@@ -333,14 +333,11 @@ def authority_text(state: AuthorityState, now: datetime) -> str:
     flag_value=RotateMode.FINISH.value,
     help="Make no new ones. End the old ones of the last 'rotate-ca' now.",
 )
-@click.option(
+@time_option(
     "--timeout",
-    "timeout_s",
-    type=Duration(least_s=1),
+    "Time to wait for all trackers. They continue after that.",
     default=ROTATE_S,
-    show_default=True,
-    metavar="TIME",
-    help="Time to wait for all trackers. They continue after that.",
+    least_s=1,
 )
 @tracker_options
 @json_option

@@ -13,7 +13,7 @@ from tracker_raft.backup.take import DEADLINE_S, Backup, take_backup
 from tracker_raft.cli.common import APP, emit_json, error_text, given_path, json_option
 from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.cli.target import new_cluster_option
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.output.printing import echo
@@ -47,21 +47,11 @@ KEEP_DEFAULT = 24
 @click.argument("file", type=click.Path(path_type=Path))
 @tracker_options
 @click.option("--force", is_flag=True, help="Replace FILE if it exists.")
-@click.option(
-    "--deadline",
-    "deadline_s",
-    type=Duration(),
-    default=DEADLINE_S,
-    show_default=True,
-    metavar="TIME",
-    help="Fail after this time.",
-)
-@click.option(
+@time_option("--deadline", "Fail after this time.", default=DEADLINE_S)
+@time_option(
     "--every",
-    "every_s",
-    type=Duration(least_s=1),
-    metavar="TIME",
-    help="Take backups at this interval, such as 30m, 1h or 1d, into the directory FILE.",
+    "Take backups at this interval, such as 30m, 1h or 1d, into the directory FILE.",
+    least_s=1,
 )
 @click.option(
     "--keep",

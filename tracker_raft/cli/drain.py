@@ -9,7 +9,7 @@ import click
 
 from tracker_raft.cli.common import APP, EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Draining, TrackerClient
 from tracker_raft.output.printing import echo
 from tracker_raft.output.units import first_few
@@ -38,13 +38,7 @@ NOTE_S = 30.0
 @click.argument("host")
 @click.option("--undo", is_flag=True, help="Let it be chosen for copies again.")
 @click.option("--wait", "waits", is_flag=True, help="End with 0 once it can be switched off.")
-@click.option(
-    "--timeout",
-    "timeout_s",
-    type=Duration(),
-    metavar="TIME",
-    help="With --wait: fail after 90s, 15m, 2h or 7d.",
-)
+@time_option("--timeout", "With --wait: fail after 90s, 15m, 2h or 7d.")
 @trackers_option
 @json_option
 def drain(

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from tracker_raft.cli.selection import cluster_meant, tracker_options
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.introduction import INTRODUCTION_S
 from tracker_raft.output.printing import echo
@@ -38,14 +38,11 @@ STEPS = (IdentityMode.OFFERED.value, IdentityMode.REQUIRED.value)
 @click.option(
     "--force", is_flag=True, help="With 'required': cut off the clients that have not joined."
 )
-@click.option(
+@time_option(
     "--timeout",
-    "timeout_s",
-    type=Duration(least_s=1),
+    "Time to wait for the trackers. The same command continues.",
     default=INTRODUCTION_S,
-    show_default=True,
-    metavar="TIME",
-    help="Time to wait for the trackers. The same command continues.",
+    least_s=1,
 )
 @tracker_options
 def identity(

@@ -10,7 +10,7 @@ import click
 from tracker_raft.cli.common import emit_json, json_option, node_id
 from tracker_raft.cli.selection import cluster_meant, elsewhere, tracker_options
 from tracker_raft.cli.target import attach
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.config import Address
@@ -18,14 +18,11 @@ from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.output.printing import echo
 
 TIMEOUT_S = 120.0
-timeout_option = click.option(
+timeout_option = time_option(
     "--timeout",
-    "timeout_s",
-    type=Duration(least_s=1),
+    "Time to wait for the change. It continues after that.",
     default=TIMEOUT_S,
-    show_default=True,
-    metavar="TIME",
-    help="Time to wait for the change. It continues after that.",
+    least_s=1,
 )
 
 

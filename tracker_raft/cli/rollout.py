@@ -15,7 +15,7 @@ import click
 from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.placements import reference_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
 from tracker_raft.client.old_failures import OldFailures
 from tracker_raft.output.printing import aligned, echo, echo_lines
@@ -58,13 +58,7 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
 )
 @reference_argument
 @click.option("--wait", "waits", is_flag=True, help="End when all have it, or when that cannot be.")
-@click.option(
-    "--timeout",
-    "timeout_s",
-    type=Duration(),
-    metavar="TIME",
-    help="With --wait: fail after 90s, 15m, 2h or 7d.",
-)
+@time_option("--timeout", "With --wait: fail after 90s, 15m, 2h or 7d.")
 @trackers_option
 @json_option
 def rollout(

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import click
 
 from tracker_raft import values
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.units import duration
+
+_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]  # no generic before click 8.4
@@ -48,6 +50,26 @@ class Duration(Parsed):
             least = f"at least {self._least_s:g}s" if self._least_s else "more than 0"
             raise BadRequest(f"{value!a}: expected {'0, or ' * self._or_zero}{least}")
         return seconds / values.seconds_of(1, self._unit)
+
+
+def time_option(
+    flag: str,
+    text: str,
+    *,
+    default: float | None = None,
+    least_s: float = 0.0,
+    most_s: float = values.DURATION_MAX_S,
+) -> Callable[[_Function], _Function]:
+    """An option for a :class:`Duration` in seconds: ``--time-limit`` gives ``time_limit_s``."""
+    return click.option(
+        flag,
+        f"{flag.removeprefix('--').replace('-', '_')}_s",
+        type=Duration(least_s, most_s),
+        default=default,
+        show_default=True,
+        metavar="TIME",
+        help=text,
+    )
 
 
 class OrVariable(click.Option):

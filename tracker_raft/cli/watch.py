@@ -10,7 +10,7 @@ import click
 
 from tracker_raft.cli.common import APP, emit_json, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient, Watch
 from tracker_raft.errors import BadRequest, Unavailable
 from tracker_raft.output.printing import echo
@@ -74,14 +74,12 @@ def _place(ctx: click.Context, param: click.Parameter, value: str | None) -> Pla
     help="Start at this place in the log. To resume after a printed change, use its POSITION + 1. "
     "Default: the end of the log.",
 )
-@click.option(
+@time_option(
     "--timeout",
-    "timeout_s",
-    type=Duration(0.1, 86_400),
+    "Fail after this time without an answer from any tracker.",
     default=30.0,
-    show_default=True,
-    metavar="TIME",
-    help="Fail after this time without an answer from any tracker.",
+    least_s=0.1,
+    most_s=86_400,
 )
 @trackers_option
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per change.")

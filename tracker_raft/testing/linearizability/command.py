@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from tracker_raft.cli.common import EXIT_INTERRUPTED, emit_json, error_text, given_path, json_option
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import time_option
 from tracker_raft.output.printing import echo, echo_lines, set_up
 from tracker_raft.testing.linearizability.checker import TIME_LIMIT_S, Result, Verdict, check
 from tracker_raft.testing.linearizability.history import History
@@ -45,14 +45,10 @@ EXIT_UNREADABLE = 2
     show_default=True,
     help="Type of the object that the operations used.",
 )
-@click.option(
+@time_option(
     "--time-limit",
-    "time_limit_s",
-    type=Duration(),
+    "Time limit for each file. After that the result is unknown.",
     default=TIME_LIMIT_S,
-    show_default=True,
-    metavar="TIME",
-    help="Time limit for each file. After that the result is unknown.",
 )
 @click.option(
     "--picture",
