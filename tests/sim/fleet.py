@@ -235,7 +235,8 @@ class Fleet:
 
     def check(self):
         counted, hosts = self.counted(), {host.peer: host for host in self.hosts}
-        self.destroyed &= counted
+        on_their_way = {(late.peer, one) for late in self.late for one in getattr(late, "held", ())}
+        self.destroyed &= counted | on_their_way
         require(counted <= self.durable(), "a counted copy is on disk")
         for name in self.placed:
             found = self.client.rollout(name)
