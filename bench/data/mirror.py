@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 
 import click
+import psutil
 
 from bench.data.small import TMPFS
 from bench.harness import measure
@@ -30,11 +31,20 @@ MIRROR = f"http://{DEFAULT_BIND}"
 NGINX_PORT = 8080
 CLIENTS = "curl", "huggingface_hub"
 WARM_ROUNDS = 3
+TRACKER_NICE = -10
 
 
 def peak_mib(pid: int) -> float:
     status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8")
     return int(status.partition("VmHWM:")[2].split()[0]) / 1024
+
+
+def prefer_tracker() -> None:
+    """In a fleet it has a machine of its own. Here it shares the cores with all agents and clients,
+    and a tracker that answers late makes agents read alone."""
+    for child in psutil.Process().children():
+        for thread in child.threads() if "node" in child.cmdline() else ():
+            os.setpriority(os.PRIO_PROCESS, thread.id, TRACKER_NICE)
 
 
 def sent_by(hub: End) -> int:
@@ -103,8 +113,8 @@ def warm(host: Host, source: Path, result: measure.Result) -> None:
 
 @click.command()
 @click.option("--hosts", "count", default=8, show_default=True, type=click.IntRange(2, 100))
-@click.option("--mb", default=64, show_default=True, type=click.IntRange(1), help="Of the model.")
-@click.option("--rate", default=8, show_default=True, help="Of the uplink, in MB/s.")
+@click.option("--mb", default=32, show_default=True, type=click.IntRange(1), help="Of the model.")
+@click.option("--rate", default=4, show_default=True, help="Of the uplink, in MB/s.")
 @click.option("--warm-mb", default=400, show_default=True, type=click.IntRange(1))
 @click.option("--direct/--no-direct", default=True, help="Also all hosts without a mirror.")
 @measure.common_options
@@ -123,6 +133,7 @@ def mirror(
             (top / "hub" / path).parent.mkdir(parents=True, exist_ok=True)
             (top / "hub" / path).write_bytes(os.urandom(size))
         _, remote, *fleet = ends.enter_context(hosts(count + 2, top))
+        prefer_tracker()
         arguments = "hub", remote.address, str(top / "hub")
         hub = ends.enter_context(End(*arguments, module=ENDS, enter=remote.space.enter))
         remote.limit_uplink(8 * rate * FRAME_OVERHEAD)

@@ -33,7 +33,8 @@ FIRST_S: Final = 2.0
 """If no piece arrives within this time, the reserve is read at the Hub."""
 LEAD_S: Final = 2.0
 """The headers wait this long for that, to report a Hub that is down."""
-LOOK_S: Final = 0.02
+LOOK_S: Final = 0.1
+"""Between two looks for a piece. The end of the fetch wakes at once."""
 
 
 class StoredBody(OpenedFile):
@@ -123,7 +124,7 @@ class ArrivingBody(OpenedFile):
         while not self._fetch.done.done() and not self._take():
             if time.monotonic() >= until_s:
                 return False
-            wait([self._fetch.done], LOOK_S)
+            wait([self._fetch.done], min(LOOK_S, seconds))
         return True
 
     def read(self, position: int, count: int) -> Part:
