@@ -28,6 +28,7 @@ from peer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
 from peer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
 from peer.swarm.peer_selection import Candidate, NearFirst, PeerSelection
 from peer.upload.announcements import ANNOUNCE_INTERVAL_S
+from peer.swarm.picker import block_pieces
 from peer.upload.first_copies import FirstCopies
 from peer.upload.seeder import CONNECT_AGAIN_S
 from peer.upload.slots import Slots
@@ -87,7 +88,7 @@ class Node:
         self.gained: list[int] = []
         """Not told yet."""
         self.told_s = 0.0
-        self.copies = FirstCopies(world.pieces.count, self.random.random())
+        self.copies = FirstCopies(world.pieces.count, self.random.random(), block_pieces(world.pieces))
         self.sent_bytes = 0
         self.began_s = 0.0
         self.ended_s: float | None = None
@@ -298,6 +299,8 @@ class Node:
         if pipe.source.line.ask(pipe):
             run = pipe.queue[0][0]
             pipe.source.copies.sent(run.first, run.count)
+            if pipe.source.complete and brain.in_crowd:
+                brain.proposed(pipe.source.name, pipe.source.copies.propose_next())
             self.world.start(pipe)
             return
         for run, _ in pipe.queue:
@@ -331,7 +334,7 @@ class Node:
         if pipe.closed or self.brain is None:
             return
         self.brain.turn(
-            pipe.source.name, pipe.source.copies.propose() if pipe.source.complete else None
+            pipe.source.name, pipe.source.copies.propose_next() if pipe.source.complete else None
         )
         self.look(pipe)
         if not pipe.queue and not pipe.closed:  # it says so, and the next one has its turn

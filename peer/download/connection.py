@@ -388,6 +388,9 @@ class DownloadConnection:
                 return
             if pending.cancelled and type(announced) is int and announced == 0:
                 return
+            if type(start := result.get("start")) is int:
+                with self._task.changed:
+                    self._task.swarm.proposed(self.peer, start)
             if pending.delta is not None:
                 self._receive_deltas(run, pending.delta, pending.delta.sizes(result))
                 return
@@ -611,4 +614,4 @@ class DownloadConnection:
         self._connected().receive_into(view)
 
     def __repr__(self) -> str:
-        return f"<Source {self.peer} at {self._record.address}, {len(self._pending)} pending>"
+        return f"<DownloadConnection {self.peer} at {self.address}, {len(self._pending)} pending>"

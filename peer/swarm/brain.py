@@ -248,8 +248,12 @@ class Swarm:
         """``peer`` can send now, and proposes a piece that it has sent to few others."""
         if (state := self._peers.get(peer)) is not None:
             state.queued, state.has_turn = False, True
-            if start_at is not None:
-                state.start_at, state.go_on_at = start_at, None
+        self.proposed(peer, start_at)
+
+    def proposed(self, peer: str, start_at: int | None) -> None:
+        """``peer`` has sent this piece to nobody, and proposes it for the next request."""
+        if start_at is not None and (state := self._peers.get(peer)) is not None:
+            state.start_at, state.go_on_at = start_at, None
 
     def ban(self, peer: str, reason: str) -> None:
         """``peer`` sent wrong bytes or broke the protocol. ``reason`` continues a sentence that

@@ -16,8 +16,8 @@ Rules, each tested under its name (``tests/unit/peer/swarm/test_picker.py``):
   continue into more common pieces.
 * **go on where the last run ended**, if the piece there is one of the rarest: reads and writes stay
   consecutive at both ends.
-* **a random tie**: among equally rare pieces the first run starts where the seeder proposed, and
-  later ones anywhere. So newcomers start apart, and have pieces to trade at once.
+* **a random tie**: among equally rare pieces a run starts where the seeder proposed, if that is one
+  of them, and otherwise anywhere. So peers get different pieces, which they can trade at once.
 """
 
 from __future__ import annotations
@@ -76,9 +76,10 @@ def pick(
     usable = [free] if peer.has is None else [free, peer.has]
     part, block = _prioritized(usable, pieces.count, priorities), 1
     if part is None:
-        block = _block(pieces)
-        start = _start(peer, pieces.count, random_source) // block * block
-        part = _rarest(usable, availability.rarest_first(), peer.go_on_at, start, pieces.count)
+        block = block_pieces(pieces)
+        start = random_source.randrange(pieces.count) // block * block if pieces.count else 0
+        go_on_at = peer.start_at if peer.go_on_at is None else peer.go_on_at
+        part = _rarest(usable, availability.rarest_first(), go_on_at, start, pieces.count)
     if part is None:
         return None
     first, end = part
@@ -90,7 +91,7 @@ def pick(
     return Run(first, count)
 
 
-def _block(pieces: PieceMap) -> int:
+def block_pieces(pieces: PieceMap) -> int:
     """Pieces of one block. A content has many blocks, so that peers can start apart."""
     whole = min(rates.RUN_BYTES_TARGET // pieces.piece_bytes, RUN_PIECES_MAX)
     return max(min(whole, pieces.count // BLOCKS_MIN), 1)
@@ -105,12 +106,6 @@ def _prioritized(
     if priorities.started and (part := first_common([*usable, priorities.started], 0, count)):
         return part
     return first_common(usable, 0, count) if priorities.sequential else None
-
-
-def _start(peer: PickerPeer, count: int, random_source: random.Random) -> int:
-    if peer.go_on_at is None and peer.start_at is not None and peer.start_at < count:
-        return peer.start_at
-    return random_source.randrange(count) if count else 0
 
 
 def _rarest(

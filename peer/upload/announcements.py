@@ -22,6 +22,7 @@ from peer.content.pieces import Run
 from peer.content.ranges import Ranges
 from peer.protocol.messages import EXCHANGED_MAX
 from peer.storage.shared_files import Content
+from peer.swarm.picker import block_pieces
 from peer.upload.first_copies import FirstCopies
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol.commands import PeerRecord
@@ -173,12 +174,19 @@ class Announcements:
         with self._lock:
             copies = self._first_copies.get(content.id)
             if copies is None:
-                copies = FirstCopies(content.manifest.pieces.count, self._begin)
+                pieces = content.manifest.pieces
+                copies = FirstCopies(pieces.count, self._begin, block_pieces(pieces))
                 self._first_copies[content.id] = copies
             self._first_copies.move_to_end(content.id)
             if len(self._first_copies) > FIRST_COPIES_MAX:
                 self._first_copies.popitem(last=False)
             return copies.propose()
+
+    def next_start(self, content: bytes) -> int | None:
+        """Where a peer in a crowd should go on; None: anywhere."""
+        with self._lock:
+            copies = self._first_copies.get(content)
+            return None if copies is None else copies.propose_next()
 
     def sent(self, content: bytes, run: Run) -> None:
         """Somebody is sent these pieces."""

@@ -62,6 +62,7 @@ from tracker_raft.errors import (
 from tracker_raft.identity.principal import Principal
 from tracker_raft.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.protocol.commands import Operation, PeerRecord
+from tracker_raft.system import syscalls
 
 REQUESTS_QUEUED_MAX = 64
 """A peer that sends more requests ahead of the answers breaks the protocol."""
@@ -71,6 +72,11 @@ GATHER_BYTES, GATHER_BYTES_MAX = 256 * 1024, 1024 * 1024
 """Buffer sizes for small pieces; the second one for longer runs of them."""
 SMALL_BYTES = 64 * 1024
 """Pieces up to this size are copied into the buffer: below it one more system call costs more."""
+HEADER_BYTES_MAX = 64
+"""Of the reply to a request for pieces."""
+UNSENT_BYTES_MAX = 128 * 1024
+"""What may wait in the socket of a peer that is in a crowd. Bytes in transit do not count, so a far
+peer is not slowed."""
 LINGER_S, LINGER_BYTES = 0.5, 1024 * 1024
 """Limits for reading from a refused peer, so that it receives the reason."""
 READ_BYTES = HELLO_BYTES_MAX = 4096
@@ -123,7 +129,7 @@ class UploadConnection:
         self._begun_s: float | None = None  # since when a part of a frame is here
         self._idle_since_s: float | None = None
         self._wait_s, self._asked = -1.0, False
-        self._handed_over = False
+        self._handed_over = self._is_unsent_limited = False
         self.sent_last: deque[tuple[bytes, Run]] = deque(maxlen=SENT_LAST)
         """The last runs that were sent, for the file monitor."""
 
@@ -434,8 +440,7 @@ class UploadConnection:
         bytes_max = self._former.get("run_bytes_max", RUN_BYTES_MAX)
         if total > bytes_max and request.count > 1:
             raise LimitReached(f"run of {total} bytes, limit {bytes_max}")
-        header = messages.encode_ok(number, {"bytes": total})
-        if not self._gathers(content, spans, len(header) + total) or isinstance(request, GetDelta):
+        if not self._gathers(content, spans, HEADER_BYTES_MAX + total) or isinstance(request, GetDelta):
             for file in dict.fromkeys(span.file for span in spans):
                 content.check(file)
         try:
@@ -447,17 +452,29 @@ class UploadConnection:
             for waiting in (number, *self._requests_behind(content.id)):
                 self._reply(waiting, {"bytes": 0, "queued": True})
             self._host.wait_turn(self)
-            start = self._host.announcements.start(content)
+            start = self._host.announcements.next_start(content.id)
             self._send_all(messages.encode_turn(content.id, start))
             return
         run = Run(request.first, request.count)
         self._host.announcements.sent(content.id, run)
         self.sent_last.append((request.content, run))
         payload: Sequence[Span | bytes] = spans
+        result: dict[str, object] = {"bytes": total}
         with self._host.turn(self):
             if isinstance(request, GetDelta):
-                header, payload = self._deltas(number, content, spans, request)
-            self._send(content, header, payload)
+                result, payload = self._deltas(content, spans, request)
+            if request.queue:
+                self._limit_unsent()
+                if (start := self._host.announcements.next_start(content.id)) is not None:
+                    result["start"] = start
+            self._send(content, messages.encode_ok(number, result), payload)
+
+    def _limit_unsent(self) -> None:
+        """A socket takes megabytes at once, which are seconds of a slow link. A turn would end
+        before its run has left, and no request would ever wait."""
+        if not self._is_unsent_limited:
+            self._is_unsent_limited = True
+            syscalls.set_tcp_option(self._channel.connection, "TCP_NOTSENT_LOWAT", UNSENT_BYTES_MAX)
 
     def _answer_outline(self, number: int, request: GetOutline) -> None:
         content = self._host.announcements.find(request.content)
@@ -468,9 +485,9 @@ class UploadConnection:
         self.bytes_sent += len(outlines)
 
     def _deltas(
-        self, number: int, content: Content, spans: Sequence[Span], request: GetDelta
-    ) -> tuple[bytes, list[Span | bytes]]:
-        """The header and the payload of the reply. A base that the peer may not read is treated as
+        self, content: Content, spans: Sequence[Span], request: GetDelta
+    ) -> tuple[dict[str, object], list[Span | bytes]]:
+        """The result and the payload of the reply. A base that the peer may not read is treated as
         one that is not here."""
         deltas, named = self._host.deltas, request.base
         if named and self._access is not None and not self._access.allows(named):
@@ -480,7 +497,7 @@ class UploadConnection:
             found = deltas.payload(content, span, decode_parts(encoded, span.length), named, base)
             sizes.append(sum(one.length if isinstance(one, Span) else len(one) for one in found))
             payload += found
-        return messages.encode_ok(number, {"bytes": sum(sizes), "sizes": sizes}), payload
+        return {"bytes": sum(sizes), "sizes": sizes}, payload
 
     def _base_of(self, named: bytes) -> Base | None:
         if named and (self._base is None or self._base[0] != named):

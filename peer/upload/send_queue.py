@@ -83,4 +83,4 @@ class SendQueue(Generic[Holder]):
         return [owner for since_s, owner in started if now_s - since_s < self._sending_s]
 
     def __repr__(self) -> str:
-        return f"<Turns {len(self._sending)} sending, {len(self.waiting)} waiting>"
+        return f"<SendQueue {len(self._sending)} sending, {len(self.waiting)} waiting>"

@@ -29,3 +29,23 @@ def test_proposals_are_apart() -> None:
 def test_seeders_begin_apart() -> None:
     """Broken if five seeders send the same first copies."""
     assert FirstCopies(1000).propose() != FirstCopies(1000, 0.3).propose()
+
+
+def test_no_piece_is_proposed_twice_while_others_are_still_on_their_way():
+    copies, held, sent = FirstCopies(100, 0.37, block=4), [], []
+    while len(sent) < 100:
+        if len(held) < 8 and (piece := copies.propose_next()) not in held:
+            held.append(piece)
+        else:
+            sent.append(held.pop(0))
+            copies.sent(sent[-1], 1)
+    assert sorted(sent) == list(range(100))
+    assert sent[:8] == list(range(36, 68, 4)), "a fast peer has a whole block for its run"
+    assert copies.propose_next() is None
+
+
+def test_a_proposal_that_was_not_followed_comes_again():
+    copies = FirstCopies(3)
+    assert copies.propose_next() == 0
+    copies.sent(1, 2)
+    assert copies.propose_next() == 0
