@@ -25,6 +25,8 @@ from tracker_raft.protocol.commands import RolloutState
 from tracker_raft.system.stopping import stopped_by_signals
 
 TURN_S = 1.0
+TURN_S_MIN, HOSTS_PER_S = 0.2, 200
+"""Small fleets are read more often, so that a wait ends soon after the last host is ready."""
 NAMED_MAX = 20
 PRINTED = 100, 60
 """Columns and rows where the output is no terminal."""
@@ -133,7 +135,7 @@ def _follow(
         while _goes_on(wait, until_s):
             if show is not None:
                 show(partial(frame, wait.found))
-            time.sleep(TURN_S)
+            time.sleep(min(TURN_S, max(TURN_S_MIN, len(wait.found.hosts) / HOSTS_PER_S)))
             wait.update(client.rollout(wait.found.name), time.monotonic())
 
 
