@@ -27,8 +27,8 @@ from peer.swarm.brain import Swarm
 from peer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
 from peer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
 from peer.swarm.peer_selection import Candidate, NearFirst, PeerSelection
-from peer.upload.announcements import ANNOUNCE_INTERVAL_S
 from peer.swarm.picker import block_pieces
+from peer.upload.announcements import ANNOUNCE_INTERVAL_S
 from peer.upload.first_copies import FirstCopies
 from peer.upload.seeder import CONNECT_AGAIN_S
 from peer.upload.slots import Slots
@@ -88,7 +88,9 @@ class Node:
         self.gained: list[int] = []
         """Not told yet."""
         self.told_s = 0.0
-        self.copies = FirstCopies(world.pieces.count, self.random.random(), block_pieces(world.pieces))
+        self.copies = FirstCopies(
+            world.pieces.count, self.random.random(), block_pieces(world.pieces)
+        )
         self.sent_bytes = 0
         self.began_s = 0.0
         self.ended_s: float | None = None

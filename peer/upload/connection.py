@@ -440,7 +440,9 @@ class UploadConnection:
         bytes_max = self._former.get("run_bytes_max", RUN_BYTES_MAX)
         if total > bytes_max and request.count > 1:
             raise LimitReached(f"run of {total} bytes, limit {bytes_max}")
-        if not self._gathers(content, spans, HEADER_BYTES_MAX + total) or isinstance(request, GetDelta):
+        if not self._gathers(content, spans, HEADER_BYTES_MAX + total) or isinstance(
+            request, GetDelta
+        ):
             for file in dict.fromkeys(span.file for span in spans):
                 content.check(file)
         try:
@@ -452,7 +454,8 @@ class UploadConnection:
             for waiting in (number, *self._requests_behind(content.id)):
                 self._reply(waiting, {"bytes": 0, "queued": True})
             self._host.wait_turn(self)
-            start = self._host.announcements.next_start(content.id)
+            if (start := self._host.announcements.next_start(content.id)) is None:
+                start = self._host.announcements.start(content)
             self._send_all(messages.encode_turn(content.id, start))
             return
         run = Run(request.first, request.count)

@@ -344,7 +344,25 @@ def test_a_request_that_would_wait_is_given_back(
         assert messages.parse_turn(three.link.receive_frame(65536), content) is not None
         assert three.ask(GetPieces(content, 7, 1, queue=True))["bytes"] == 512 * 1024
         three.payload(512 * 1024)
+        three.ask(Have(content))  # answered once its turn has ended
         assert two.ask(GetPieces(content, 7, 1, queue=True))["bytes"] == 512 * 1024
+
+
+def test_each_run_for_a_crowd_proposes_a_piece_that_was_not_sent(world: World) -> None:
+    content = world.seed(world.random_file(12))
+    address = world.seeders["seeder"].address
+    with Asker(address) as one, Asker(address) as two:
+        starts = {asker: asker.ask(Have(content))["start"] for asker in (one, two)}
+        sent: list[int] = []
+        for asker in (one, two) * 6:
+            if starts[asker] in (None, *sent):  # a first piece was not reserved for its newcomer
+                starts[asker] = min({*range(12)} - {*sent})
+            sent.append(starts[asker])
+            result = asker.ask(GetPieces(content, sent[-1], 1, queue=True))
+            asker.payload(result["bytes"])
+            starts[asker] = result.get("start")
+            assert starts[asker] not in sent
+            assert (starts[asker] is None) == (len(sent) == 12)
 
 
 def test_requests_behind_one_that_would_wait_are_given_back_too(

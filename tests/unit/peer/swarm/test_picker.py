@@ -138,6 +138,14 @@ def test_it_starts_where_the_seeder_proposed() -> None:
     assert picked(Ranges((0, 1000)), whoever(start_at=10**9)) is not None
 
 
+def test_a_proposal_is_taken_exactly_or_not_at_all(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Broken if a crowd asks for what the seeder has sent already, or all for the same piece."""
+    monkeypatch.setattr(rates, "RUN_BYTES_TARGET", 4 * PIECE)
+    assert picked(Ranges((0, 1000)), whoever(start_at=619)) == Run(619, 1)
+    elsewhere = {picked(Ranges((0, 600)), whoever(start_at=619), seed=seed) for seed in range(20)}
+    assert len(elsewhere) > 5
+
+
 def test_whole_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if what peers have falls into ever more and smaller ranges while they trade."""
     monkeypatch.setattr(rates, "RUN_BYTES_TARGET", 4 * PIECE)
