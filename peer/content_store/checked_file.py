@@ -47,6 +47,18 @@ class PublishedFile:
         self._fill(fd, piece, offset)
         return piece
 
+    def read_small(self, fd: int) -> memoryview:
+        """All of a file of one piece."""
+        try:
+            data = os.pread(fd, self.entry.size + 1, 0)  # a byte too many changes the hash
+        except OSError as error:
+            raise DamagedFile(self) from error
+        if len(data) < self.entry.size:  # the file is short, or only this read
+            return self.read(fd, 0)
+        if hashlib.sha256(data).digest() != self.entry.hashes:
+            raise DamagedFile(self)
+        return memoryview(data)
+
     def read_all(
         self,
         fd: int,

@@ -38,6 +38,8 @@ from peer.storage.scan import Scanned
 from tracker_raft.errors import LocalError
 from tracker_raft.system.descriptors import SHORT
 
+SMALL_BYTES = 64 * 1024
+"""A file up to this size is copied with one read and one write, without looking for holes."""
 _CLONE = 1 << 30 | 4 << 16 | 0x94 << 8 | 9
 """FICLONE."""
 _CANNOT = (errno.EOPNOTSUPP, errno.EXDEV, errno.EINVAL, errno.ENOTTY, errno.ENOSYS, errno.EPERM)
@@ -173,6 +175,10 @@ class _Copier:
 
     def _copy(self, reading: int, writing: int, file: PublishedFile) -> None:
         """Write the very bytes that were hashed."""
+        if file.entry.size <= SMALL_BYTES and file.entry.size <= file.piece_bytes:
+            write_all(writing, file.read_small(reading), 0)
+            self._report(file.entry.size)
+            return
         os.ftruncate(writing, file.entry.size)
         sparse = os.fstat(reading).st_blocks * 512 < file.entry.size
         write = write_sparse if sparse else write_all

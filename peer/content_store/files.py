@@ -9,7 +9,7 @@ another one; that follows from the largest file of a content
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from peer.content.manifest import FileEntry, Manifest
@@ -40,8 +40,9 @@ class ContentFiles:
     """Those of several pieces. Another version may share some of them."""
 
 
-def files_of(manifest: Manifest) -> ContentFiles:
+def files_of(manifest: Manifest, keys: Sequence[bytes] = ()) -> ContentFiles:
+    """``keys``: its :func:`file_keys`, if they are known."""
     files, piece_bytes = manifest.files, manifest.piece_bytes
-    by_key = dict(zip(file_keys(manifest), (file.size for file in files), strict=True))
+    by_key = dict(zip(keys or file_keys(manifest), (file.size for file in files), strict=True))
     large = tuple(file for file in files if file.size > piece_bytes)
     return ContentFiles(manifest.size, by_key, piece_bytes, large)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from peer.content.manifest import FileEntry, Manifest, content_id, decode
@@ -51,6 +51,9 @@ class Inventory:
         self._layout = layout
         self._known: dict[bytes, ContentFiles] = {}
         """The files of each content whose manifest was read. They never change."""
+        self._last: tuple[bytes, Manifest, Sequence[bytes]] | None = None
+        """The manifest that was used last, with its content id and the keys of its files. A fetch
+        needs them many times, and decoding takes a second for 100,000 files."""
         self._used: tuple[list[ContentDirectory], int] = [], 0
         """What :meth:`used_bytes` returned, and for which contents."""
 
@@ -74,7 +77,20 @@ class Inventory:
         encoded = read(entry.manifest)
         if encoded is None or content_id(encoded) != entry.content:
             return None
-        return decode(encoded), encoded
+        if (last := self._last) is not None and last[0] == entry.content:
+            return last[1], encoded
+        manifest = decode(encoded)
+        self.remember(entry.content, manifest)
+        return manifest, encoded
+
+    def remember(self, content: bytes, manifest: Manifest) -> None:
+        """``manifest`` is that of ``content``, and is needed next."""
+        self._last = content, manifest, file_keys(manifest)
+
+    def keys(self, manifest: Manifest) -> Sequence[bytes]:
+        """The key of each file, in the order of the manifest."""
+        last = self._last
+        return last[2] if last is not None and last[1] is manifest else file_keys(manifest)
 
     def files(self, entry: ContentDirectory) -> ContentFiles:
         """The files of a content; none if its manifest is missing or damaged."""
@@ -83,12 +99,13 @@ class Inventory:
             found = self.manifest(entry)
             if found is None:
                 return ContentFiles(0, {})
-            known = self._known[entry.content] = files_of(found[0])
+            known = self._known[entry.content] = files_of(found[0], self.keys(found[0]))
         return known
 
     def forget(self, content: bytes) -> None:
         """Free the memory for a content that was removed."""
         self._known.pop(content, None)
+        self._last = None
 
     def find(self, entry: ContentDirectory) -> Scanned | None:
         """A content with all of its files; None if one is missing."""
@@ -105,7 +122,7 @@ class Inventory:
 
     def sources(self, manifest: Manifest) -> Iterator[StoredFile | None]:
         """Each :meth:`file` of a content."""
-        for file, key in zip(manifest.files, file_keys(manifest), strict=True):
+        for file, key in zip(manifest.files, self.keys(manifest), strict=True):
             yield self.file(key, file.size)
 
     def file(self, key: bytes, size: int) -> StoredFile | None:
@@ -130,7 +147,14 @@ class Inventory:
 
     def missing_bytes(self, files: ContentFiles) -> int:
         """Bytes of the files that are not here."""
-        return sum(size for key, size in files.by_key.items() if not self.has(key, size))
+        return sum(files.by_key.values()) - sum(self.present(files.by_key).values())
+
+    def present(self, sizes: Mapping[bytes, int]) -> dict[bytes, int]:
+        """Those of these files that are here."""
+        absent = self._layout.absent(sizes)
+        return {
+            key: size for key, size in sizes.items() if key not in absent and self.has(key, size)
+        }
 
     def used_bytes(self) -> int:
         """Bytes of all different files, with those that are to arrive."""

@@ -39,6 +39,7 @@ import fcntl
 import os
 import re
 import threading
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -53,6 +54,9 @@ FORMAT = 1
 STORED_NS = 946_684_800 * 10**9
 """The modification time of every file in ``files``, the start of the year 2000. Root can write to a
 read-only file, for example through a hard link. Another time hints at that."""
+LISTED_MIN, LISTED_BYTES = 8, 1024
+"""A directory is listed in place of looking up at least so many files, if it has at most so many
+bytes, about ten entries, for each of them."""
 _SYNCED = b"synced\n"
 _ID = re.compile("[0-9a-f]{64}")
 """The name of a file or a content. Others are not ours."""
@@ -259,6 +263,25 @@ class StoreLayout:
         """The path of a file, whether it exists or not."""
         name = key.hex()
         return f"{self._files}/{name[:2]}/{name}"
+
+    def absent(self, keys: Iterable[bytes]) -> set[bytes]:
+        """Those keys that a quick look shows to have no file; the others may have none either. For
+        many new files that is much cheaper than a failing ``stat`` for each."""
+        by_directory, found = defaultdict[int, list[bytes]](list), set[bytes]()
+        for key in keys:
+            by_directory[key[0]].append(key)
+        for first, inside in by_directory.items():
+            if len(inside) < LISTED_MIN:
+                continue
+            directory = f"{self._files}/{first:02x}"
+            try:
+                if os.stat(directory).st_size > LISTED_BYTES * len(inside):
+                    continue
+                names = set(os.listdir(directory))  # noqa: PTH208
+            except FileNotFoundError:
+                names = set()
+            found.update(key for key in inside if key.hex() not in names)
+        return found
 
     def add_file(self, source: str, key: bytes, mode: int) -> None:
         """Move a file into the store."""

@@ -156,9 +156,7 @@ class Room:
             else:
                 others.append(holding.files)
         for files in others:
-            for key, size in files.items():
-                if key not in here and self._inventory.has(key, size):
-                    here[key] = size
+            here.update(self._inventory.present({k: files[k] for k in files.keys() - here.keys()}))
         arrived = self._layout.allocated_incoming()
         return sum(here.values()) + arrived + self._free(self._layout.top)
 

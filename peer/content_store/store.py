@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager
 from pathlib import Path
 
-from peer.content.manifest import Kind, Manifest
+from peer.content.manifest import Kind, Manifest, content_id
 from peer.content_store.checked_file import DamagedFile, PublishedFile
 from peer.content_store.copying import CopyProgress, copy_out
 from peer.content_store.eviction import CopyGuard
@@ -224,20 +224,27 @@ class ContentStore:
         Returns the bytes of the files that are not here. With 0 there is nothing to fetch. Raises
         :class:`LocalError` with the numbers if there is too little room; nothing is reserved then.
         """
-        new = files_of(manifest)
+        encoded = manifest.encode()
+        self._inventory.remember(content_id(encoded), manifest)
+        keys = self._inventory.keys(manifest)
+        new = files_of(manifest, keys)
         entry = self._layout.incoming(content)
         if content in self._fetches or self.find(content) is not None:
             return self._inventory.missing_bytes(new)
         with self._room.changing():
             self._take_arrived(entry)
-        self.check(_published(manifest), progress)
+        with explained(f"verify the store {self.directory}"):
+            absent = self._layout.absent(new.by_key)
+            if absent:  # other contents may have lost them
+                self._take_out(dict.fromkeys(absent))
+        files = (file for file, key in zip(manifest.files, keys, strict=True) if key not in absent)
+        self.check((PublishedFile(file, manifest.piece_bytes) for file in files), progress)
         with self._room.changing():
             stored = self._layout.stored(content)
             if stored.exists():  # without some of its files
                 self._layout.move_to_incoming(stored)
             self._room.make((content, replaces), new, self.limit_bytes)
             entry.path.mkdir(exist_ok=True)
-            encoded = manifest.encode()
             if read(entry.manifest) != encoded:
                 write(entry.manifest, encoded)
             os.utime(entry.manifest)
@@ -302,11 +309,16 @@ class ContentStore:
         if found is None:
             return None
         manifest, umask, missing = found[0], current_umask(), dict[bytes, int]()
-        for file, key in zip(manifest.files, file_keys(manifest), strict=True):
+        keys, arrived = self._inventory.keys(manifest), str(entry.arrived)
+        # A file that another fetch adds meanwhile must not be replaced: it may be served already.
+        absent = set[bytes]() if os.path.lexists(arrived) else self._layout.absent(keys)
+        for file, key in zip(manifest.files, keys, strict=True):
+            if file.size and key in absent:
+                missing[key] = file.size
+                continue
             if self._inventory.has(key, file.size):
                 continue
-            inside = f"/{file.path}" if manifest.kind is Kind.TREE else ""
-            source = f"{entry.arrived}{inside}"
+            source = f"{arrived}/{file.path}" if manifest.kind is Kind.TREE else arrived
             if not file.size:
                 source = f"{entry.path}/empty"
                 Path(source).touch()
