@@ -40,7 +40,7 @@ def option_lines(command):
             text = prose(option.help or "")
             if option.required:
                 text += " Required."
-            elif option.show_default:
+            elif option.show_default and option.default is not None:
                 shown = option.default if option.show_default is True else option.show_default
                 text += (
                     f" Default: {shown:g}." if isinstance(shown, float) else f" Default: {shown}."

@@ -17,6 +17,7 @@ import peer
 import tracker_raft
 from peer import FileEntry, Kind, Manifest, Symlink
 from peer.content_store.checked_file import DamagedFile, PublishedFile
+from peer.hub.listing import HubRefusal
 from peer.protocol.messages import Answered
 from tracker_raft import Address, ContentId, FileRecord, NewFile, PeerRecord, errors
 from tracker_raft.client.transport.dial import ConnectionLost
@@ -46,6 +47,7 @@ SPECIAL: dict[type[BaseException], BaseException] = {
     Answered: Answered(errors.Busy("full", retry_after_s=2.0), "sent wrong bytes and "),
     ConnectionLost: ConnectionLost("it ended", sent=True, stale=True),
     DamagedFile: DamagedFile(PublishedFile(FileEntry("a", 0, False, b""), 1 << 14)),
+    HubRefusal: HubRefusal("gated", 403, "GatedRepo"),
     NotLinearizable: NotLinearizable(check([], Register())),
 }
 """Of those that are made of more than a text."""
