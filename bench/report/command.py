@@ -23,6 +23,9 @@ CASES = {
         transfers.swarm,
         delegated.failed_leader,
         delegated.writes,
+        delegated.deltas,
+        delegated.mirror,
+        delegated.lost_copy,
     )
 }
 PAGE = measure.ROOT / "docs" / "performance.md"

@@ -29,7 +29,10 @@ class _Outcome:
             "--json",
         ]
         done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True)
-        self._samples: list[dict[str, Any]] = json.loads(done.stdout)["samples"]
+        result = json.loads(done.stdout)
+        self._samples: list[dict[str, Any]] = result["samples"]
+        self.figures: dict[str, Any] = result["figures"]
+        self.settings: dict[str, Any] = result["settings"]
 
     def values(self, contender: str, key: str) -> list[float]:
         return [one["values"][key] for one in self._samples if one["contender"] == contender]
@@ -70,3 +73,54 @@ def writes(folder: Path, scale: Scale) -> Iterator[Figure]:
         [10_000 / rate for rate in found.values(f"{one}, 256 clients", "per_s")] for one in both
     )
     yield Figure("10,000 durable writes by 256 clients", "etcd, unencrypted", "s", ours, theirs)
+
+
+def deltas(folder: Path, scale: Scale) -> Iterator[Figure]:
+    found = _Outcome(folder, "delta", "--runs", min(scale.rounds, 3))
+    for change, case in (
+        ("header", "a model's header grows by 8 bytes"),
+        ("resharded", "it is resharded"),
+        ("step", "1 % of its bf16 values change"),
+    ):
+        ours, theirs = (found.values(one, "percent") for one in (change, f"{change} rsync"))
+        yield Figure(f"{case}: bytes sent", "rsync", "%", ours, theirs)
+    ours, theirs = (found.values(one, "seconds") for one in ("unrelated", "unrelated plain"))
+    yield Figure("an update to an unrelated version", "the same without deltas", "s", ours, theirs)
+    whole = found.values("agents whole", "seconds")
+    for change, case in (("step", "has"), ("step alone", "lacks")):
+        yield Figure(
+            f"the 1 % change on {found.settings['agents']} agents, sender {case} the old version",
+            "a whole copy on the same shaped links",
+            "s",
+            found.values(f"agents {change}", "seconds"),
+            whole,
+        )
+
+
+def mirror(folder: Path, scale: Scale) -> Iterator[Figure]:
+    found = _Outcome(folder, "mirror")
+    hosts, figures = found.settings["hosts"], found.figures
+    yield Figure(
+        f"the last of {hosts} hosts loads a model through the mirror",
+        "one host's direct download",
+        "s",
+        [figures["mirror_last_s"]],
+        [figures["one_s"]],
+        f"the Hub sent {figures['mirror_hub_copies']:.2f} copies; without the mirror "
+        f"{figures['direct_last_s']:.0f} s",
+    )
+    megabytes = found.settings["warm_mb"]
+    for client in ("curl", "huggingface_hub"):
+        ours, theirs = (
+            [megabytes / rate for rate in found.values(f"{server} to {client}", "mb_s")]
+            for server in ("mirror", "nginx")
+        )
+        yield Figure(f"{client} reads {megabytes} MB from a warm agent", "nginx", "s", ours, theirs)
+    yield Figure("peak memory of these agents", "the goal", "MiB", [figures["agent_mib"]], [200])
+
+
+def lost_copy(folder: Path, scale: Scale) -> Iterator[Figure]:
+    found = _Outcome(folder, "repair", "--runs", 1)
+    (repair_s,), (of_goal,) = (found.values("lost copy", key) for key in ("repair_s", "of_goal"))
+    case = f"a lost copy of {found.settings['mib']} MiB is back"
+    yield Figure(case, "the lease plus twice the transfer", "s", [repair_s], [repair_s / of_goal])

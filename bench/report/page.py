@@ -12,7 +12,7 @@ from bench.report.figure import Figure
 
 BEGIN, END = "<!-- python -m bench report: begin -->", "<!-- python -m bench report: end -->"
 PLOT = "pictures/performance.svg"
-ROW_PX, LABELS_PX, HALF_PX = 40, 400, 190
+ROW_PX, LABELS_PX, HALF_PX = 36, 440, 190
 OCTAVES = 5
 """The plot reaches from 1/32 to 32."""
 
