@@ -199,7 +199,7 @@ def test_wrong_bytes_of_the_hub_never_end_as_a_complete_response(world, path, wa
     assert host.read(path) == FILES[path]
 
 
-def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path):
+def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, monkeypatch):
     lie = bytes(100) + WEIGHTS[100:]
     (tmp_path / "lie").write_bytes(lie)
     liar = world.ends.enter_context(Peer(client=world.trackers, agent=False))
@@ -209,8 +209,9 @@ def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path):
     name, hashes = world.trackers.bind_hash(DIGEST, len(lie)), whole.manifest.files[0].hashes
     while claim := world.trackers.claim_part(name, liar.id, draft=content_id(encoded)):
         world.trackers.report_part(name, liar.id, claim, hashes[(claim.part - 1) * 256 :][:256])
-    host, go = world.host(), world.hold_from(MIB)
-    world.hub.alter, held = lambda at, chunk: held(at or MIB, chunk), world.hub.alter
+    host, go, digest_of = world.host(), world.hold_from(0), fetch.digest_of
+    # The lie is found only after its first bytes were sent.
+    monkeypatch.setattr(fetch, "digest_of", lambda *file: go.wait(60) and digest_of(*file))
     reply = host.ask(FILE, stream=True)
     assert reply.read(100) == bytes(100)
     go.set()
