@@ -108,7 +108,7 @@ def _open(source: SourceFile) -> int | None:
     return fd
 
 
-class _StoredFile(NamedTuple):
+class StoredPieces(NamedTuple):
     """The :class:`~peer.agent.pieces.Pieces` of an open file of the store."""
 
     fd: int
@@ -237,7 +237,7 @@ class ContentFile(OpenedFile):
                 return self._pieces.read(self._arriving, position, count)
             except P2PError:
                 self._wait_for_store()  # raises the reason, unless the file is there by now
-        return self._pieces.read(_StoredFile(self._fd, self._file), position, count)
+        return self._pieces.read(StoredPieces(self._fd, self._file), position, count)
 
     def leave(self, complete: bool) -> None:
         """Idempotent. After a complete response the fetch goes on for the next request."""

@@ -10,9 +10,9 @@ from concurrent.futures import Future, wait
 from contextlib import ExitStack, suppress
 from typing import Final
 
+from peer.agent.files import StoredPieces
 from peer.agent.pieces import PieceReader
 from peer.agent.responses import OpenedFile
-from peer.content.pieces import HASH_BYTES
 from peer.content_store import ContentStore
 from peer.content_store.checked_file import DamagedFile, PublishedFile
 from peer.hub.fetch import FileFetch
@@ -20,7 +20,6 @@ from peer.hub.sent import SentPart
 from peer.hub.upstream import in_thread, refusal_of
 from peer.origin.files import OriginError
 from peer.storage.destination import explained
-from peer.storage.open_files import fill
 from peer.storage.scan import Scanned
 from tracker_raft.errors import Damaged, LocalError, P2PError
 from tracker_raft.http.messages import Part
@@ -57,23 +56,10 @@ class StoredBody(OpenedFile):
             if self._fd < 0:
                 raise LocalError("the file is closed")
             try:
-                return self._pieces.read(self, position, count)
+                return self._pieces.read(StoredPieces(self._fd, self._file), position, count)
             except DamagedFile:
                 self._store.check([self._file])  # the client resumes, and it is fetched again
                 raise
-
-    def fill(self, view: memoryview, position: int) -> None:
-        try:
-            fill(self._fd, view, position)
-        except (OSError, LocalError) as error:
-            raise self.changed() from error
-
-    def hash_at(self, position: int) -> bytes:
-        start = position // self._file.piece_bytes * HASH_BYTES
-        return self._file.entry.hashes[start : start + HASH_BYTES]
-
-    def changed(self) -> DamagedFile:
-        return DamagedFile(self._file)
 
     def close(self) -> None:
         with self._lock:

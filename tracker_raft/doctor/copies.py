@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import Final
 
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
 from tracker_raft.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.errors import NotFound, P2PError
-
-NAMED_MAX: Final = 5
+from tracker_raft.output.units import first_few
 
 
 def check_copies(client: TrackerClient) -> list[Diagnosis]:
@@ -40,18 +38,15 @@ def judge_copies(
     by_version = {f"{one.name}@v{one.version}": one for one in short}
     if lost := [one for one in without if one in by_version]:
         advice = "Start the agents that had it, or push it again: 'push PATH --name NAME@vN'"
-        yield problem("copies", f"nobody has {_some(lost)}", "the copies that were wanted", advice)
+        yield problem(
+            "copies", f"nobody has {first_few(lost)}", "the copies that were wanted", advice
+        )
     if few := [str(one) for version, one in by_version.items() if version not in lost]:
         advice = "Unless they are on their way, start more agents or make room in their stores"
-        yield warning("copies", _some(few), "all copies", advice)
+        yield warning("copies", first_few(few), "all copies", advice)
     if left := [one for one in without if one not in by_version]:
         advice = "Leave it with agents by 'p2p-cluster push', or remove it with 'p2p-cluster rm'"
-        yield warning("copies", f"nobody has {_some(left)}", "a peer that serves it", advice)
+        yield warning("copies", f"nobody has {first_few(left)}", "a peer that serves it", advice)
     if not short and not without:
         names = f"each of the first {CONTENTS_MAX} names" if is_partial else "each name"
         yield ok("copies", f"none is missing, and {names} is served")
-
-
-def _some(texts: Sequence[str]) -> str:
-    more = f" and {len(texts) - NAMED_MAX} more" if len(texts) > NAMED_MAX else ""
-    return ", ".join(texts[:NAMED_MAX]) + more

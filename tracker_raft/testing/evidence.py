@@ -14,6 +14,7 @@ from itertools import pairwise
 from typing import Any, NamedTuple, Self
 
 from tracker_raft.config import ClientConfig
+from tracker_raft.output.units import first_few
 from tracker_raft.protocol.changes import NOWHERE, Place
 from tracker_raft.testing.linearizability import (
     FaultInterval,
@@ -166,11 +167,6 @@ def judge(
     ]
 
 
-def _some(names: Sequence[str]) -> str:
-    more = len(names) - SHOWN_MAX
-    return ", ".join(names[:SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
-
-
 def _present(evidence: Observations) -> Finding:
     writes = evidence.writes
     in_order = sorted({*writes, *evidence.watched}, key=lambda one: one.place)
@@ -186,7 +182,7 @@ def _present(evidence: Observations) -> Finding:
     return Finding(
         "What was acknowledged is there.",
         bool(writes) and not lost,
-        f"{len(lost)} of {len(last)} names are lost, or not as they were left: {_some(lost)}"
+        f"{len(lost)} of {len(last)} names are lost, or not as they were left: {first_few(lost)}"
         if lost
         else f"{len(writes):,} writes to {len(last):,} names, each as the last write left it",
     )
@@ -200,7 +196,7 @@ def _absent(history: History, evidence: Observations) -> Finding:
     return Finding(
         "What was refused did not happen.",
         bool(refused) and not there,
-        f"{len(there)} names had a value that was refused or that nobody wrote: {_some(there)}"
+        f"{len(there)} names had a value that was refused or that nobody wrote: {first_few(there)}"
         if there
         else f"{refused:,} writes were refused, none happened",
     )
@@ -213,7 +209,7 @@ def _once(evidence: Observations) -> Finding:
     return Finding(
         "No write runs twice, however often a client sends it.",
         bool(times) and not twice,
-        f"{len(twice)} writes ran again: {_some(twice)}"
+        f"{len(twice)} writes ran again: {first_few(twice)}"
         if twice
         else f"{len(times):,} writes, each with a value of its own, made one change each",
     )
@@ -266,7 +262,7 @@ def _transferred(transfers: Sequence[Transfer]) -> Finding:
         "A peer fetches the right bytes or gets a clear error, in time; after the faults it gets "
         "the bytes.",
         not wrong,
-        _some(wrong)
+        first_few(wrong)
         or f"{len(transfers) - errors:,} files arrived whole, {errors:,} commands ended with an "
         f"error",
     )
@@ -279,7 +275,7 @@ def _released(key: str, releases: dict[str, list[Transfer]]) -> Finding:
     return Finding(
         RELEASE_PROMISES[key],
         len(checks) > errors and not wrong,
-        _some(wrong)
+        first_few(wrong)
         or f"{len(checks) - errors:,} checks passed, {errors:,} commands ended with a clear error "
         f"during a fault",
     )
@@ -303,7 +299,7 @@ def _watch(evidence: Observations) -> Finding:
     if not ordered:
         found = "changes came twice or in another order than that of the log"
     elif missing:
-        found = f"{len(missing)} changes were not shown: {_some([str(one) for one in missing])}"
+        found = f"{len(missing)} changes were not shown: {first_few([*map(str, missing)])}"
     return Finding(
         "A watch shows every change once, in order.",
         bool(places) and ordered and not missing,
@@ -326,7 +322,7 @@ def _recovery(found: Sequence[Outage], recovers_s: float) -> Finding:
         f"Writes go on within {recovers_s:g} s of a fault that a majority survives, or of the end "
         f"of any other.",
         not slow,
-        _some([f"{one.fault.name}: {one.counted_s:.1f} s" for one in slow])
+        first_few([f"{one.fault.name}: {one.counted_s:.1f} s" for one in slow])
         or f"the longest of {len(found)} outages took {worst.counted_s:.2f} s ({worst.fault.name})",
     )
 
