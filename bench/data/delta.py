@@ -25,9 +25,10 @@ from unittest import mock
 import click
 
 from bench.data import delta_models as models
-from bench.data.delta_hosts import COMMAND, agents_on_hosts
+from bench.data.delta_hosts import agents_on_hosts
 from bench.harness import measure
 from bench.harness.fleets import OurFleet
+from bench.harness.hosts import PROGRAM
 from peer import Peer
 from peer.upload import connection
 from tracker_raft.testing.namespaces import why_unavailable
@@ -65,7 +66,7 @@ def ours(
         sender.share(new, "model", replace=True)
         settings = ("env", f"P2P_TRACKERS={','.join(trackers)}", "P2P_IDENTITY=none")
         get = ("get", "model", "-o", str(copy), "--update", "--no-agent", "--json")
-        seconds, _ = timed([*settings, *COMMAND, *get], old, new, copy)
+        seconds, _ = timed([*settings, *PROGRAM, *get], old, new, copy)
         return {"percent": percent(sender.bytes_served, new), "seconds": seconds}
 
 
