@@ -12,8 +12,10 @@ from pathlib import Path
 import pytest
 from authorities import NOW, Authorities
 from fake_tracker import FakeTracker, fail
+from waiting import wait_until
 
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.transport import dial
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import Forbidden, NoLeader, NoTracker
 from tracker_raft.identity import credentials
@@ -141,6 +143,26 @@ def test_a_paused_tracker_does_not_hold_up_the_handshake(cluster: Authorities) -
         for _ in range(6):  # the order is random
             with TrackerClient(addresses, identity=ann, config=patient) as client:
                 client.list()
+
+
+def test_an_overloaded_tracker_gets_more_time_for_each_handshake(cluster, monkeypatch):
+    genuine = dial.TlsClient.handshake
+
+    def overloaded(tls, sock, deadline):
+        if deadline.left_s() > 0.3:
+            return genuine(tls, sock, deadline)
+        with sock:
+            wait_until(lambda: deadline.left_s() <= 0, "the client gives up")
+        raise dial.ConnectionLost("did not answer the TLS handshake in time", silent=True)
+
+    monkeypatch.setattr(dial.TlsClient, "handshake", overloaded)
+    ann = cluster.credentials(READER, "ann").directory
+    config = ClientConfig(deadline_s=30, connect_timeout_s=0.2, silence_s=10)
+    with (
+        FakeTracker(tls=accepting(cluster.credentials(TRACKER, "n1"))) as one,
+        TrackerClient([one.address], identity=ann, config=config) as client,
+    ):
+        assert not client.list().files
 
 
 def test_the_joined_cluster_is_the_default_and_leaves_local_clusters_alone(

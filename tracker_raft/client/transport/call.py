@@ -68,6 +68,8 @@ class Call:
     attempts: int = 0
     silences: int = 0
     """Attempts that ended without a reply even to a ping."""
+    slow_dials: int = 0
+    """Connections that were not ready within their time."""
     renewals: int = 0
     """How often the certificate was to be renewed for this call."""
     may_have_run: bool = False

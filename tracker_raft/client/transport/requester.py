@@ -82,6 +82,7 @@ SECRET_BYTES = 32
 LAST_ATTEMPT_S = 0.05
 """No attempt of a write starts with less time than this, unless an earlier one may have run. A
 write sent too late for a reply would turn "it did not happen" into "unknown"."""
+DIAL_FACTOR_MAX = 8
 SILENCE_FACTOR_MAX = 64
 RENEWALS_MAX = 3
 """Renewals of the certificate for one call: the authorities may change again meanwhile."""
@@ -333,11 +334,16 @@ class Requester:
                     raise
                 call.note_lost(address, str(lost), sent=lost.sent)
                 self._pool.forget(address)  # the others are probably closed too
-        dialling = call.deadline.within(self._config.connect_timeout_s)
+        # A handshake that is given up on an overloaded tracker only adds to its work.
+        limit_s = self._config.connect_timeout_s
+        dialling = call.deadline.within(
+            backoff_s(call.slow_dials, limit_s, limit_s * DIAL_FACTOR_MAX)
+        )
         try:
             connection = self._pool.connect(address, dialling, self._silence_s(call))
         except ConnectionLost as lost:
             call.silences += lost.silent
+            call.slow_dials += lost.silent and dialling.left_s() <= 0
             raise
         return self._request(connection, call)
 
