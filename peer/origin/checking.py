@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterator
 
 from peer.origin.draft import digest_bytes, matches_digest
 from peer.origin.files import OriginError
@@ -28,10 +29,17 @@ def damaged_file(store: Store) -> str | None:
         if (
             (length := digest_bytes(entry))
             and store.has(run.first, run.count)  # else it is not selected
-            and not matches_digest(entry, digest_of(store, number, length))
+            and not any(matches_digest(entry, one) for one in _digests(store, number, length))
         ):
             return entry.path
     return None
+
+
+def _digests(store: Store, file: int, length: int) -> Iterator[bytes]:
+    """A hub without git behind it may list the plain SHA-1, which pins the bytes as well."""
+    yield digest_of(store, file, length)
+    if length == 20:
+        yield _hashed(store, file, hashlib.sha1())
 
 
 def new_hash(length: int, size: int) -> hashlib._Hash:
@@ -41,7 +49,10 @@ def new_hash(length: int, size: int) -> hashlib._Hash:
 
 def digest_of(store: Store, file: int, length: int = 32) -> bytes:
     """The :func:`new_hash` of a complete file."""
-    digest = new_hash(length, store.manifest.files[file].size)
+    return _hashed(store, file, new_hash(length, store.manifest.files[file].size))
+
+
+def _hashed(store: Store, file: int, digest: hashlib._Hash) -> bytes:
     piece = memoryview(bytearray(store.manifest.piece_bytes))
     run = store.manifest.pieces.pieces_of(file)
     for span in store.manifest.pieces.spans(run.first, run.count) if run.count else ():

@@ -3,6 +3,7 @@ clients against a server on loopback."""
 
 from __future__ import annotations
 
+import hashlib
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -240,6 +241,19 @@ def test_damage_is_found_by_the_hash_of_the_hub(store, world, replies, objects):
     assert not (world.directory / "copy").exists()
     with pytest.raises(NotFound):
         world.client.lookup(NAME)
+
+
+@hub
+def test_a_hub_may_list_the_plain_sha1_of_a_file(store, world, monkeypatch):
+    def row(path, data):
+        digest = hashlib.sha1(data).hexdigest()
+        return {"type": "file", "path": path, "size": len(data), "oid": digest}
+
+    monkeypatch.setattr("storage_server._hub_row", row)
+    store.objects = {"config.json": b"{}"}
+    world.client.bind_origin(NAME, "hf://org/model")
+    world.fetch(world.peer("hf://org/"))
+    assert (world.directory / "copy" / "config.json").read_bytes() == b"{}"
 
 
 @hub
