@@ -105,6 +105,10 @@ def test_a_cancelled_task_ends_its_fetch(tmp_path: Path, monkeypatch: pytest.Mon
 def test_the_functions_take_every_setting() -> None:
     """Broken: what a command takes by --up or --insecure cannot be given in Python."""
     fields = {field.name for field in dataclasses.fields(peer_package.Settings)}
+    fields.remove("bind_is_shared")  # follows from where `bind` was given
+    fields.remove("offline")  # only for calls that read
+    for function in (peer_package.fetch, peer_package.open, peer_package.path):
+        assert "offline" in inspect.signature(function).parameters
     assert set(PeerSettings.__annotations__) == {*fields, "settings"}
     assert set(PeerSettings.__annotations__) <= set(inspect.signature(Peer).parameters)
     with pytest.raises(BadRequest, match="nonsense"):

@@ -35,7 +35,11 @@ SIGNED: Final = Signature(1, bytes(16), bytes(32), 1, bytes(64)).packed()
 GOOD: Final[dict[str, Any]] = {
     "address": "127.0.0.1:7",
     "after": "a",
+    "after_ms": 0,
     "after_on": "",
+    "agent": "p",
+    "anew": False,
+    "apart": "",
     "birth": "b",
     "bytes_s": 0,
     "changed": True,
@@ -45,6 +49,7 @@ GOOD: Final[dict[str, Any]] = {
     "contents": bytes(64),
     "copies": 1,
     "deadline_ms": 40,
+    "digest": bytes(32),
     "done": 0,
     "draft": bytes(32),
     "endpoint": "127.0.0.1:8",
@@ -53,12 +58,14 @@ GOOD: Final[dict[str, Any]] = {
     "group": "g",
     "groups": ["g", "g"],
     "hashes": bytes(32),
+    "held": [],
     "hold": False,
     "host": "h",
     "id": 7,
     "in_order": True,
     "index": 0,
     "key": "ab" * 32,
+    "keys": msgpack.packb([[bytes(32)], [], [], []]),
     "labels": "gpu=a",
     "lease_ms": 60_000,
     "level": "local",
@@ -76,6 +83,7 @@ GOOD: Final[dict[str, Any]] = {
     "node": "n9",
     "offset": 0,
     "on": "gpu=a",
+    "or_fewer": False,
     "owner": "o",
     "owners": ["o", "o"],
     "part": 1,
@@ -89,6 +97,7 @@ GOOD: Final[dict[str, Any]] = {
     "prefix": "a",
     "raft": "127.0.0.1:9",
     "readers": 1,
+    "ready": b"",
     "reason": "r",
     "remove_unsourced_after_ms": 0,
     "replace": True,
@@ -98,6 +107,8 @@ GOOD: Final[dict[str, Any]] = {
     "requests_s": 0,
     "revision": "",
     "role": "reader",
+    "room_bytes": 0,
+    "run": 1,
     "secret": bytes(16),
     "secret_hash": bytes(32),
     "seen": 0,
@@ -120,6 +131,7 @@ GOOD: Final[dict[str, Any]] = {
     "token": bytes(16),
     "tracker": False,
     "ttl_ms": 1_000,
+    "undo": False,
     "unsourced_after_ms": 0,
     "url": "https://h/a",
     "user": "ann",
@@ -183,6 +195,10 @@ def good(word: str) -> dict[str, Any]:
         message["name"] = "ann"
     if word == "set_identity":
         message["mode"] = "offered"
+    if word == "report_copies":
+        message.update(lost=[], revision=0)
+    if word == "needed_copies":
+        message["after"] = b""
     if word == "keys":
         message["after"] = "ab" * 32
     if word == "add_node":

@@ -248,7 +248,7 @@ def test_another_cluster_is_joined_only_when_told(
         (("status",), "join one with 'p2p-cluster join LINE'"),
         (("invite",), "name its directory with --data-dir"),
         (("join", "10.0.0.1:7000"), "no join line"),
-        (("invite", "--for", "0m"), "as in 15m"),
+        (("invite", "--for", "0m"), "at least 1s"),
         (("invite", "--for", "15M"), "minutes or months"),
         (("invite", "--as", "root"), "'root' is not one of"),
         (("node", "--data-dir", "n", "--join", "p2p+join://h:1/x/y"), "incomplete or mistyped"),
