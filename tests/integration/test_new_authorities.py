@@ -43,6 +43,17 @@ def operator(cluster: Cluster) -> TrackerClient:
     return TrackerClient(cluster.endpoints, identity=cluster.identity)
 
 
+def test_a_local_cluster_is_reached_after_another_operator_replaced_its_authorities(
+    cluster, tmp_path
+):
+    with operator(cluster) as boss:
+        other = join_cluster(JoinLine.parse(boss.join_line("operator")), tmp_path / "bob", "bob")
+    with TrackerClient(cluster.endpoints, identity=other) as bob:
+        state = bob.rotate_authorities(RotateMode.NOW, deadline_s=WAIT_S)
+    assert cluster.leader(deadline_s=WAIT_S) in cluster.nodes
+    assert cluster.identity.authority.hex() == state.id
+
+
 def test_clients_and_join_lines_go_on_through_a_replacement(
     cluster: Cluster, tmp_path: Path
 ) -> None:

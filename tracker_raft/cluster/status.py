@@ -18,6 +18,7 @@ from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import P2PError
+from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.settings import NO_IDENTITY
 from tracker_raft.versions import OLDEST
@@ -41,7 +42,14 @@ def ask_status(
         silence_s=timeout_s,
     )
     with TrackerClient([address], identity=identity or NO_IDENTITY, config=config) as client:
-        return client.status(address)
+        try:
+            return client.status(address)
+        except P2PError as error:
+            lost = error.__cause__
+            is_outdated = isinstance(lost, ConnectionLost) and lost.outdated
+            if not (is_outdated and identity is not None and own_clusters.renew_here(identity)):
+                raise
+        return client.status(address)  # the authorities were replaced
 
 
 def _reason(error: P2PError) -> str:

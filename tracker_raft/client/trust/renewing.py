@@ -49,7 +49,8 @@ class CertificateRenewal:
         self._config = config
         self._clock = clock
         self._look_s = clock()
-        self._busy = threading.Lock()
+        self._busy = threading.RLock()
+        """Reentrant: the request of a renewal may itself be refused."""
         self._announced = b""
         """The authorities that count, as a tracker said when they were others than known here."""
         requester.known_trackers.on_hello = self._greeted
