@@ -8,6 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
+from shutil import rmtree
+from tempfile import mkdtemp
 
 from tracker_raft.client import RolloutHost, TrackerClient
 from tracker_raft.cluster import Cluster
@@ -42,6 +44,8 @@ class Agents:
         test publishes thousands of other names."""
         self._cluster = cluster
         self._directory = directory
+        # Not in the directory, nor in $TMPDIR: the path of a socket may have about 100 bytes.
+        self._sockets = Path(mkdtemp(prefix="p2p-agents-", dir="/tmp")) if number else directory
         self._processes: dict[str, CommandProcess] = {}
         self._peers: dict[str, str] = {}
         self._commands = count(1)
@@ -54,7 +58,7 @@ class Agents:
 
     def socket(self, name: str) -> str:
         """For a program that runs on its host: ``peer.fetch(..., agent=socket)``."""
-        return str(self._directory / name / "agent.sock")
+        return str(self._sockets / f"{name}.sock")
 
     def log_path(self, name: str) -> Path:
         """What it has logged since its last start."""
@@ -166,3 +170,5 @@ class Agents:
         for name in self.names:
             self.kill(name)
         self._parent.shutdown()
+        if self.names:
+            rmtree(self._sockets, ignore_errors=True)
