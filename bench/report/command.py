@@ -5,6 +5,7 @@ from __future__ import annotations
 import tempfile
 from dataclasses import asdict
 from pathlib import Path
+from subprocess import CalledProcessError
 
 import click
 
@@ -56,8 +57,9 @@ def report(
                 for figure in CASES[name](Path(folder), transfers.Scale(runs, scale)):
                     click.echo(page.table([figure])[-1], err=True)
                     figures.append(figure)
-            except (FileNotFoundError, ModuleNotFoundError) as error:  # a rival
-                result.absent[name] = str(error)
+            except (OSError, ImportError, RuntimeError, CalledProcessError) as error:
+                click.echo(f"{name}: {error}", err=True)  # the other cases are still worth having
+                result.absent[name] = str(error).partition("\n")[0]
     result.figures = {one.case: {**asdict(one), "ratio": one.ratio} for one in figures}
     lines = [*page.table(figures), *(f"{name}: {why}" for name, why in result.absent.items())]
     measure.finish(result, lines, as_json=as_json, out=out)

@@ -47,7 +47,7 @@ class Release:
     def _start(self, arguments, **streams) -> subprocess.Popen:
         own = {key: value for key, value in os.environ.items() if not key.startswith("P2P_")}
         for kind in ("DATA_HOME", "CONFIG_HOME", "CACHE_HOME", "STATE_HOME", "RUNTIME_DIR"):
-            place = self.home / kind.lower()
+            place = self.home / kind.lower()[:3]  # short: the path of a socket is limited
             place.mkdir(mode=0o700, exist_ok=True)
             own[f"XDG_{kind}"] = str(place)
         return subprocess.Popen(

@@ -71,7 +71,7 @@ MUTANTS: dict[str, Mutant] = {
         members.old_members_decide, Rule.COMMITTED_BY_FEW, members=True, seed=4
     ),
     "a snapshot without its members (S14)": Mutant(
-        members.snapshot_without_members, Rule.OTHER_MEMBERS, members=True, seed=45
+        members.snapshot_without_members, Rule.OTHER_MEMBERS, members=True, seed=117
     ),
     "a leader counts itself before its disk (S5)": Mutant(
         consensus.leader_uncounted_disk, Rule.COMMITTED_BY_FEW

@@ -197,5 +197,6 @@ def test_a_rollout_on_the_page(browser: webdriver.Chrome, tmp_path: Path) -> Non
         first, second = page.text(".placements .peers").split("\n")
         assert (first, second) == (f"✕ lacks cannot get it: {why}", "● has has it")
         assert page.text(".agents tbody tr").startswith("lacks\tgpu=h200")
+        client.report_agent("lacks", host="lacks", labels={"gpu": "h200"})
         client.join("lacks", "127.0.0.1:7001", content, complete=True)
         page.wait_for("its end", ".placements .who", "all 2 hosts have it".__eq__)
