@@ -25,7 +25,7 @@ DEFAULTS: Former = {
     "run_bytes_first": 512 * KIB,
     "run_s": 0.15,
     "ahead_s": 0.4,
-    "requests_in_flight_max": 32,
+    "requests_in_flight_max": 8,
     "requests_in_flight_crowd": 3,
     "requests_in_flight_spared": 1,
     "requests_queued_max": 64,

@@ -20,7 +20,7 @@ Rules, each tested under its name (``tests/unit/peer/swarm/test_brain.py``,
   from a second peer, up to :data:`~peer.swarm.stealing.ENDGAME_BYTES_MAX` at any moment.
 * **nothing is lost**: pieces that a peer did not deliver, for whatever reason, are free again at
   once, except those that were verified or stolen.
-* **few in flight**: a peer has at most :data:`REQUESTS_IN_FLIGHT_MAX` requests over all
+* **eight in flight**: a peer has at most :data:`REQUESTS_IN_FLIGHT_MAX` requests over all
   connections, :data:`REQUESTS_IN_FLIGHT_CROWD` in a crowd, and beyond the second no more than it
   delivers in :data:`AHEAD_S`.
 * **late choice**: a request that would have to wait in the queue of a peer ends at once, and its
@@ -71,11 +71,8 @@ from peer.swarm.stealing import StealContext, duplicate, steal
 from tracker_raft.errors import BadRequest
 
 PREFERENCES_MAX = 8
-REQUESTS_IN_FLIGHT_MAX = 32
-"""To one peer, over all connections to it. With the largest runs that is 64 MiB: 450 MB/s from a
-peer that is 150 ms away."""
-REQUESTS_IN_FLIGHT_FIRST = 8
-"""The same while its rate is unknown."""
+REQUESTS_IN_FLIGHT_MAX = 8
+"""To one peer, over all connections to it."""
 REQUESTS_IN_FLIGHT_CROWD = 3
 """The same in a swarm of :data:`MANY_PEERS` or more: pieces requested now from the only peer that
 has them are available from others a moment later."""
@@ -365,7 +362,7 @@ class Swarm:
         if len(state.outstanding) >= flight_max:
             return False
         if len(state.outstanding) < 2 or (rate := state.rate.bytes_s(now_s)) is None:
-            return len(state.outstanding) < REQUESTS_IN_FLIGHT_FIRST
+            return True
         return state.bytes_ahead(pieces) < rate * float(self.former.get("ahead_s", AHEAD_S))
 
     def _may_take_turn(self, asked: PeerState, now_s: float) -> bool:

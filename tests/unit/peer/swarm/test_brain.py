@@ -138,14 +138,14 @@ def test_nothing_is_lost_when_a_run_breaks_off() -> None:
     assert swarm.missing() == Ranges((one.first + 1, one.end))
 
 
-def test_few_in_flight() -> None:
+def test_eight_in_flight() -> None:
     """Broken if a peer is flooded with requests."""
-    swarm = swarm_of(10_000, "a", "b")
+    swarm = swarm_of(1000, "a", "b")
     runs = ask_all(swarm, "a")
-    assert len(runs) == 8
+    assert len(runs) == REQUESTS_IN_FLIGHT_MAX == 8
     assert isinstance(swarm.next("b", NOW_S), RequestRun)
-    deliver(swarm, "a", runs[3])  # at once, so it is fast
-    assert 7 + len(ask_all(swarm, "a")) == REQUESTS_IN_FLIGHT_MAX == 32
+    deliver(swarm, "a", runs[3])
+    assert len(ask_all(swarm, "a")) == 1
 
 
 def test_few_in_flight_in_a_crowd() -> None:
@@ -196,7 +196,7 @@ def test_a_slow_peer_is_asked_little_ahead() -> None:
     pace(swarm, "a", 2 * PIECE)
     assert [run.count for run in ask_all(swarm, "a")] == [1, 1]
     pace(swarm, "b", 1e9)
-    assert len(ask_all(swarm, "b")) == REQUESTS_IN_FLIGHT_MAX
+    assert len(ask_all(swarm, "b")) == 8
 
 
 def test_runs_by_rate_and_time() -> None:
