@@ -10,6 +10,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import signal
 import time
@@ -18,7 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, ParamSpec, Self, TypeVar
 
 from tracker_raft import deprecated
 from tracker_raft.client.calls.membership import CHANGE_S
@@ -56,7 +57,20 @@ def _forked() -> None:
 os.register_at_fork(after_in_child=_forked)
 
 
-_timeout_s_too = deprecated.keywords(timeout_s="deadline_s")
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+
+
+def _timeout_s_too(function: Callable[_P, _R]) -> Callable[_P, _R]:
+    """Also accept ``timeout_s``, the name of ``deadline_s`` in release 0.1."""
+
+    @functools.wraps(function)
+    def call(*arguments: _P.args, **named: _P.kwargs) -> _R:
+        if "timeout_s" in named:
+            named["deadline_s"] = named.pop("timeout_s")
+        return function(*arguments, **named)
+
+    return call
 
 
 def _directory(data_dir: Path | str) -> Path:
