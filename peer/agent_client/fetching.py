@@ -82,6 +82,8 @@ class AgentFetch:
             except NotFound:
                 continue  # it was evicted, or another program has found it damaged
             else:
+                if self._agent is None:  # nobody fetched anything
+                    done = {"kept": size}
                 fetched = _fetched(done, wanted, size, time.monotonic() - started_s)
                 return replace(fetched, verified_s=verified_s)
         raise AgentFailed(f"its store has lost or damaged the content {1 + HEALS_MAX} times")

@@ -100,6 +100,7 @@ def test_each_call_works_without_trackers(world: World, with_agent: bool) -> Non
                 assert file.read() == b"one"
         part = world.job.fetch("m", world.directory / "part", include="version")
         assert [one.name for one in part.path.iterdir()] == ["version"]
+        assert part.bytes_resumed == part.bytes == 3
         assert world.job.fetch(world.content, f"{world.directory}/in/").path.name == "m"
         to = world.directory / "followed"
         versions = following.follow("m", to, peer=world.job, client=world.trackers, link=True)
