@@ -171,3 +171,14 @@ def test_a_process_that_is_no_node_is_nobodys_whatever_a_mark_says(
     assert processes.find("n1") is None
     processes.kill("n1")
     assert bystander.poll() is None
+
+
+def test_parallel_test_workers_choose_ports_apart(monkeypatch, tmp_path):
+    (tmp_path / "range").write_text("32768 60999")
+    monkeypatch.setattr("tracker_raft.cluster.ports.KERNEL_RANGE", tmp_path / "range")
+
+    def chosen_by(worker):
+        monkeypatch.setenv("PYTEST_XDIST_WORKER", worker)
+        return [one.port for place in LOOPBACK.places(9) for one in (place.endpoint, place.raft)]
+
+    assert max(chosen_by("gw13")) < min(chosen_by("gw14"))

@@ -6,7 +6,9 @@ kernel could give a port of that range to a client, and the node could not use i
 
 from __future__ import annotations
 
+import os
 import random
+import re
 import socket
 from collections.abc import Sequence
 from pathlib import Path
@@ -20,6 +22,7 @@ HOST = "127.0.0.1"
 LOWEST_PORT = 10_000
 KERNEL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 TRIES = 1_000
+SHARES = 16
 HTTP_OFFSETS = HTTP_PORT_OFFSET, -HTTP_PORT_OFFSET
 """The HTTP port of one node must not be in the place of another node that starts later."""
 
@@ -104,6 +107,16 @@ def _obstacle(address: Address) -> str | None:
     return None
 
 
+def _own_share(lowest: int, highest: int) -> tuple[int, int]:
+    """Workers of pytest-xdist keep apart, or one would take the ports of another's killed node."""
+    worker = re.fullmatch(r"gw([0-9]{1,4})", os.environ.get("PYTEST_XDIST_WORKER", ""))
+    size = (highest - lowest) // SHARES
+    if worker is None or size < TRIES:
+        return lowest, highest
+    first = lowest + int(worker[1]) % SHARES * size
+    return first, first + size - 1 - HTTP_PORT_OFFSET
+
+
 def _free_ports(count: int) -> list[int]:
     try:
         highest = int(KERNEL_RANGE.read_text().split()[0]) - 1
@@ -112,16 +125,17 @@ def _free_ports(count: int) -> list[int]:
     if highest < LOWEST_PORT + TRIES:
         # The kernel's range covers nearly all ports here, so any port will do.
         highest = 65_535
+    lowest, highest = _own_share(LOWEST_PORT, highest)
     draw = random.SystemRandom()
     found: list[int] = []
     for _ in range(TRIES):
-        port = draw.randint(LOWEST_PORT, highest)
+        port = draw.randint(lowest, highest)
         taken = {one + offset for one in found for offset in (0, *HTTP_OFFSETS)}
         if port not in taken and _obstacle(Address(HOST, port)) is None:
             found.append(port)
         if len(found) == count:
             return found
     raise LocalError(
-        f"no {count} free ports on {HOST} from {LOWEST_PORT} to {highest} in {TRIES} tries; "
+        f"no {count} free ports on {HOST} from {lowest} to {highest} in {TRIES} tries; "
         f"nothing was started"
     )
