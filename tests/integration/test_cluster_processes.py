@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import os
+import random
 import socket
 import stat
 import subprocess
@@ -18,6 +20,7 @@ from tracker_raft.cluster.ports import KERNEL_RANGE, LOOPBACK, require_free
 from tracker_raft.cluster.process import Processes, child_environment
 from tracker_raft.cluster.state import ProcessMark, require_directory
 from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.identity import own_clusters
 
 SLEEPS = [sys.executable, "-c", "import time; time.sleep(600)"]
 
@@ -182,3 +185,19 @@ def test_parallel_test_workers_choose_ports_apart(monkeypatch, tmp_path):
         return [one.port for place in LOOPBACK.places(9) for one in (place.endpoint, place.raft)]
 
     assert max(chosen_by("gw13")) < min(chosen_by("gw14"))
+
+
+def test_the_ports_of_a_stopped_cluster_are_chosen_last(monkeypatch, tmp_path):
+    monkeypatch.setenv("P2P_STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setattr(own_clusters, "TEMPORARY", tmp_path)
+    (stopped,) = LOOPBACK.places(1)
+    own_clusters.remember(stopped.endpoint, tmp_path)
+
+    def chosen(draws):
+        monkeypatch.setattr(random.SystemRandom, "randint", lambda *_: next(draws))
+        (place,) = LOOPBACK.places(1)
+        return {place.endpoint.port, place.raft.port}
+
+    kept = stopped.endpoint.port
+    assert kept not in chosen(itertools.count(kept))
+    assert kept in chosen(itertools.cycle([kept, stopped.raft.port]))

@@ -16,6 +16,7 @@ from peer import Peer
 from peer.cli.group import main
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
+from tracker_raft.identity import own_clusters
 
 pytestmark = pytest.mark.full
 
@@ -97,6 +98,17 @@ def test_the_port_of_the_other_trackers_says_so(cluster: Cluster, trackers: str)
                 f"are served at {place.endpoint}\n"
             )
         assert run("ls", "--trackers", f"{place.raft},{place.endpoint}").exit_code == 0
+
+
+def test_a_port_that_an_earlier_cluster_had_brings_no_identity(
+    cluster: Cluster, trackers: str, tmp_path: Path
+) -> None:
+    with Cluster.up(1, secure=False, data_dir=tmp_path / "later") as later:
+        place = later.layout.nodes[0]
+        later.kill("n1")
+        own_clusters.remember(place.raft, cluster.data_dir)
+        later.restart("n1")
+        assert "this is the Raft port" in run("ls", "--trackers", str(place.raft)).stderr
 
 
 # -- follow ---------------------------------------------------------------------------------------

@@ -139,6 +139,7 @@ class NodeGroup:
 
     def start(self, place: NodePlace) -> None:
         own_clusters.remember(place.endpoint, self.data_dir)
+        own_clusters.forget(place.raft)
         if self.identity is not None:
             identities.complete(self.data_dir, (place.node,))  # it may have lost its disk
         command = self.launch.hosts.command(place, self.launch.command)

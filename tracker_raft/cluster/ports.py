@@ -17,6 +17,7 @@ from typing import Protocol
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import HTTP_PORT_OFFSET, Address
 from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.identity import own_clusters
 
 HOST = "127.0.0.1"
 LOWEST_PORT = 10_000
@@ -128,8 +129,11 @@ def _free_ports(count: int) -> list[int]:
     lowest, highest = _own_share(LOWEST_PORT, highest)
     draw = random.SystemRandom()
     found: list[int] = []
-    for _ in range(TRIES):
+    for tried in range(TRIES):
         port = draw.randint(lowest, highest)
+        # A stopped cluster will want its ports again, and clients bring its identity to them.
+        if tried < TRIES // 2 and own_clusters.is_remembered(Address(HOST, port)):
+            continue
         taken = {one + offset for one in found for offset in (0, *HTTP_OFFSETS)}
         if port not in taken and _obstacle(Address(HOST, port)) is None:
             found.append(port)

@@ -141,6 +141,19 @@ def remember(tracker: Address, data_dir: Path) -> None:
         )
 
 
+def is_remembered(tracker: Address) -> bool:
+    """Whether a cluster of this user has this address, even one that is stopped."""
+    return next(_data_dirs([_name(tracker)]), None) is not None
+
+
+def forget(address: Address) -> None:
+    """No cluster serves clients at this address any more."""
+    for place in _places():
+        with suppress(OSError, LocalError):
+            require_own_directory(place)
+            (place / _name(address)).unlink()
+
+
 def _link(place: Path, name: str, data_dir: Path) -> str:
     """Put the link into ``place``; returns the reason if that is impossible."""
     beside = place / f".{secrets.token_hex(4)}.new"
