@@ -26,6 +26,7 @@ from peer.announce.publishing import Shared, hashed, publish_each, publish_one, 
 from peer.announce.service import SharingService
 from peer.announce.tracker_location import TrackerLocation
 from peer.announce.trackers import Trackers
+from peer.collector import close_outside_collector
 from peer.content.manifest import Manifest
 from peer.content_store import ContentStore
 from peer.counters import FetchCounters
@@ -553,8 +554,10 @@ class Peer:
 
     def close(self) -> None:
         """Leave the swarms and stop serving. Idempotent. In a forked process it does nothing."""
-        if self._process != os.getpid():
-            return
+        if self._process == os.getpid():
+            close_outside_collector(self._close)
+
+    def _close(self) -> None:
         if self._monitoring is not None:
             self._monitoring.close()
         if self._lingering is not None:

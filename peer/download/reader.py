@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
 from peer.at_exit import close_at_exit
+from peer.collector import close_outside_collector
 from peer.download.arriving import ArrivingFile, Demand, ReadAhead
 from peer.storage.partial import PartialChanged
 from peer.storage.removal import remove
@@ -58,7 +59,7 @@ class SeekableFile(io.RawIOBase):
         if not self.closed:
             super().close()
             if self._process == os.getpid():
-                self._ends.close()
+                close_outside_collector(self._ends.close)
 
     def readable(self) -> bool:
         return True

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import _thread
 import os
 import threading
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 from fsspec.spec import AbstractBufferedFile
@@ -16,14 +14,6 @@ from tracker_raft.errors import P2PError
 
 if TYPE_CHECKING:
     from peer.fsspec.filesystem import P2PFileSystem
-
-_OPEN: set[BinaryIO] = set()
-"""Keeps the collector from closing a reader itself, in whatever thread it runs."""
-
-
-def _close(file: BinaryIO) -> None:
-    _OPEN.discard(file)
-    file.close()
 
 
 class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no types
@@ -57,7 +47,6 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
                     stall_timeout_s=names.stall_timeout_s,
                     on_demand=not self._whole and end - start < self.size,
                 )
-                _OPEN.add(self._file)
             try:
                 self._file.seek(start)
                 return self._file.read(end - start)
@@ -70,17 +59,10 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
         if self.closed and self._process == os.getpid():
             self._close_file()
 
-    def __del__(self) -> None:
-        # Closing waits for the download. The collector may run in one of its threads, under a lock.
-        file, self._file = self._file, None
-        if file is not None and self._process == os.getpid():
-            with suppress(RuntimeError):  # the interpreter is ending
-                _thread.start_new_thread(_close, (file,))
-
     def _close_file(self) -> None:
         file, self._file = self._file, None
         if file is not None:
-            _close(file)
+            file.close()
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _reopen, (self.fs, self.path, self._place, self.blocksize, self.loc)

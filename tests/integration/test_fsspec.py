@@ -1,6 +1,7 @@
 """``p2p://`` with the real fsspec, pandas and pyarrow, against a tracker in its own process."""
 
 import errno
+import gc
 import io
 import multiprocessing
 import os
@@ -9,6 +10,8 @@ import random
 import secrets
 import subprocess
 import sys
+import tempfile
+import threading
 from contextlib import ExitStack
 from types import SimpleNamespace
 
@@ -17,6 +20,7 @@ from agent_world import running_agent, socket_directory
 from waiting import wait_until
 
 from peer import Peer
+from peer.download.downloader import Download
 from tracker_raft import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import NoTracker
@@ -308,3 +312,32 @@ def test_behind_the_caches_of_fsspec(trackers, tree, tmp_path, cache):
     with fsspec.open(f"{cache}::p2p://{tree}/a/b/data", **options) as file:
         file.seek(-100_000, io.SEEK_END)
         assert file.read() == DATA[-100_000:]
+
+
+@pytest.mark.parametrize("kind", ["p2p://", "p2p:// text", "peer.open", "peer.open text"])
+def test_the_collector_closes_a_file_under_a_lock_of_its_download(
+    kind, fs, tree, tmp_path, monkeypatch
+):
+    lock, could_lock, cancel = threading.Lock(), [], Download.cancel
+
+    def cancel_under_lock(download):
+        could_lock.append(locked := lock.acquire(timeout=20))
+        if locked:
+            lock.release()
+        cancel(download)
+
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    if kind.startswith("p2p://"):
+        file = fs.open(f"{tree}/a/b/data")
+    else:
+        file = fs.names.peer.open(tree, "a/b/data", on_demand=True)
+    assert file.read(10) == DATA[:10]
+    assert list(tmp_path.glob("p2p-open-*"))
+    monkeypatch.setattr(Download, "cancel", cancel_under_lock)
+    cycle = [io.TextIOWrapper(file) if kind.endswith("text") else file]
+    cycle.append(cycle)
+    with lock:
+        del file, cycle
+        gc.collect()
+    wait_until(lambda: not list(tmp_path.glob("p2p-open-*")), "its data is removed")
+    assert set(could_lock) == {True}

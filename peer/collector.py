@@ -1,0 +1,47 @@
+"""Closing what the garbage collector finds.
+
+Closing waits for threads. The collector runs in any thread and between any two steps, so also under
+a lock that those threads need. It may come through a wrapper, such as a text file or a generator.
+"""
+
+from __future__ import annotations
+
+import atexit
+import gc
+import sys
+import threading
+from collections import OrderedDict
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+THREAD_NAME = "peer-close"
+
+_phases: OrderedDict[str, object] = OrderedDict.fromkeys(("start", "stop"))
+"""The collector's latest report of each phase. The current phase is last."""
+_this_thread = threading.local()
+"""The reports that it made in this thread."""
+# None of these is written in Python: Ctrl-C would be raised inside of it, and be ignored there.
+_CALLBACKS: list[Any] = [_phases.__setitem__, _phases.move_to_end, _this_thread.__setattr__]
+gc.callbacks.extend(_CALLBACKS)
+
+
+def close_outside_collector(close: Callable[[], object]) -> None:
+    """Call ``close``: in a new thread if this one is collecting garbage, else here. The program
+    waits for that thread when it ends."""
+    if _is_collecting() and not sys.is_finalizing():
+        with suppress(RuntimeError):  # no more threads
+            threading.Thread(target=close, name=THREAD_NAME, daemon=True).start()
+            return
+    close()
+
+
+def _is_collecting() -> bool:
+    return list(_phases)[-1] == "start" and _phases["start"] is getattr(_this_thread, "start", None)
+
+
+@atexit.register
+def _wait() -> None:
+    for thread in threading.enumerate():
+        if thread.name == THREAD_NAME and thread.is_alive():
+            thread.join()
