@@ -44,6 +44,7 @@ class Tables:
         self.rollover = RolloverTable(self.access, digest)
         self.audit = AuditTrail(limits, digest)
         self.namespaces = NamespaceTable(limits, digest)
+        self.access.has_role = self.namespaces.has_role
         self.publishers = PublisherTable(digest)
         self.requests = RoleRequestTable(limits, digest)
         sources = self.changes, self.registry, self.swarm, self.namespaces, self.shown

@@ -7,7 +7,8 @@ Rules
 * A key is here from its first certificate until :data:`KEPT_MS` after its last one has ended. A
   revoked key is here for longer than any of its certificates can be valid.
 * From cluster version 4 on that time is :data:`RENEWABLE_MS`, so a host that was switched off keeps
-  its key. A full table goes back to :data:`KEPT_MS`, to make room.
+  its key. A full table goes back to :data:`KEPT_MS`, to make room. And a revoked key stays
+  while it has a role in a namespace, or its thief could join again and have that role.
 * Revoking a key ends the token that it joined with, whose secret its owner knows, and the tokens
   that it made. Each key has the one that invited it, so an operator can find those who joined with
   them.
@@ -116,6 +117,8 @@ class AccessTable(StatePart):
         """(ends_ms, key), one for each key."""
         self.keeps_long = False
         """The cluster version keeps ended keys for :data:`RENEWABLE_MS`."""
+        self.has_role: Callable[[str], bool] = lambda key: False
+        """Whether a namespace has a role for this key."""
 
     # -- tokens -----------------------------------------------------------------------------------
 
@@ -385,7 +388,11 @@ class AccessTable(StatePart):
             self._drop_token(token)
         first_kept = now_ms - self._kept_ms() + 1, ""
         for _, key in list(islice(self._ends.irange(None, first_kept), ENDED_MAX)):
-            self._drop_key(key)
+            known = self._keys[key]
+            if known.revoked and self.keeps_long and self.has_role(key):
+                self._put_key(known._replace(ends_ms=now_ms))
+            else:
+                self._drop_key(key)
 
     def _put_token(self, token: Token) -> None:
         if token.token in self._tokens:

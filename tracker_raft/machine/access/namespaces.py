@@ -109,6 +109,10 @@ class NamespaceTable(StatePart):
         space = self._spaces.get(namespace)
         return "" if space is None else space.roles.get(key, "")
 
+    def has_role(self, key: str) -> bool:
+        """In any namespace."""
+        return any(key in space.roles for space in self._spaces.values())
+
     def sees(self, actor: Actor | None, name: str) -> bool:
         """Whether ``actor`` may know of ``name``."""
         if not self._closed or actor is None:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from machine_driver import Driver, content, publish
+from test_audit import Audited
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine import TrackerMachine
@@ -325,3 +326,25 @@ def test_keys_that_wait_for_renewal_keep_nobody_out(monkeypatch: pytest.MonkeyPa
     driver.ok(invite())
     assert "ok" in use(driver, BOB)
     assert keys(driver).keys() == {BOB, EVE}
+
+
+@pytest.mark.parametrize("version", [3, 4])
+def test_a_revoked_key_stays_while_it_has_a_role(version, monkeypatch):
+    driver = Audited(("operator", "ann", ANN, "10.0.0.1"))
+    if version == 4:
+        at_version_4(driver, monkeypatch)
+    renew(driver, EVE, name="eve")
+    driver.ok({"op": "create_namespace", "namespace": "models"})
+    driver.ok({"op": "grant", "namespace": "models", "user": EVE, "role": "publisher"})
+    driver.ok({"op": "revoke", "key": EVE})
+    later(driver, 200 * DAY_MS)
+    driver.ok(invite())
+    if version == 3:  # old logs replay as before
+        assert keys(driver) == {}
+        return
+    assert use(driver, EVE)["error"] == "forbidden"
+    assert TrackerMachine.restore(driver.machine.snapshot()).is_revoked(EVE)
+    driver.ok({"op": "grant", "namespace": "models", "user": EVE, "role": ""})
+    later(driver, 300 * DAY_MS)
+    driver.ok(invite())
+    assert keys(driver) == {}
