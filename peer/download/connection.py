@@ -48,6 +48,7 @@ from peer.swarm.decisions import (
     RequestRun,
     Wait,
 )
+from peer.swarm.rates import distance
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol.commands import Operation, PeerRecord
@@ -120,6 +121,8 @@ class DownloadConnection:
         self.dialled_at_s = time.monotonic()
         self.greeted = False
         """Whether the peer sent a valid hello."""
+        self.distance = 1
+        """See :func:`~peer.swarm.rates.distance`."""
         self.asked = False
         """Whether any content was requested."""
         self.bytes_verified = 0
@@ -168,8 +171,10 @@ class DownloadConnection:
         Raises :class:`Lost`, :class:`~peer.protocol.messages.Answered`, :class:`BadRequest`.
         """
         hello = Hello(PEER_PROTOCOL_VERSION, self._task.own.peer)
+        begun_s = time.monotonic()
         self._send(messages.encode_request(0, hello))
         self._features = messages.parse_hello(messages.parse_reply(0, self._frame()))
+        greeted_s = time.monotonic()
         # Within one machine there is no link to share, and waiting costs more than it gains.
         self._takes_turns = "turns" in self._features and not self.stays_here
         self.greeted = True
@@ -177,6 +182,9 @@ class DownloadConnection:
         zone = own.zone if own.address else ""
         have = Have(self._task.content, follow=True, address=own.address, zone=zone)
         answer = messages.parse_have(self._ask(have), self._task.pieces_max)
+        # The shorter of two, because a busy peer may answer one late.
+        round_trip_s = min(greeted_s - begun_s, time.monotonic() - greeted_s)
+        self.distance = distance(round_trip_s, self._task.swarm.former)
         if answer.complete:
             return Greeting(None, answer.start, answer.exchanged)
         bitmap = bytearray(answer.bitmap_bytes)

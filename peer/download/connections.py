@@ -183,7 +183,7 @@ class DownloadConnections:
         try:
             connection.open(partial(self._check_address, entry, connection))
             if not self._task.stopped and self._greet(entry, connection, outcome):
-                connection.transfer(depth)
+                connection.transfer(depth * connection.distance)
         except LocalError as error:
             self._task.fail(error)
         except Exception as error:  # noqa: BLE001  # whatever one connection raises ends that one
@@ -210,7 +210,9 @@ class DownloadConnections:
                 self.peers.rest(entry, time.monotonic())
                 return False
             local = connection.stays_here
-            self._task.swarm.connected(entry.peer, greeting.has, start_at=greeting.start_at)
+            self._task.swarm.connected(
+                entry.peer, greeting.has, start_at=greeting.start_at, distance=connection.distance
+            )
             if greeting.exchanged:
                 for record in greeting.exchanged:
                     self.peers.learn_from_peer(record, named_locally=local)

@@ -23,6 +23,8 @@ Rules, each tested under its name (``tests/unit/peer/swarm/test_brain.py``,
 * **eight in flight**: a peer has at most :data:`REQUESTS_IN_FLIGHT_MAX` requests over all
   connections, :data:`REQUESTS_IN_FLIGHT_CROWD` in a crowd, and beyond the second no more than it
   delivers in :data:`AHEAD_S`.
+* **more to a far peer**: outside a crowd, both limits grow with the round trip once the peer's rate
+  is known. A rate alone would not do: a first burst makes a near, limited peer look fast.
 * **late choice**: a request that would have to wait in the queue of a peer ends at once, and its
   pieces are free. The next piece is chosen when the peer says that it can send, one at a time.
 * **receivers take turns, too**: while :data:`DELIVERING_MAX` crowded peers deliver, another one of
@@ -124,7 +126,12 @@ class Swarm:
     # -- facts ------------------------------------------------------------------------------------
 
     def connected(
-        self, peer: str, has: Ranges | None = None, *, start_at: int | None = None
+        self,
+        peer: str,
+        has: Ranges | None = None,
+        *,
+        start_at: int | None = None,
+        distance: int = 1,
     ) -> None:
         """``peer`` accepts requests. ``has``: its pieces, None for all.
 
@@ -132,7 +139,7 @@ class Swarm:
         """
         state = self._peers.get(peer)
         if state is None:
-            state = self._peers[peer] = PeerState(self._clipped(has), start_at)
+            state = self._peers[peer] = PeerState(self._clipped(has), start_at, distance=distance)
             self._count_in(state.has)
         elif state.has is not None:
             before, now = state.has, self._clipped(has)
@@ -359,11 +366,13 @@ class Swarm:
                     )
         if state.takes_turns:  # more than one would choose the next piece too early
             return not state.outstanding and self._may_take_turn(state, now_s)
-        if len(state.outstanding) >= flight_max:
+        rate = state.rate.bytes_s(now_s)
+        times = 1 if rate is None or self.in_crowd else state.distance
+        if len(state.outstanding) >= times * flight_max:
             return False
-        if len(state.outstanding) < 2 or (rate := state.rate.bytes_s(now_s)) is None:
+        if len(state.outstanding) < 2 or rate is None:
             return True
-        return state.bytes_ahead(pieces) < rate * float(self.former.get("ahead_s", AHEAD_S))
+        return state.bytes_ahead(pieces) < times * rate * float(self.former.get("ahead_s", AHEAD_S))
 
     def _may_take_turn(self, asked: PeerState, now_s: float) -> bool:
         """Whether fewer than :data:`DELIVERING_MAX` other crowded peers deliver now."""

@@ -20,6 +20,16 @@ RUN_BYTES_TARGET = 2 * 1024 * 1024
 little."""
 MEMORY_S = 1.0
 """After this time with outstanding requests a measurement has a third of its weight."""
+NEAR_S = 0.04
+"""Up to this round trip the usual requests in flight fill a link of 400 MB/s."""
+DISTANCE_MAX = 4
+
+
+def distance(round_trip_s: float, former: Former = NONE) -> int:
+    """How many times the usual requests a peer gets ahead, to fill the longer way to it."""
+    if "requests_in_flight_max" in former:
+        return 1
+    return min(max(math.ceil(round_trip_s / NEAR_S), 1), DISTANCE_MAX)
 
 
 class Rate:

@@ -51,6 +51,8 @@ class PeerState:
     has_turn: bool = False
     """It said that it can send, and got no request since."""
     bytes: int = 0
+    distance: int = 1
+    """See :func:`~peer.swarm.rates.distance`."""
 
     def has_all(self, first: int, end: int) -> bool:
         return self.has is None or self.has.covers(first, end)

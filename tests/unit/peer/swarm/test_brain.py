@@ -148,6 +148,29 @@ def test_eight_in_flight() -> None:
     assert len(ask_all(swarm, "a")) == 1
 
 
+@pytest.mark.parametrize(
+    ("round_trip_s", "others", "former", "most"),
+    [
+        (0.0, "", {}, 8),
+        (0.04, "", {}, 8),
+        (0.07, "", {}, 16),
+        (0.15, "", {}, 32),
+        (9.0, "", {}, 32),
+        (0.15, "bcd", {}, REQUESTS_IN_FLIGHT_CROWD),
+        (0.15, "", {"requests_in_flight_max": 5}, 5),
+    ],
+)
+def test_more_to_a_far_peer(round_trip_s, others, former, most):
+    swarm = swarm_of(10_000, *others)
+    swarm.former = former
+    swarm.connected("a", distance=rates.distance(round_trip_s, former))
+    first = ask_all(swarm, "a")
+    assert len(first) == min(most, 8), "its rate is not known yet"
+    for run in first:
+        deliver(swarm, "a", run)
+    assert len(ask_all(swarm, "a")) == most
+
+
 def test_few_in_flight_in_a_crowd() -> None:
     """Broken if everybody asks the one seeder for everything before others can have it."""
     swarm = swarm_of(1000, "a", "b", "c", "d")
