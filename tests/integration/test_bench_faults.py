@@ -72,8 +72,9 @@ class FakeFleet:
         old = self._processes[node]
         old.communicate(timeout=60)
         self.events.append(f"{node} ended by {-old.returncode}")
-        self._processes[node] = self._process()
-        self._over_at = None
+        with self._lock:
+            self._processes[node] = self._process()
+            self._over_at = None
 
     def writer(self, attached_to: str) -> FakeWriter:
         self.events.append(f"writer at {attached_to}")
