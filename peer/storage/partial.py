@@ -15,6 +15,7 @@ import fcntl
 import logging
 import os
 import stat
+from collections.abc import Callable
 from pathlib import Path
 
 from peer.content.file_filter import FileSelection
@@ -28,6 +29,8 @@ NO_LOCKS = (errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.EINVAL)
 """Errors of file systems without flock."""
 
 _log = logging.getLogger(__name__)
+
+OnKept = Callable[[int, os.stat_result], None]
 
 
 class BeingFetched(LocalError):
@@ -171,42 +174,50 @@ class Partial:
             os.mkdir(self._part, 0o700)
         return os.open(self._part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
 
-    def prepare(self) -> dict[int, os.stat_result]:
-        """Remove what does not belong there, then create the directories. Returns the files that
-        stay, by number."""
+    def prepare(self, on_kept: OnKept = lambda file, status: None) -> None:
+        """Remove what does not belong there, then create the directories. ``on_kept`` gets each
+        file that stays, by number."""
         manifest, selected = self._manifest, self._selected
         if not self._tree:
             entry = manifest.files[0]
             if os.fstat(self._fd).st_size > entry.size:
                 os.ftruncate(self._fd, entry.size)
             set_executable(self._fd, entry.executable)
-            return {0: os.fstat(self._fd)}
+            on_kept(0, os.fstat(self._fd))
+            return
         paths = [manifest.files[file].path for file in selected.files]
         paths += [link.path for link in selected.links]
         directories = parents_of([*paths, *selected.directories]).union(selected.directories)
         files = {manifest.files[file].path: file for file in selected.files}
-        found = self._clear(files, directories)
+        self._clear(files, directories, on_kept)
         self._was_open = False  # what others could reach is gone
         # A parent sorts before its entries.
         for directory in sorted(directories):
             with contextlib.suppress(FileExistsError):
                 os.mkdir(f"{self._part}/{directory}")
-        return found
 
-    def check_complete(self) -> dict[int, os.stat_result]:
-        """As :meth:`prepare`, at the end. Raises :class:`PartialChanged` if the partial was
-        replaced, or if a file with pieces is missing or has another size."""
+    def check_complete(self, since_ns: int) -> list[int]:
+        """As :meth:`prepare`, at the end. Returns the files that were touched after ``since_ns``.
+        Raises :class:`PartialChanged` if the partial was replaced, or if a file with pieces is
+        missing or has another size."""
         if not self.is_locked:
             raise self.changed("it was removed or replaced")
+        files, touched = self._manifest.files, []
+        has_its_size = bytearray(len(files))
+
+        def on_kept(file: int, status: os.stat_result) -> None:
+            has_its_size[file] = status.st_size == files[file].size
+            if status.st_ctime_ns > since_ns:
+                touched.append(file)
+
         try:
-            found = self.prepare()
+            self.prepare(on_kept)
         except FileNotFoundError:
             raise self.changed("something was removed") from None
         for file in self._selected.files:
-            entry = self._manifest.files[file]
-            if entry.size and (file not in found or found[file].st_size != entry.size):
-                raise self.changed(f"{entry.path or 'it'} is missing or has another size")
-        return found
+            if files[file].size and not has_its_size[file]:
+                raise self.changed(f"{files[file].path or 'it'} is missing or has another size")
+        return touched
 
     def changed(self, how: str) -> PartialChanged:
         return PartialChanged(f"{self._part} changed during the fetch: {how}")
@@ -217,8 +228,8 @@ class Partial:
             os.utime(self._fd)
         return os.fstat(self._fd).st_ctime_ns
 
-    def _clear(self, files: dict[str, int], directories: set[str]) -> dict[int, os.stat_result]:
-        kept, pending = {}, [""]
+    def _clear(self, files: dict[str, int], directories: set[str], on_kept: OnKept) -> None:
+        pending = [""]
         while pending:
             inside = pending.pop()
             with os.scandir(f"{self._part}/{inside}") as entries:
@@ -231,10 +242,9 @@ class Partial:
                         elif not remove(found.path):
                             raise OSError(errno.EACCES, "cannot be removed", found.path)
                     elif path in files and self._fits(found, files[path]):
-                        kept[files[path]] = found.stat(follow_symlinks=False)
+                        on_kept(files[path], found.stat(follow_symlinks=False))
                     else:
                         os.unlink(found.path)
-        return kept
 
     def _is_ours(self, found: os.DirEntry[str]) -> bool:
         status = found.stat(follow_symlinks=False)

@@ -291,9 +291,8 @@ class Store:
     def _verify(self, verifying: Callable[[], object]) -> None:
         began_ns = self._partial.now_ns()
         damaged = count_damaged(self.manifest, self._prefix, self.selected.files, verifying)
-        found = self._partial.check_complete()
         # Hashing a large content takes minutes, in which what came first may change.
-        touched = [file for file, status in found.items() if status.st_ctime_ns > began_ns]
+        touched = self._partial.check_complete(began_ns)
         if damaged := damaged or count_damaged(self.manifest, self._prefix, touched, verifying):
             raise self._partial.changed(f"{damaged} of its pieces no longer match their hashes")
 

@@ -99,10 +99,10 @@ def test_a_change_after_a_file_was_verified_is_found(tmp_path, monkeypatch):
     fill(store, scanned)
     check, file = Partial.check_complete, store.part / "run"
 
-    def late(partial):
+    def late(partial, since_ns):
         began_ns = partial.now_ns()
         wait_until(lambda: file.write_bytes(b"no") and file.stat().st_ctime_ns > began_ns, "a tick")
-        return check(partial)
+        return check(partial, since_ns)
 
     monkeypatch.setattr(Partial, "check_complete", late)
     with pytest.raises(PartialChanged):
