@@ -12,7 +12,9 @@ from waiting import wait_until
 
 from peer import Peer
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster import Cluster
+from tracker_raft.identity.join_line import JoinLine
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 
@@ -37,9 +39,10 @@ class Site:
         said = "".join(process.communicate(timeout=60))
         return process.returncode, said
 
-    def agent(self, name):
+    def agent(self, name, *options):
         """Returns the process and its peer id, once it is listed."""
-        process = self.start("agent", "--store", self.directory / name, agent=self.sockets / name)
+        store = "--store", self.directory / name
+        process = self.start("agent", *store, *options, agent=self.sockets / name)
         peer = process.stdout.readline().split()[1]
         wait_until(lambda: peer in self.live(), "the agent is listed")
         return process, peer
@@ -88,3 +91,13 @@ def test_clones_count_separately_and_end_when_they_lose_their_store_or_socket(si
         assert "the agent has lost" in process.communicate(timeout=60)[1]
         assert process.returncode == 1
     wait_until(lambda: not site.live(), "they have ended their leases")
+
+
+@pytest.mark.seconds(10)
+def test_an_agent_ends_when_its_key_is_revoked(site):
+    identity = site.directory / "gpu1"
+    join_cluster(JoinLine.parse(site.client.join_line("reader")), identity, "gpu1")
+    process, _ = site.agent("store", "--identity", identity)
+    assert site.run("revoke", "gpu1")[0] == 0
+    said = process.communicate(timeout=120)[1]
+    assert (process.returncode, "the trackers refuse this agent" in said) == (1, True), said
