@@ -15,6 +15,7 @@ from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import check_name
+from tracker_raft.protocol.placed_repos import from_browser
 from tracker_raft.system.streams import as_text
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
@@ -108,7 +109,7 @@ def hf_cache(
     from peer.origin.credentials import hub_credentials
     from peer.origin.hub import HubPath
 
-    text = as_text(repository)
+    text = from_browser(as_text(repository))
     if text.startswith("models/") and text.partition("@")[0].count("/") == 1:
         text = f"models/{text}"  # the first segment of a name, not the kind of a repository
     snapshot = link_snapshot(

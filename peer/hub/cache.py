@@ -20,11 +20,11 @@ from contextlib import closing
 from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import quote, unquote
+from urllib.parse import quote
 
 from peer.content.manifest import check_path
 from peer.content_store.layout import write
-from peer.hub.listing import Repo, is_within
+from peer.hub.listing import Repo
 from peer.hub.routes import STORED
 from peer.hub.upstream import in_thread
 from peer.origin.hub import HubPath
@@ -62,7 +62,7 @@ def link_snapshot(
     paths = [
         check_path(path)
         for path in (one["rfilename"] for one in info.get("siblings") or ())
-        if is_within(path, unquote(at.path))
+        if at.has(path)
         and _matches(path, include or ("*",))
         and not _matches(path, exclude)
     ]

@@ -110,11 +110,6 @@ class Tree:
         return rows if rows or not folder else None
 
 
-def is_within(path: str, folder: str) -> bool:
-    """Whether ``path`` is ``folder``, or lies below it."""
-    return not folder or f"{path}/".startswith(f"{folder}/")
-
-
 def is_restricted(info: Mapping[str, Any], *, with_token: bool) -> bool:
     """Whether a repository is private or gated. What was seen with a token is, unless the Hub
     denies both."""

@@ -16,7 +16,7 @@ from peer.boundary import BOUNDARY
 from peer.download.downloader import Cancelled
 from peer.hub.fetch import FileFetch
 from peer.hub.files import HubFiles
-from peer.hub.listing import HubFile, HubRefusal, Repo, Revision, is_within
+from peer.hub.listing import HubFile, HubRefusal, Repo, Revision
 from peer.hub.upstream import Hub
 from peer.node import Peer
 from peer.origin.credentials import hub_credentials
@@ -111,7 +111,7 @@ class Preheat:
                 if revision.is_restricted
                 else HubFile.of_row(row)
                 for row in rows
-                if row["type"] == "file" and is_within(row["path"], at.path)
+                if row["type"] == "file" and at.has(row["path"])
             ]
         except HubRefusal as error:
             if error.status not in (401, 403) or is_allowed:

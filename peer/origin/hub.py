@@ -48,6 +48,10 @@ class HubPath:
         kind, repository, revision, path = found.groups("")
         return cls(kind or "models", repository, unquote(revision) or "main", path.strip("/"))
 
+    def has(self, file: str) -> bool:
+        """Whether ``file`` is this path or lies below it. The path may be encoded or not."""
+        return not self.path or f"{file}/".startswith((f"{self.path}/", f"{unquote(self.path)}/"))
+
 
 class HubOrigin:
     """``endpoint``: the address of the Hub. ``credentials`` and ``session``: as for

@@ -19,7 +19,14 @@ from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, size
 from tracker_raft.protocol.agents import join_labels
 from tracker_raft.protocol.commands import split_reference
-from tracker_raft.protocol.placed_repos import BOUND_TO, SCHEME, is_repo, repo_name, repo_url
+from tracker_raft.protocol.placed_repos import (
+    BOUND_TO,
+    SCHEME,
+    from_browser,
+    is_repo,
+    repo_name,
+    repo_url,
+)
 from tracker_raft.protocol.placements import COPIES_MAX, TTL_MAX_MS, TTL_MIN_MS
 from tracker_raft.system.streams import as_text
 from tracker_raft.values import labels_of
@@ -44,8 +51,8 @@ class Copies(click.ParamType):  # type: ignore[type-arg]  # no generic before cl
 def checked_reference(ctx: click.Context, param: click.Parameter, value: str) -> str:
     """The callback of a name that is given as for a placement."""
     try:
-        if value.startswith(SCHEME):
-            return repo_name(as_text(value))
+        if (url := from_browser(as_text(value))).startswith(SCHEME):
+            return repo_name(url)
         check_no_path(value)
         split_reference(as_text(value))
     except BadRequest as error:

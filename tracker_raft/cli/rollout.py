@@ -22,6 +22,7 @@ from tracker_raft.output.printing import aligned, echo, echo_lines
 from tracker_raft.output.screen import Line, screen
 from tracker_raft.output.units import first_few, size
 from tracker_raft.protocol.commands import RolloutState
+from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.system.stopping import stopped_by_signals
 
 TURN_S = 1.0
@@ -82,6 +83,7 @@ def rollout(
         echo_lines(line.text for line in frame(found, *PRINTED))
     if not waits:
         return
+    name = repo_url(name)
     if gone := _named(found, RolloutState.GONE):
         echo(f"warning: {name}: gone, and not counted: {gone}", err=True)
     if not wait.is_complete:
@@ -146,7 +148,7 @@ def _named(found: Rollout, state: RolloutState) -> str:
 def frame(found: Rollout, columns: int, rows: int) -> list[Line]:
     """The lines for a screen of this size. Pure."""
     version = "" if found.file is None else f" v{found.file.version}, {size(found.file.size)}"
-    head = [Line(f"{found.name}{version}: {summary(found)}", "bold")]
+    head = [Line(f"{repo_url(found.name)}{version}: {summary(found)}", "bold")]
     if not found.hosts:
         return head
     hosts = sorted(found.hosts, key=lambda one: (ORDER.index(one.state), one.host, one.peer))

@@ -20,6 +20,20 @@ SCHEME: Final = "hf://"
 PREFIX: Final = f"{MIRROR_NAMESPACE}/repos/"
 BOUND_TO: Final = "mirror://hub"
 _REPO: Final = re.compile(r"\w[\w.-]*(?:/\w[\w.-]*){0,2}(?:@[^/@]+)?(?:/.+)?", re.ASCII)
+_PAGE: Final = re.compile(
+    r"https://(?:huggingface|hf)\.co/((?:datasets/|spaces/)?+[\w.-]+(?:/[\w.-]+)??)"
+    r"(?:/(?:tree|blob|resolve)/([^/?#]+)([^?#]*))?/?(?:[?#].*)?",
+    re.ASCII,
+)
+
+
+def from_browser(text: str) -> str:
+    """The address of a page of the Hub as an ``hf://`` URL; any other text as it is."""
+    if (page := _PAGE.fullmatch(text)) is None:
+        return text
+    repo, revision, path = page.groups("")
+    at = "" if revision in ("", "main") else f"@{revision}"
+    return f"{SCHEME}{repo}{at}{path.rstrip('/')}"
 
 
 def repo_name(url: str) -> str:
