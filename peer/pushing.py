@@ -17,9 +17,11 @@ from typing import Final, Unpack
 from peer.agent_client.connection import AgentFailed, LocalAgent
 from peer.agent_client.location import sockets_of
 from peer.api import PeerSettings
+from peer.delta import pushed_files
 from peer.download.downloader import Cancelled
 from peer.node import Peer
 from peer.storage.scan import HashProgress, share_name
+from peer.storage.shared_files import SharedFiles
 from tracker_raft.client import AgentRecord, RolloutHost, TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.omitted import OMITTED
@@ -196,6 +198,9 @@ class Push:
             progress=hashed,
             on_withdrawn=self._withdrawn.append,
         ).record
+        files = self._peer.sources.service.contents.get(record.content)
+        if isinstance(files, SharedFiles):
+            pushed_files.remember(record.content, files.scanned)
         tagged = _tagged(self._client, record.name, request.tag)
         found = self._client.keep(
             record.versioned,

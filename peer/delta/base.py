@@ -40,7 +40,11 @@ class Base:
     @classmethod
     def at(cls, top: Path) -> Base:
         """A file or a tree, not hashed. Links are not followed."""
-        found = sorted(_files_below(os.fspath(top)), key=lambda one: os.fsencode(one[0]))
+        return cls.of(sorted(_files_below(os.fspath(top)), key=lambda one: os.fsencode(one[0])))
+
+    @classmethod
+    def of(cls, found: Sequence[tuple[str, SourceFile]]) -> Base:
+        """Files with their paths in the content, in the order of its manifest."""
         sources = [source for _, source in found]
         return cls([(path, source.size) for path, source in found], partial(_open_source, sources))
 

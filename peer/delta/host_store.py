@@ -1,4 +1,5 @@
-"""Finds bases in the store of this machine's agent, for a seeder in another process."""
+"""Finds bases that a seeder does not serve: the files of an earlier push, or the store of this
+machine's agent."""
 
 from __future__ import annotations
 
@@ -46,14 +47,17 @@ class HostStore:
         from peer.agent_client.connection import AgentFailed, LocalAgent
         from peer.agent_client.location import find_socket
         from peer.content_store import ContentStore
+        from peer.delta import pushed_files
 
         try:
+            if (pushed := pushed_files.find(content)) is not None:
+                return pushed if self._may_read(content) else None
             if (place := find_socket(self._agent)) is None or not self._may_read(content):
                 return None
             directory = Path(str(LocalAgent(place).about().get("store")))
             stored = ContentStore(directory).find(content) if directory.is_dir() else None
         except (AgentFailed, P2PError, OSError) as error:
-            _log.info("no base from the store of the agent: %s", error)
+            _log.info("no base on this machine: %s", error)
             return None
         return None if stored is None else Base.scanned(stored)
 

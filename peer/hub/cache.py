@@ -62,9 +62,7 @@ def link_snapshot(
     paths = [
         check_path(path)
         for path in (one["rfilename"] for one in info.get("siblings") or ())
-        if at.has(path)
-        and _matches(path, include or ("*",))
-        and not _matches(path, exclude)
+        if at.has(path) and _matches(path, include or ("*",)) and not _matches(path, exclude)
     ]
     if not paths:
         raise NotFound(f"no file of {repo} at {at.revision} is selected; nothing was linked")

@@ -61,6 +61,7 @@ class SharedFiles:
     """
 
     def __init__(self, scanned: Scanned, open_files: OpenFiles) -> None:
+        self.scanned = scanned
         self.manifest = scanned.manifest
         self.encoded = scanned.encoded or scanned.manifest.encode()
         self.id = content_id(self.encoded)

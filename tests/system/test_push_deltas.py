@@ -1,13 +1,15 @@
-"""A push over an overwritten file moves only the change to real agents."""
+"""A push moves only the change to real agents."""
 
 from __future__ import annotations
 
 import json
 import random
+import shutil
 
 import pytest
 from test_push import run
 
+import peer
 from tracker_raft.testing import ChaosCluster
 
 
@@ -29,3 +31,25 @@ def test_a_push_says_how_little_it_sent(cluster, tmp_path):
     assert "had to be sent" not in push(b"")
     assert 0 < json.loads(push(b"step1", "--json").splitlines()[-1])["sent"] < 30_000
     assert " kB of it had to be sent" in push(b"step2000")
+
+
+@pytest.mark.full
+@pytest.mark.usefixtures("own_machine")
+@pytest.mark.parametrize("earlier", ["kept", "removed", "rewritten"])
+def test_the_files_of_the_push_before_are_a_base(cluster, tmp_path, earlier):
+    data = bytearray(random.Random(earlier).randbytes(2_000_000))
+
+    def push(step):
+        data[step::200] = bytes(value ^ 1 for value in data[step::200])
+        (top := tmp_path / f"step {step}").mkdir()
+        (top / "a").write_bytes(data[:900_000])
+        (top / "b").write_bytes(data[900_000:])
+        return peer.push(top, earlier, trackers=cluster.endpoints, agent=False).bytes_sent
+
+    push(1)
+    if earlier == "removed":
+        shutil.rmtree(tmp_path / "step 1")
+    elif earlier == "rewritten":
+        (tmp_path / "step 1/b").write_bytes(b"secret" + data[900_006:])
+    share = push(2) / len(data)
+    assert share < 0.03 if earlier == "kept" else share >= 1
