@@ -31,6 +31,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if {mark.name for mark in item.iter_markers()} >= {"full", "slow"}:
             raise pytest.UsageError(f"{item.nodeid} is marked full and slow: one of the two")
+        if item.get_closest_marker("slow"):
+            item.add_marker(pytest.mark.timeout(3600))
     items.sort(key=seconds, reverse=True)
 
 

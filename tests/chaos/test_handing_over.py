@@ -16,7 +16,7 @@ def terms(cluster: ChaosCluster) -> set[int]:
     return {node["term"] for node in cluster.status()["nodes"]}
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_a_rolling_restart_under_load_fails_no_call(tracker_cluster: ChaosCluster) -> None:
     """Broken: restarting trackers one by one, for an upgrade, is seen by their clients."""
     with Workload(tracker_cluster, operations_s=100) as load:

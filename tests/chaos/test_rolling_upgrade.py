@@ -114,7 +114,7 @@ def test_a_rolling_upgrade_under_load_fails_no_call(tmp_path: Path) -> None:
         assert [one for one in findings if not one.kept and "watch" not in one.promise] == []
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_an_upgraded_cluster_gets_an_identity_under_load(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,4 +1,4 @@
-"""Which seeds a test of the simulation plays: one in the plain run, the others with ``-m slow``."""
+"""Which seeds a test of the simulation plays: one in the plain run, the others with ``-m full``."""
 
 from __future__ import annotations
 
@@ -9,4 +9,4 @@ import pytest
 
 def seeds(first: int, *others: int) -> list[Any]:
     """For ``pytest.mark.parametrize``."""
-    return [first, *(pytest.param(seed, marks=pytest.mark.slow) for seed in others)]
+    return [first, *(pytest.param(seed, marks=pytest.mark.full) for seed in others)]

@@ -98,7 +98,8 @@ def test_a_seed_with_identity_holds() -> None:
     assert outcome.counts["a revoked key refused by a tracker"], "nobody was revoked"
 
 
-@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.seconds(70)
 @pytest.mark.parametrize("kind", KINDS)
 def test_fixed_seeds_hold(kind: str) -> None:
     """Broken: the same, also beside disks that damage files, while members change (S14: two
@@ -152,21 +153,21 @@ def test_fresh_seeds_with_changing_members_hold() -> None:
     assert report["changes"] > FRESH_SEEDS, "the members hardly changed"
 
 
-@pytest.mark.slow
+@pytest.mark.full
 @pytest.mark.parametrize("seed", FOUND_WITH_MEMBERS)
 def test_what_a_seed_found_of_members_stays_mended(seed: int) -> None:
     """Broken: a defect that the simulation found is back."""
     assert run(seed, members=True).violation is None
 
 
-@pytest.mark.slow
+@pytest.mark.full
 @pytest.mark.parametrize("seed", FOUND_WITH_IDENTITY)
 def test_what_a_seed_found_of_identity_stays_mended(seed: int) -> None:
     """Broken: a defect that the simulation found is back."""
     assert run(seed, identity=True).violation is None
 
 
-@pytest.mark.slow
+@pytest.mark.full
 @pytest.mark.parametrize("seed", FOUND)
 def test_what_a_seed_found_stays_mended(seed: int) -> None:
     """Broken: a defect that the simulation found is back."""
@@ -237,7 +238,7 @@ def test_only_the_faults_that_matter_are_left() -> None:
         assert found == needed
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_a_failing_run_is_shrunk_to_what_it_takes() -> None:
     """Broken: the same, because a run with fewer faults is another one."""
     mutant = MUTANTS["a look-up of an older version"]

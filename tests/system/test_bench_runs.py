@@ -72,7 +72,7 @@ def test_a_download_is_measured_beside_its_limits(tmp_path: Path) -> None:
     arguments += ["--shape", "1to1", "--shape", "1to4"]
     result = result_of(tmp_path / "kept", *arguments, "--dir", str(tmp_path))
 
-    names = ["copy", "verified", "peer 1to1", "peer 1to4"]
+    names = ["copy", "verified", "peer 1to1", "clear 1to1", "tls 1to1", "peer 1to4"]
     assert [s["contender"] for s in result["samples"]] == names
     assert result["figures"]["peer_to_copy 1to1"]["median"] > 0
     swarm = result["samples"][-1]["values"]
@@ -215,6 +215,9 @@ def test_publish_measures_ours_and_says_who_is_absent(tmp_path: Path) -> None:
         "ours, 4 x 8 at once",
         "ours, 16 x 8 at once",
         "ours in frames, 4 x 8 at once",
+        "ours secure, 2 clients",
+        "ours secure, 4 x 8 at once",
+        "ours secure, 16 x 8 at once",
     }
     for figures in result["figures"].values():
         assert figures["per_s"]["median"] > 0

@@ -66,7 +66,7 @@ def services() -> dict[str, Any]:
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.full
 @needs_machines
 def test_the_compose_file_makes_a_cluster_with_a_peer(installed: Path, tmp_path: Path) -> None:
     """Broken: ``docker compose up`` starts three clusters of one tracker, or a peer that is in
