@@ -152,6 +152,13 @@ def test_an_upgraded_cluster_gets_an_identity_under_load(
                 there.restart("n3")
                 load.wait_for(50)
             assert load.failed == []
+            with TrackerClient(cluster.endpoints, identity=own) as operator:
+                wait_until(
+                    lambda: all(
+                        operator.status(one)["identity"] == "required" for one in cluster.endpoints
+                    ),
+                    "each tracker has seen it in its log",
+                )
             with pytest.raises(Forbidden, match="needs a certificate"):
                 boss.list()
         load.check(recovers_s=READY_S)

@@ -30,7 +30,8 @@ log = logging.getLogger(__name__)
 
 LOOK_S: Final = 1.0
 FIRST_LOOK_S: Final = 0.05
-"""Peers refuse the tickets of a tracker whose key is not in the log yet."""
+"""Peers refuse the tickets of a tracker whose key is not in the log yet. And a tracker that only
+offers identity admits everybody until it sees that the log requires it."""
 JOIN_S: Final = 20.0
 
 
@@ -109,7 +110,8 @@ class OwnIdentity:
             ):
                 self.protection.require()
                 log.info("connections without a certificate are refused from now on")
-            await asyncio.sleep(LOOK_S if is_known else FIRST_LOOK_S)
+            is_settled = is_known and not self.protection.offered
+            await asyncio.sleep(LOOK_S if is_settled else FIRST_LOOK_S)
 
     def close(self) -> None:
         for task in self._tasks:
