@@ -182,9 +182,9 @@ class DownloadConnection:
         zone = own.zone if own.address else ""
         have = Have(self._task.content, follow=True, address=own.address, zone=zone)
         answer = messages.parse_have(self._ask(have), self._task.pieces_max)
-        # The shorter of two, because a busy peer may answer one late.
-        round_trip_s = min(greeted_s - begun_s, time.monotonic() - greeted_s)
-        self.distance = distance(round_trip_s, self._task.swarm.former)
+        if not self.stays_here:  # there, a late answer only shows a busy machine
+            round_trip_s = min(greeted_s - begun_s, time.monotonic() - greeted_s)
+            self.distance = distance(round_trip_s, self._task.swarm.former)
         if answer.complete:
             return Greeting(None, answer.start, answer.exchanged)
         bitmap = bytearray(answer.bitmap_bytes)
