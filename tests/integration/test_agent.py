@@ -431,10 +431,10 @@ def test_files_can_be_read_while_they_arrive(
     """Broken: a browser or a loader waits for a whole data set to read one of its files, or gets
     other bytes than were shared."""
     (tmp_path / "d" / "x").mkdir(parents=True)
-    large = made(tmp_path / "d" / "x" / "large")
+    large = made(tmp_path / "d" / "x" / "large", 16 * SIZE)  # far more than is requested ahead
     made(tmp_path / "d" / "small", 10)
     with (
-        peer_of(trackers, agent=False, up_bytes_s=SIZE // 4) as giver,
+        peer_of(trackers, agent=False, up_bytes_s=SIZE // 2) as giver,
         running_agent(tmp_path / "store", trackers, socket, http="127.0.0.1:0") as agent,
         peer_of(trackers, agent=str(socket)) as peer,
         peer_of(trackers, agent=False) as fast_giver,
@@ -462,7 +462,7 @@ def test_files_can_be_read_while_they_arrive(
         place = "/content/sets/d@v1/x/large"
         part = (206, large[5:10].decode("latin-1"))
         assert ask(socket, place, Range="bytes=5-9") == part
-        assert ask(socket, place, Range=f"bytes={SIZE}-")[0] == 416
+        assert ask(socket, place, Range=f"bytes={len(large)}-")[0] == 416
         assert ask(socket, "/content/sets/d/none")[0] == 404
         assert ask(socket, "/content/none")[0] == 404
         assert ask(socket, "/none")[0] == 404
