@@ -34,8 +34,8 @@ class Base:
 
     @classmethod
     def scanned(cls, found: Scanned) -> Base:
-        files = [(entry.path, entry.size) for entry in found.manifest.files]
-        return cls(files, partial(_open_source, found.sources))
+        paths = (entry.path for entry in found.manifest.files)
+        return cls.of(list(zip(paths, found.sources, strict=True)))
 
     @classmethod
     def at(cls, top: Path) -> Base:
