@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 import pytest
@@ -40,7 +41,8 @@ class ByTest:
         watching, output = _Watching(self.without), io.StringIO()
         options = ["-o", "addopts=", "--rootdir", str(ROOT), "-q", "--tb=short", "--timeout=60"]
         options += [f"-pno:{name}" for name in ("cacheprovider", "unraisableexception")]
-        with redirect_stdout(output), patch.dict(os.environ):
+        with redirect_stdout(output), patch.dict(os.environ), TemporaryDirectory() as own:
+            options += ["--basetemp", own]  # else it cleans up the directory that all runs share
             for name in ("CI", "BUILD_NUMBER"):  # there pytest shows all that differs, for a minute
                 os.environ.pop(name, None)
             pytest.main([*options, str(ROOT / "tests" / self.test)], plugins=[watching])
