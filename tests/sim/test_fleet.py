@@ -30,7 +30,7 @@ def play(seed: int, directory: Path) -> Fleet:
     [
         range(2),
         pytest.param(range(2, 12), marks=pytest.mark.full),
-        pytest.param(range(12, 500), marks=pytest.mark.slow),
+        pytest.param(range(12, 1000), marks=pytest.mark.slow),
     ],
     ids=str,
 )

@@ -189,6 +189,7 @@ def test_a_placed_repository_is_read_once_and_loads_without_the_hub(fleet):
     endpoints = [fleet.agent(name) for name in "ab"]
     wait_until(lambda: len([*fleet.client.agents()]) == 2, "both have reported")
     assert "hf://org/model is placed on 2 hosts" in fleet.p2p("", "place", "hf://org/model")
+    assert "2 of 2 hosts have it" in fleet.p2p("", "rollout", "hf://org/model", "--wait")
     page = "https://huggingface.co/org/model/tree/main"
     assert "hf://org/model: 2 of 2 hosts have it" in fleet.p2p("", "rollout", page, "--wait")
     assert fleet.hub.sent == sum(map(len, FILES.values()))
