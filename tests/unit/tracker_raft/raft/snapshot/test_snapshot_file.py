@@ -191,9 +191,9 @@ def test_a_flipped_bit_anywhere_is_found(size: int) -> None:
 @given(st.data())
 def test_parts_in_another_order_are_found(data: st.DataObject) -> None:
     """Broken: a part of another place is taken for the one that was asked for."""
-    size = data.draw(st.integers(8, len(FILE) // 3), "size")
+    size = data.draw(st.integers(8, len(FILE) // 3), label="size")
     parts = [FILE[at : at + size] for at in range(0, len(FILE), size)]
-    order = data.draw(st.permutations(parts), "order")
+    order = data.draw(st.permutations(parts), label="order")
     shuffled = b"".join(order)
     if shuffled != FILE:
         with pytest.raises((Damaged, Unsupported, LocalError)):
