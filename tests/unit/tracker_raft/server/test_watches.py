@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from dataclasses import replace
 from types import FrameType
@@ -279,11 +280,13 @@ def test_a_change_costs_nothing_for_those_it_does_not_concern(prefix: str, ahead
             count += 1
             return trace
 
+        gc.disable()  # its callbacks and finalizers would be counted
         sys.settrace(trace)
         try:
             world.loop.turn()
         finally:
             sys.settrace(before)
+            gc.enable()
         assert len(world.watches) == watches
         return count
 
