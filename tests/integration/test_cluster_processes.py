@@ -201,3 +201,16 @@ def test_the_ports_of_a_stopped_cluster_are_chosen_last(monkeypatch, tmp_path):
     kept = stopped.endpoint.port
     assert kept not in chosen(itertools.count(kept))
     assert kept in chosen(itertools.cycle([kept, stopped.raft.port]))
+
+
+def test_a_new_start_reaps_the_process_before(tmp_path):
+    processes = Processes(tmp_path, tied=False)
+    processes.spawn("n1", SLEEPS)
+    before = processes.find("n1")
+    before.kill()
+    os.waitid(os.P_PID, before.pid, os.WEXITED | os.WNOWAIT)
+    processes.spawn("n1", SLEEPS)
+    processes.kill("n1")
+    processes.close()
+    with pytest.raises(ChildProcessError):
+        os.waitpid(before.pid, os.WNOHANG)

@@ -129,6 +129,8 @@ class Processes:
                 )
         except OSError as error:
             raise LocalError(f"{node} could not be started: {error}") from error
+        if node in self._children:  # it may have ended just after find() polled it
+            _release(self._children[node])
         self._children[node] = child
         try:
             mark = ProcessMark.of(child.pid)
@@ -216,10 +218,14 @@ class Processes:
                 os.close(end)
             self._pipe = None
         for child in self._children.values():
-            if child.poll() is None:
-                # Avoids a ResourceWarning for a child that nobody awaits.
-                child.returncode = 0
+            _release(child)
         self._children.clear()
+
+
+def _release(child: subprocess.Popen[bytes]) -> None:
+    if child.poll() is None:
+        # Avoids a ResourceWarning for a child that nobody awaits.
+        child.returncode = 0
 
 
 def _is_node(process: psutil.Process, node: str, place: str | None = None) -> bool:
