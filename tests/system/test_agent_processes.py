@@ -19,6 +19,8 @@ from agent_world import socket_directory
 from waiting import wait_until
 
 from peer import Peer
+from peer.storage import failpoints
+from peer.storage.scan import scan
 from tracker_raft.cluster import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
@@ -53,34 +55,37 @@ def started_agent(ends: ExitStack, trackers: str, store: Path) -> subprocess.Pop
     return agent
 
 
-def test_the_gets_of_a_host_move_the_bytes_once(trackers: str, tmp_path: Path) -> None:
+def test_the_gets_of_a_host_move_the_bytes_once(
+    trackers: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken: eight workers fetch eight copies, or fail when their agent is killed."""
     source, store = tmp_path / "source", tmp_path / "store"
     source.write_bytes(os.urandom(SIZE))
     with ExitStack() as ends:
         giver = ends.enter_context(Peer([trackers], up_bytes_s=2 * SIZE))
         giver.share(source, "a")
-        agent = started_agent(ends, trackers, store)
+        # SIGKILL when it has the first version and a quarter of the second on its disk.
+        pieces = scan(source).manifest.pieces.count
+        with monkeypatch.context() as only_it:
+            only_it.setenv(failpoints.ENVIRONMENT, f"piece.written:{pieces + pieces // 4}")
+            agent = started_agent(ends, trackers, store)
 
         def get_all(name: str, count: int) -> list[str]:
             copies = [tmp_path / f"{name}-{number}" for number in range(count)]
             gets = [started("get", "a", "-o", copy, "--trackers", trackers) for copy in copies]
-            if name == "killed":
-                wait_until(lambda: giver.bytes_served > before + SIZE // 8, "it is on its way")
-                agent.send_signal(signal.SIGKILL)
             said = [get.communicate(timeout=60) for get in gets]
             assert [get.returncode for get in gets] == [0] * count, said
             assert all(copy.read_bytes() == source.read_bytes() for copy in copies)
             return [out for out, _ in said]
 
-        before = 0
         assert all("agent" in line for line in get_all("copy", 8))
+        wait_until(lambda: giver.bytes_served >= SIZE, "the bytes are counted")
         assert giver.bytes_served == SIZE
 
         source.write_bytes(os.urandom(SIZE))
         giver.share(source, "a", replace=True)
-        before = giver.bytes_served
         assert not any("agent" in line for line in get_all("killed", 3))
+        assert agent.wait(20) == -signal.SIGKILL
 
         # It has what it had, and goes on where it was.
         arrived = giver.bytes_served
