@@ -81,6 +81,7 @@ def test_eight_programs_get_a_content_once(
             fetched = list(pool.map(fetch, range(8)))
         assert all(one.by_agent for one in fetched)
         assert all(one.path.read_bytes() == shared for one in fetched)
+        wait_until(lambda: giver.bytes_served >= SIZE, "the bytes are counted")
         assert giver.bytes_served == SIZE
         assert [one.names for one in agent.store.contents()] == [("a",)]
         assert fetch(0).already_there
@@ -328,6 +329,7 @@ def test_a_content_whose_files_are_all_here(
         with peer.open("d", "kept") as file:
             assert file.read() == kept
         assert peer.fetch("d", tmp_path / "copy", update=True).by_agent
+        wait_until(lambda: giver.bytes_served >= 2 * SIZE, "the bytes are counted")
         assert giver.bytes_served == 2 * SIZE
 
 
@@ -536,6 +538,7 @@ def test_one_file_of_a_directory_is_fetched_alone(
         with peer.open("d", "small") as file:
             assert file.read() == small
         assert ask(socket, "/content/d/small") == (200, small.decode("latin-1"))
+        wait_until(lambda: giver.bytes_served >= 2 * len(small), "the bytes are counted")
         assert giver.bytes_served == 2 * len(small)
         assert agent.store.contents() == agent.store.unfinished() == []
 

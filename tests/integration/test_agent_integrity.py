@@ -94,6 +94,7 @@ def test_a_touched_file_is_not_fetched_again(host, tmp_path):
     assert ask(host.agent, "/content/a")[1] == DATA
     os.utime(host.file)
     assert host.program.fetch("a", tmp_path / "copy").path.read_bytes() == DATA
+    wait_until(lambda: host.giver.bytes_served >= len(DATA), "the bytes are counted")
     assert host.giver.bytes_served == len(DATA)
 
 

@@ -79,6 +79,7 @@ def test_ranges_in_sequence_are_fetched_once(host):
     ranges = [f"bytes={start}-{start + 499_999}" for start in range(0, len(DATA), 500_000)]
     parts = [ask(host.agent, "/content/d/large", Range=one).body for one in ranges]
     assert b"".join(parts) == DATA
+    wait_until(lambda: host.giver.bytes_served >= len(DATA), "the bytes are counted")
     assert host.giver.bytes_served == len(DATA)
 
 

@@ -3,6 +3,7 @@ that nobody sees with small ones."""
 
 from __future__ import annotations
 
+import gc
 import os
 import subprocess
 import sys
@@ -114,6 +115,7 @@ def test_the_manifest_of_a_hundred_gibibytes_is_small_and_quick() -> None:
         nonlocal steps
         steps += 1
 
+    gc.disable()  # the callbacks of a collection are steps too
     sys.setprofile(step)
     try:
         encoded = manifest.encode()
@@ -121,6 +123,7 @@ def test_the_manifest_of_a_hundred_gibibytes_is_small_and_quick() -> None:
         last = next(decoded.pieces.spans(decoded.pieces.count - 1, 1))
     finally:
         sys.setprofile(None)
+        gc.enable()
     assert steps < 1000
     assert (decoded.size, last.offset + last.length) == (size, size)
     assert len(encoded) < MIB
