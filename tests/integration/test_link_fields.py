@@ -172,8 +172,9 @@ def test_an_exception_in_serving_a_frame_costs_the_link_alone(
             one, two = nodes[0], nodes[1]
             with caplog.at_level(logging.ERROR):
                 for number in range(1, 4):
-                    await until(lambda: one.links.linked(two.name))
-                    two.links.send(one.name, {"type": "state", "index": 64, "hash": "0" * 64})
+                    await until(lambda: one.links.linked(two.name) and two.links.linked(one.name))
+                    state = {"type": "state", "index": 64, "hash": "0" * 64}
+                    assert two.links.send(one.name, state)
                     two.links.flush()
                     await until(lambda n=number: one.links.boundary.counts == {WHERE: n})  # type: ignore[misc]
             assert len([r for r in caplog.records if WHERE in r.getMessage()]) == 1
