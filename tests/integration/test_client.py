@@ -15,6 +15,7 @@ import fake_tracker as fake
 import pytest
 from fake_tracker import FakeCluster, FakeTracker, dead_address
 
+from tracker_raft import wire
 from tracker_raft.client import Published, TrackerClient
 from tracker_raft.client.transport import requester
 from tracker_raft.client.transport.requester import CLOSE_SESSION_S, REST_JITTER
@@ -337,6 +338,25 @@ def test_status_asks_exactly_the_tracker_named() -> None:
             tracker.status(one.address)
         assert caught.value.retry_after_s == 0.02
         assert paused.words() == ["status"] and tracker.endpoints == (one.address,)
+
+
+def test_a_tracker_that_is_asked_by_name_gets_all_of_its_time() -> None:
+    """Broken: a new node that is busy for a moment "does not answer", and is not added."""
+    hasty = replace(QUICK, silence_s=0.01, connect_timeout_s=5.0)
+    with FakeTracker(always=fake.silent) as one, client(one, config=hasty) as tracker:
+        with pytest.raises(NoTracker) as caught:
+            tracker.status(one.address)
+        assert "was silent for" in str(caught.value) and "ping" not in str(caught.value)
+
+
+def test_a_leader_that_is_silent_for_a_moment_is_found() -> None:
+    """Broken: ``members`` and ``transfer-leadership`` say that no tracker leads."""
+
+    def lead(line: fake.Line, request: wire.Message) -> None:
+        line.answer(request, {"ok": {"role": "leader", "term": 1}})
+
+    with FakeTracker(always=lead).script(lead, fake.silent) as one, client(one) as tracker:
+        assert tracker.members() == []
 
 
 # -- deadlines and clear ends ---------------------------------------------------------------------

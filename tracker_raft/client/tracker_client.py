@@ -179,8 +179,7 @@ class TrackerClient(
     ) -> FileRecord:
         """As a linearizable :meth:`lookup`, but only this tracker is asked, once."""
         operation, deadline = lookup_of(name), self._deadline(deadline_s)
-        at = address_of(tracker)
-        reply = self._requester.ask(at, operation, deadline, silence_s=deadline.seconds)
+        reply = self._requester.ask(address_of(tracker), operation, deadline)
         if not (files := read_reply(operation, reply, files_of)):
             raise NotFound(f"no file {name!r}")
         return newest_first(files)[0]

@@ -151,8 +151,8 @@ class IntroductionCalls:
         self, address: Address, operation: Operation, deadline: Deadline, within_s: float
     ) -> Reply:
         """Ask this tracker, which may be busy, but not for longer than ``within_s``."""
-        waits = {"attempt_s": within_s, "silence_s": within_s}
-        return self._requester.ask(address, operation, deadline.within(within_s), **waits)
+        within = deadline.within(within_s)
+        return self._requester.ask(address, operation, within, attempt_s=within_s)
 
 
 def _problem(trackers: Sequence[_Tracker]) -> str:

@@ -89,7 +89,9 @@ class InvitingCalls:
         for tracker in self._requester.rotation.addresses:
             operation = commands.Invite(left, str(address), token)
             try:
-                reply = self._requester.ask(tracker, operation, deadline.within(ASK_S))
+                reply = self._requester.ask(
+                    tracker, operation, deadline.within(ASK_S), silence_s=self._requester.silence_s
+                )
                 found = read_reply(
                     operation, reply, lambda body: [str(one) for one in body["asked"]]
                 )

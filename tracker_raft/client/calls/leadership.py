@@ -21,21 +21,26 @@ def find_leader(requester: Requester, deadline: Deadline) -> tuple[Address, dict
     """
     requester.call(commands.Status(), deadline)  # the reply has the addresses of all trackers
     leaders: list[tuple[int, Address, dict[str, Any]]] = []
-    found: list[str] = []
-    for address in requester.rotation.addresses:
-        try:
-            status = requester.ask(address, commands.Status(), deadline.within(ASK_S)).body
-        except P2PError as error:
-            found.append(f"{address}: {error.message}")
-            continue
-        found.append(f"{address} is a {status.get('role')}")
-        term = status.get("term")
-        if status.get("role") == "leader" and isinstance(term, int):
-            leaders.append((term, address, status))
-    if not leaders:
-        raise NoLeader(f"no tracker leads, nothing was done: {'; '.join(found)}")
-    _, address, status = max(leaders, key=lambda leader: leader[0])
-    return address, status
+    found: dict[Address, str] = {}
+    unheard = list(requester.rotation.addresses)
+    # A silent tracker is waited for only if no other one leads: it may be a busy leader.
+    for silence_s in (requester.silence_s, None):
+        for address in tuple(unheard):
+            try:
+                within = deadline.within(ASK_S)
+                status = requester.ask(address, commands.Status(), within, silence_s=silence_s).body
+            except P2PError as error:
+                found.setdefault(address, f"{address}: {error.message}")
+                continue
+            unheard.remove(address)
+            found[address] = f"{address} is a {status.get('role')}"
+            term = status.get("term")
+            if status.get("role") == "leader" and isinstance(term, int):
+                leaders.append((term, address, status))
+        if leaders:
+            _, address, status = max(leaders, key=lambda leader: leader[0])
+            return address, status
+    raise NoLeader(f"no tracker leads, nothing was done: {'; '.join(found.values())}")
 
 
 def transfer(requester: Requester, to: str | None, deadline: Deadline) -> str:
@@ -45,9 +50,7 @@ def transfer(requester: Requester, to: str | None, deadline: Deadline) -> str:
     """
     address, _ = find_leader(requester, deadline)
     request = commands.TransferLeadership(to)
-    # No other tracker could answer in its place, so a slow leader gets all of the time.
-    left_s = deadline.left_s()
-    reply = requester.ask(address, request, deadline, attempt_s=left_s, silence_s=left_s)
+    reply = requester.ask(address, request, deadline, attempt_s=deadline.left_s())
     leader = reply.body.get("leader")
     if not isinstance(leader, str):
         raise Unavailable(f"{address} did not name the new leader; see the status")

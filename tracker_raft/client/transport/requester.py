@@ -131,6 +131,11 @@ class Requester:
     def configured(self) -> tuple[Address, ...]:
         return self._trackers
 
+    @property
+    def silence_s(self) -> float:
+        """For an :meth:`ask` that had better go on to the next tracker than wait."""
+        return self._config.silence_s
+
     def call(self, operation: Operation, deadline: Deadline, level: Level | None = None) -> Reply:
         """Run ``operation``. The docstring of the module lists the errors."""
         self._check_usable()
@@ -169,9 +174,11 @@ class Requester:
         """Send ``operation`` to this tracker only, once, even if its breaker is open.
 
         Raises :class:`NoTracker` without a reply within ``attempt_s`` (None:
-        ``attempt_timeout_s``). ``silence_s`` as in :meth:`wait`.
+        ``attempt_timeout_s``). No other tracker answers in its place, so a silent one gets all of
+        that time, unless there is a ``silence_s`` as in :meth:`wait`.
         """
         self._check_usable()
+        silence_s = silence_s or attempt_s or self._config.attempt_timeout_s
         call = Call(operation, deadline, attempt_s=attempt_s, silence_s=silence_s)
         try:
             return self._ask_once(address, call)
