@@ -10,6 +10,7 @@ import sys
 import zipfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +24,9 @@ from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.protocol.commands import NewFile
 from tracker_raft.testing import Workload, judge, placeholder
+from tracker_raft.testing.evidence import Observations
 from tracker_raft.testing.nemeses import READY_S
+from tracker_raft.testing.replay import CHANGES, SWARM
 from tracker_raft.versions import NEWEST, SOFTWARE
 
 HERE = Path(__file__).parent
@@ -72,6 +75,18 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
         yield Machines(cluster, releases, folder)
 
 
+def placed_by_the_watch(evidence: Observations) -> Observations:
+    """Version 1 does not keep where a write is in the log, so a reply that is given again names a
+    later place. No watch shows swarms: they are left to the search for a linearization."""
+    ran = {(one.name, one.value, one.version): one.place for one in evidence.watched}
+    answers = [
+        one._replace(place=ran[one.written[1:]]) if one.operation in CHANGES else one
+        for one in evidence.answers
+        if one.operation not in SWARM
+    ]
+    return replace(evidence, answers=answers)
+
+
 @pytest.mark.full
 @pytest.mark.seconds(30)
 def test_a_rolling_upgrade_under_load_fails_no_call(tmp_path: Path) -> None:
@@ -108,10 +123,8 @@ def test_a_rolling_upgrade_under_load_fails_no_call(tmp_path: Path) -> None:
                 assert [one.file.versioned for one in made] == ["batch/a@v1", "batch/b@v1"]
                 assert [one.file for one in made] == [*client.files("batch/")]
         assert load.failed == []
-        findings = judge(load.history, load.evidence(), recovers_s=READY_S)
-        # Version 1 does not keep where a write is in the log: a reply that is given again has
-        # another place than the change that the watch shows.
-        assert [one for one in findings if not one.kept and "watch" not in one.promise] == []
+        findings = judge(load.history, placed_by_the_watch(load.evidence()), recovers_s=READY_S)
+        assert [one.found for one in findings if not one.kept] == []
 
 
 @pytest.mark.full
