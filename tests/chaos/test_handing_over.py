@@ -58,6 +58,7 @@ def test_without_a_leader_there_is_nothing_to_hand_over(tracker_cluster: ChaosCl
 
 
 @pytest.mark.full
+@pytest.mark.tracker_cluster(election_timeout_s=1)  # no busy machine deposes a leader then
 def test_half_a_cut_deposes_nobody_and_a_whole_one_is_survived(
     tracker_cluster: ChaosCluster,
 ) -> None:

@@ -41,7 +41,9 @@ def ports(cluster: Cluster) -> dict[str, str]:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster.up(3, data_dir=tmp_path_factory.mktemp("cluster")) as cluster:
+    """With an election time-out that a busy machine does not reach: a test compares terms."""
+    data_dir = tmp_path_factory.mktemp("cluster")
+    with Cluster.up(3, data_dir=data_dir, election_timeout_s=1) as cluster:
         yield cluster
         for node in cluster.nodes:
             assert "Traceback" not in cluster.log_path(node).read_text()

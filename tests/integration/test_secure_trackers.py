@@ -100,7 +100,8 @@ class Trackers:
 
 @pytest.fixture(scope="module")
 def trackers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Trackers]:
-    with Cluster.up(3, secure=True) as cluster:
+    # A busy machine does not reach this time-out: a test compares terms.
+    with Cluster.up(3, secure=True, election_timeout_s=1) as cluster:
         yield Trackers(cluster, tmp_path_factory.mktemp("given"))
 
 
