@@ -67,7 +67,7 @@ class Authorities:
         self._changing = asyncio.Lock()
         """Held while the files of the credentials change."""
         self._making = asyncio.Lock()
-        """Held while new ones are made."""
+        """Held while new ones are made or stored."""
         self._beginning: set[asyncio.Task[None]] = set()
         self._arrived: Issuer | None = None
         """What another tracker sent, until it is stored."""
@@ -181,19 +181,30 @@ class Authorities:
     async def keep_current(self) -> None:
         """Take part in replacements, until cancelled."""
         while True:
-            wanted = self._replica.machine.rollover.last
-            if wanted is not None:
-                try:
+            try:
+                await self._keep_arrived()
+                if (wanted := self._replica.machine.rollover.last) is not None:
                     await self._go_on(wanted)
-                except (OSError, P2PError) as error:
-                    log.error("the new authorities are not in use yet: %s", error)
+            except (OSError, P2PError) as error:
+                log.error("the new authorities are not in use yet: %s", error)
             await asyncio.sleep(LOOK_S)
+
+    async def _keep_arrived(self) -> None:
+        """Store what another tracker sent, if the log still names it. What it replaces may be the
+        only copy of keys that were made here meanwhile."""
+        arrived, self._arrived = self._arrived, None
+        if arrived is None:
+            return
+        async with self._making:
+            if self._next is not None and self._next.ids != self.issuer.ids:
+                await self._catch_up(asyncio.get_running_loop().time() + SUBMIT_S)
+            wanted = self._replica.machine.rollover.last
+            if wanted is not None and wanted.authorities == arrived.ids:
+                await asyncio.to_thread(rollover.store_next, self._directory, arrived)
+                self._next = arrived
 
     async def _go_on(self, wanted: Rollover) -> None:
         machine = self._replica.machine
-        if self._arrived is not None:
-            await asyncio.to_thread(rollover.store_next, self._directory, self._arrived)
-            self._next, self._arrived = self._arrived, None
         if not wanted.issued_ms or wanted.ends_ms > machine.time_ms:
             self._hand_out(wanted)
         if (

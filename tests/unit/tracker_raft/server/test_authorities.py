@@ -9,6 +9,7 @@ from typing import Any
 
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import found_identity
+from tracker_raft.identity.rollover import load_next
 from tracker_raft.machine.access.rollover import Rollover
 from tracker_raft.protocol.entries import as_map, unpack_operation
 from tracker_raft.protocol.rollover import BeginRollover, RotateMode
@@ -72,4 +73,25 @@ def test_a_repeated_request_does_not_lose_the_keys(tmp_path: Path) -> None:
     authorities, trackers = asyncio.run(rotated(directory, *modes))
     assert [one.urgent for one in trackers.begun] == [False, True, True]
     stored = Authorities(authorities._credentials, trackers, trackers)._next  # type: ignore[arg-type]
+    assert stored is not None and stored.ids == trackers.machine.rollover.last.authorities
+
+
+def test_keys_that_arrive_late_do_not_replace_those_in_the_log(tmp_path: Path) -> None:
+    """Broken: a request that is repeated at another tracker leaves no tracker with the new keys."""
+    directory = tmp_path / "identity"
+    found_identity(directory, "n1")
+    trackers: Any = Trackers()
+
+    async def run() -> None:
+        authorities = Authorities(Credentials(directory), trackers, trackers)
+        first = authorities.issuer.successor()
+        trackers.machine.rollover.last = Rollover(*first.ids, False, "", "")
+        trackers.on_authorities({"files": first.files()})
+        reply = asyncio.get_running_loop().create_future()
+        authorities.rotate(RotateMode.BEGIN, 1.0, lambda said, at: reply.set_result(said))
+        await asyncio.wait_for(asyncio.gather(reply, authorities._keep_arrived()), WAIT_S)
+        assert trackers.machine.rollover.last.authorities != first.ids
+
+    asyncio.run(run())
+    stored = load_next(directory)
     assert stored is not None and stored.ids == trackers.machine.rollover.last.authorities
