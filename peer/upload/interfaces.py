@@ -53,7 +53,7 @@ class UploadHost(Protocol[Connection]):
         """It sends no run now."""
 
     def pause(self, seconds: float) -> None:
-        """Wait, unless the seeder is closed."""
+        """Wait. Raises ``OSError`` once the seeder closes."""
 
     def breach(self, remote: str, reason: str) -> None:
         """Count a protocol violation of this address or key."""

@@ -260,8 +260,9 @@ class Seeder:
             upload.may_go.set()
 
     def pause(self, seconds: float) -> None:
-        """Wait, unless the seeder is closed."""
-        self._closing.wait(seconds)
+        """Wait. Raises ``OSError`` once the seeder closes: nothing is sent faster then."""
+        if self._closing.wait(seconds):
+            raise ConnectionAbortedError("the seeder closes")
 
     def breach(self, remote: str, reason: str) -> None:
         """Count a protocol violation of this address or key."""

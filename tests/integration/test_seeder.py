@@ -93,6 +93,19 @@ def test_it_serves_what_is_asked(world: World) -> None:
     wait_until(lambda: world.seeders["seeder"].bytes_sent == 4 * PIECE, "the bytes are counted")
 
 
+def test_a_seeder_that_closes_keeps_its_rate(world: World) -> None:
+    """Broken if all that was held back leaves at once."""
+    content = world.seed(world.random_file(10), limits=dataclasses.replace(QUICK, up_bytes_s=1000))
+    seeder = world.seeders["seeder"]
+    with Asker(seeder.address) as asker:
+        asker.link.send(messages.encode_request(1, GetPieces(content, 0, 10)))
+        wait_until(lambda: seeder.bytes_sent > 0, "it has begun")
+        seeder._closing.set()  # the first step of close, however long the others take
+        with pytest.raises(Lost):
+            asker.payload(asker.reply(1)["bytes"])
+    assert seeder.bytes_sent < 10 * PIECE
+
+
 def test_what_is_not_there_is_refused_and_the_connection_lives(world: World) -> None:
     """Broken if one question too many costs a peer its connection."""
     path = world.random_file(10)
