@@ -101,11 +101,19 @@ class ProxyNetwork(Network):
             cwd=NEUTRAL,
         )
         until = time.monotonic() + START_S
-        while not self.path.exists():
+        while not self._answers():
             if self._process.poll() is not None or time.monotonic() >= until:
                 self.close()
                 raise LocalError(f"the proxy between the trackers did not start at {self.path}")
             time.sleep(POLL_S)
+
+    def _answers(self) -> bool:
+        """Its socket exists a moment before it listens."""
+        try:
+            self._apply({})
+        except OSError:
+            return False
+        return True
 
     def _apply(self, conditions: Mapping[Direction, Conditions]) -> None:
         if any(CLIENTS in direction for direction in conditions):
