@@ -38,6 +38,7 @@ CONTENT = bytes(range(32))
 PATIENT = ClientConfig(
     deadline_s=10.0,
     attempt_timeout_s=5.0,
+    silence_s=5.0,
     connect_timeout_s=0.5,
     backoff_max_s=0.02,
     breaker_open_min_s=0.02,
