@@ -126,7 +126,9 @@ def test_who_follows_is_told_what_is_waited_for(
         with Peer(cluster.endpoints) as peer:
             peer.share(tmp_path / "source", "models/f")
             assert "7 bytes in" in one.stdout.readline()
-            assert one.stderr.readline() == "models/f@v1 is here; waiting for the next version\n"
+            # A fetch that takes two seconds shows its progress.
+            said = next(line for line in one.stderr if not line.startswith("models/f: "))
+            assert said == "models/f@v1 is here; waiting for the next version\n"
         one.send_signal(signal.SIGINT)
         assert one.communicate(timeout=60)[1] == "stopping\n"
     assert one.returncode == 0
