@@ -23,6 +23,7 @@ EXIT_REMOVED = 3
 
 
 @pytest.mark.seconds(20)
+@pytest.mark.tracker_cluster(fresh=True)  # no earlier test has used up an id
 def test_every_node_is_replaced_under_load_and_no_call_fails(tracker_cluster: ChaosCluster) -> None:
     """Broken: a cluster cannot move to other machines, or its clients stay with those that are
     gone."""
@@ -123,6 +124,7 @@ def versions(cluster: Cluster) -> set[int]:
     return {node["cluster_version"] for node in cluster.status()["nodes"]}
 
 
+@pytest.mark.tracker_cluster(fresh=True)  # no earlier test has used up an id
 def test_an_emptied_member_is_let_in_again_only_as_a_new_one(tracker_cluster: ChaosCluster) -> None:
     """Broken: a node that lost its vote and its log votes again under its old name."""
     cluster = tracker_cluster
