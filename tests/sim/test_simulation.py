@@ -106,7 +106,8 @@ def test_fixed_seeds_hold(kind: str) -> None:
     majorities with nobody in common), or while keys are admitted and revoked."""
     seeds = PLAIN_SEEDS if kind == "plain" else OTHER_SEEDS
     options = () if kind == "plain" else (f"--{kind}",)
-    check(simulate("--seeds", str(seeds), *options, "--jobs", "2", "--json"), seeds)
+    report = check(simulate("--seeds", str(seeds), *options, "--jobs", "2", "--json"), seeds)
+    assert kind != "members" or report["changes"] > seeds, "the members hardly changed"
 
 
 @pytest.mark.full
@@ -149,8 +150,7 @@ def test_fresh_seeds_with_changing_members_hold() -> None:
     first = int.from_bytes(os.urandom(4), "big")
     print(f"seeds from {first}")
     options = ("--seeds", str(FRESH_SEEDS), "--first", str(first), "--members", "--jobs", "2")
-    report = check(simulate(*options, "--json"), FRESH_SEEDS)
-    assert report["changes"] > FRESH_SEEDS, "the members hardly changed"
+    check(simulate(*options, "--json"), FRESH_SEEDS)
 
 
 @pytest.mark.full
