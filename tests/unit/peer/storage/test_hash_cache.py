@@ -157,7 +157,7 @@ def test_each_stamp_counts(tmp_path: Path, place: int) -> None:
 
 def test_a_young_file_is_not_remembered(tree: Path, tmp_path: Path, reads: list[str]) -> None:
     """Broken: a write in the same tick as the one before it leaves stale hashes for ever."""
-    youngest = max(path.stat().st_ctime_ns for path in tree.rglob("*"))
+    youngest = (tree / "d/b").stat().st_ctime_ns  # of the files with bytes
     cache = HashCache(tmp_path / "cache", now_ns=lambda: youngest + hash_cache.YOUNG_NS)
     cached(tree, cache)
     reads.clear()
