@@ -224,7 +224,7 @@ class Processes:
 
 def _release(child: subprocess.Popen[bytes]) -> None:
     if child.poll() is None:
-        # Avoids a ResourceWarning for a child that nobody awaits.
+        # Popen warns if it is dropped without a return code.
         child.returncode = 0
 
 

@@ -39,7 +39,6 @@ def ask_status(
         deadline_s=timeout_s,
         connect_timeout_s=timeout_s,
         attempt_timeout_s=timeout_s,
-        silence_s=timeout_s,
     )
     with TrackerClient([address], identity=identity or NO_IDENTITY, config=config) as client:
         try:
