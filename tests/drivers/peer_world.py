@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-import os
+import math
 import random
 import socket
 import threading
@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 from fake_client import FakeClient
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from peer.announce.trackers import PeerFinder
 from peer.download.downloader import Download
@@ -26,6 +26,7 @@ from peer.storage.open_files import OpenFiles
 from peer.storage.scan import scan
 from peer.storage.shared_files import Content, SharedFiles
 from peer.swarm import rates, reach
+from peer.upload.connection import UploadConnection
 from peer.upload.seeder import Seeder
 from tracker_raft.config import Address
 from tracker_raft.protocol.commands import PeerRecord
@@ -36,9 +37,80 @@ LOOPBACK = Address("127.0.0.1", 0)
 QUICK = dataclasses.replace(
     PeerLimits(),
     ask_interval_s=0.05,
-    progress_timeout_s=0.3,
-    stall_timeout_s=20.0,
+    connect_timeout_s=LIMIT_S,
+    progress_timeout_s=LIMIT_S,
+    stall_timeout_s=LIMIT_S,
+    send_timeout_s=LIMIT_S,
 )
+"""Quick to ask for peers, slow to give up. A test shortens the one limit that it examines."""
+
+
+class Gate:
+    """Holds the pieces of seeders: ``runs`` requests for them pass, the others wait until
+    :meth:`open`, or until their seeder closes. Hellos and manifests are answered as ever."""
+
+    def __init__(self, runs: int = 0) -> None:
+        self.waiting = 0
+        """Requests that are held now."""
+        self._runs: float = runs
+        self._lock = threading.Lock()
+
+    def hold(self, seeder: Seeder) -> Gate:
+        """Stand before this seeder."""
+        slot = seeder.slot
+
+        def held(upload: UploadConnection) -> None:
+            self._pass(seeder)
+            slot(upload)
+
+        seeder.slot = held  # type: ignore[method-assign]
+        return self
+
+    def hold_all(self, monkeypatch: pytest.MonkeyPatch, peer: str = "") -> Gate:
+        """Stand before every seeder of this process, present or future, whose name begins with
+        ``peer``."""
+        slot = Seeder.slot
+
+        def held(seeder: Seeder, upload: UploadConnection) -> None:
+            if seeder.peer.startswith(peer):
+                self._pass(seeder)
+            slot(seeder, upload)
+
+        monkeypatch.setattr(Seeder, "slot", held)
+        return self
+
+    def wait_reached(self, requests: int = 1) -> None:
+        """Return when so many requests are held; a connection has one at most."""
+        wait_until(lambda: self.waiting >= requests, f"{requests} requests wait at the gate")
+
+    def allow(self, runs: float) -> None:
+        """Let so many more requests pass."""
+        with self._lock:
+            self._runs += runs
+
+    def open(self) -> None:
+        self.allow(math.inf)
+
+    def _pass(self, seeder: Seeder) -> None:
+        with self._lock:
+            if self._take():
+                return
+            self.waiting += 1
+        try:
+            while True:
+                seeder.pause(0.005)  # raises when it closes
+                with self._lock:
+                    if self._take():
+                        return
+        finally:
+            with self._lock:
+                self.waiting -= 1
+
+    def _take(self) -> bool:
+        if self._runs < 1:
+            return False
+        self._runs -= 1
+        return True
 
 
 @contextmanager
@@ -75,10 +147,11 @@ class World:
         self.partials_left = 0
         """How many a test means to leave for a later fetch."""
         self._ends = ExitStack()
+        self._random = random.Random("world")
 
     def random_file(self, pieces: float, name: str = "source") -> Path:
         path = self.directory / name
-        path.write_bytes(os.urandom(int(pieces * PIECE)))
+        path.write_bytes(self._random.randbytes(int(pieces * PIECE)))
         return path
 
     def seed(
