@@ -14,13 +14,14 @@ from pathlib import Path
 
 import pytest
 
-from tracker_raft.cluster import ports as cluster_ports
 from tracker_raft.cluster.launch import NODE_COMMAND
-from tracker_raft.cluster.ports import KERNEL_RANGE, LOOPBACK, require_free
+from tracker_raft.cluster.ports import LOOPBACK, require_free
 from tracker_raft.cluster.process import Processes, child_environment
 from tracker_raft.cluster.state import ProcessMark, require_directory
+from tracker_raft.config import HTTP_PORT_OFFSET
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity import own_clusters
+from tracker_raft.system import port_range
 
 SLEEPS = [sys.executable, "-c", "import time; time.sleep(600)"]
 
@@ -61,7 +62,7 @@ def test_a_command_that_is_not_there_is_a_clear_error(tmp_path: Path) -> None:
 
 def test_chosen_ports_are_free_and_below_those_the_kernel_lends() -> None:
     """Broken: a client's outgoing connection takes a port while its node is down."""
-    lowest_lent = int(KERNEL_RANGE.read_text().split()[0])
+    lowest_lent = int(port_range.KERNEL_RANGE.read_text().split()[0])
     nodes = LOOPBACK.places(5)
     ports = [address.port for node in nodes for address in (node.endpoint, node.raft)]
     assert len(set(ports)) == 10
@@ -75,7 +76,7 @@ def test_where_the_kernel_lends_nearly_everything_any_port_will_do(
     """Broken: on a machine with a wide range for clients no cluster can be brought up."""
     wide = tmp_path / "range"
     wide.write_text("1024\t65535\n")
-    monkeypatch.setattr(cluster_ports, "KERNEL_RANGE", wide)
+    monkeypatch.setattr(port_range, "KERNEL_RANGE", wide)
     assert len(LOOPBACK.places(3)) == 3
 
 
@@ -178,13 +179,20 @@ def test_a_process_that_is_no_node_is_nobodys_whatever_a_mark_says(
 
 def test_parallel_test_workers_choose_ports_apart(monkeypatch, tmp_path):
     (tmp_path / "range").write_text("32768 60999")
-    monkeypatch.setattr("tracker_raft.cluster.ports.KERNEL_RANGE", tmp_path / "range")
+    monkeypatch.setattr(port_range, "KERNEL_RANGE", tmp_path / "range")
 
     def chosen_by(worker):
-        monkeypatch.setenv("PYTEST_XDIST_WORKER", worker)
+        monkeypatch.setenv("P2P_PORTS", port_range.share(worker))
         return [one.port for place in LOOPBACK.places(9) for one in (place.endpoint, place.raft)]
 
-    assert max(chosen_by("gw13")) < min(chosen_by("gw14"))
+    assert max(chosen_by(13)) + HTTP_PORT_OFFSET < min(chosen_by(14))
+
+
+@pytest.mark.parametrize("text", ["12000", "13000-12000", "0-99", "1-70000", "low-high"])
+def test_a_wrong_range_of_ports_is_explained(monkeypatch, text):
+    monkeypatch.setenv("P2P_PORTS", text)
+    with pytest.raises(BadRequest, match=r"P2P_PORTS is .*as in 12000-12999"):
+        LOOPBACK.places(1)
 
 
 def test_the_ports_of_a_stopped_cluster_are_chosen_last(monkeypatch, tmp_path):

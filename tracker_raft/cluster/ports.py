@@ -1,29 +1,20 @@
-"""Where the nodes of a cluster run and listen: at ports of this machine, or elsewhere.
-
-Free ports are chosen below the kernel's range for outgoing connections. While a node is down, the
-kernel could give a port of that range to a client, and the node could not use it again.
-"""
+"""Where the nodes of a cluster run and listen: at ports of this machine, or elsewhere."""
 
 from __future__ import annotations
 
-import os
 import random
-import re
 import socket
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Protocol
 
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import HTTP_PORT_OFFSET, Address
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity import own_clusters
+from tracker_raft.system import port_range
 
 HOST = "127.0.0.1"
-LOWEST_PORT = 10_000
-KERNEL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 TRIES = 1_000
-SHARES = 16
 HTTP_OFFSETS = HTTP_PORT_OFFSET, -HTTP_PORT_OFFSET
 """The HTTP port of one node must not be in the place of another node that starts later."""
 
@@ -108,25 +99,9 @@ def _obstacle(address: Address) -> str | None:
     return None
 
 
-def _own_share(lowest: int, highest: int) -> tuple[int, int]:
-    """Workers of pytest-xdist keep apart, or one would take the ports of another's killed node."""
-    worker = re.fullmatch(r"gw([0-9]{1,4})", os.environ.get("PYTEST_XDIST_WORKER", ""))
-    size = (highest - lowest) // SHARES
-    if worker is None or size < TRIES:
-        return lowest, highest
-    first = lowest + int(worker[1]) % SHARES * size
-    return first, first + size - 1 - HTTP_PORT_OFFSET
-
-
 def _free_ports(count: int) -> list[int]:
-    try:
-        highest = int(KERNEL_RANGE.read_text().split()[0]) - 1
-    except (OSError, ValueError, IndexError):
-        highest = 32_767
-    if highest < LOWEST_PORT + TRIES:
-        # The kernel's range covers nearly all ports here, so any port will do.
-        highest = 65_535
-    lowest, highest = _own_share(LOWEST_PORT, highest)
+    ports = port_range.chosen()
+    lowest, highest = ports[0], ports[-1]
     draw = random.SystemRandom()
     found: list[int] = []
     for tried in range(TRIES):

@@ -7,6 +7,7 @@
 * :mod:`few_events`: limits the events of one turn of the event loop
 * :mod:`user_dirs`: the user's directories; :mod:`own_files`: files that only their owner may write
 * :mod:`locks`: waits for the lock of a file
+* :mod:`port_range`: the ports that a cluster on this machine may choose
 * :mod:`this_machine`: its name, and what tells one start of it from the next
 * :mod:`syscalls`: system calls that may be missing, with fallbacks
 * :mod:`durable`: sync a directory; :mod:`tasks`: background tasks that are restarted

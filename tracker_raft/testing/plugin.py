@@ -8,6 +8,7 @@ left behind is removed.
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Callable, Generator, Iterator
 from typing import Any
 
@@ -40,6 +41,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARKER)
+    if worker := getattr(config, "workerinput", None):  # of pytest-xdist
+        from tracker_raft.system import port_range
+
+        number = int("0" + "".join(filter(str.isdecimal, worker["workerid"])))
+        os.environ.setdefault(port_range.VARIABLE, port_range.share(number))
 
 
 @pytest.fixture
@@ -110,7 +116,7 @@ def tracker_cluster(
         cluster = make_tracker_cluster(**settings)
     yield cluster
     has_failed = request.node.stash.get(_failed_key, False)
-    if has_failed or key in _tracker_clusters or settings.get("agents"):
+    if has_failed or fresh or key in _tracker_clusters or settings.get("agents"):
         cluster.down()
     else:
         _tracker_clusters[key] = cluster
