@@ -1,6 +1,5 @@
-"""What holds for every test: none leaves anything in the home of who runs it, and none fails
-because the machine is slow (time is not what hypothesis is used for here) or because the tests were
-started in the background."""
+"""What holds for every test: it leaves nothing in the user's home, and its verdict depends neither
+on the machine's speed, nor on chance, nor on the tests before it."""
 
 from __future__ import annotations
 
@@ -8,21 +7,64 @@ import gc
 import os
 import signal
 from collections.abc import Iterator
+from pathlib import Path
 
+import kept_logs
+import pauses
 import pytest
 from hypothesis import HealthCheck, settings
 
 from peer.storage.hash_cache import ENVIRONMENT
+from tracker_raft.system import port_range
 
 os.environ[ENVIRONMENT] = "off"  # for the processes that tests start as well
 # Containers often set this. Then each tracker compiles the package anew: two thirds of its start.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
-settings.register_profile("any", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("any")
+# Trackers that tests start inherit this. A killed leader is replaced at once all the same.
+os.environ["P2P_NODE_ELECTION_TIMEOUT"] = "2s"
+
+CHAOS_SEED = 1
+WORKERS_MAX = port_range.SHARES
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:  # as a shell does for a job behind an `&`
     signal.signal(signal.SIGINT, signal.default_int_handler)  # what tests start is to hear Ctrl-C
+
+
+def pytest_addoption(parser):
+    group = parser.getgroup("exploring", "looking for new failures; never part of CI")
+    group.addoption("--fresh-seeds", action="store_true", help="Draw new seeds for this run.")
+    group.addoption(
+        "--pauses", action="store_true", help="Freeze processes for 0.5 s at random moments."
+    )
+
+
+def pytest_configure(config):
+    is_fixed = not config.getoption("--fresh-seeds")
+    settings.register_profile(
+        "any",
+        deadline=None,
+        suppress_health_check=[HealthCheck.too_slow],
+        derandomize=is_fixed,
+        database=None,
+        print_blob=True,
+    )
+    settings.load_profile("any")
+    if is_fixed and config.option.chaos_seed is None:
+        config.option.chaos_seed = CHAOS_SEED
+    config.pluginmanager.register(kept_logs)
+    if config.getoption("--pauses"):
+        config.pluginmanager.register(pauses)
+
+
+def pytest_xdist_auto_num_workers():
+    """One for each core that this process may use, also in a container with a quota."""
+    cores = len(os.sched_getaffinity(0))
+    try:
+        quota, period = map(int, Path("/sys/fs/cgroup/cpu.max").read_text().split())
+    except (OSError, ValueError):  # no such file, or no quota
+        quota, period = cores, 1
+    return max(1, min(cores, quota // period, WORKERS_MAX))
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -33,6 +75,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             raise pytest.UsageError(f"{item.nodeid} is marked full and slow: one of the two")
         if item.get_closest_marker("slow"):
             item.add_marker(pytest.mark.timeout(3600))
+        item.add_marker(pytest.mark.tracker_cluster(fresh=True))
     items.sort(key=seconds, reverse=True)
 
 

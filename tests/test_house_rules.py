@@ -148,6 +148,7 @@ def offenders(found: list[str], rule: str) -> None:
 LINT_IMPORTS = "from importlinter.cli import lint_imports_command; lint_imports_command()"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     "arguments",
     [
@@ -350,6 +351,12 @@ def test_no_test_asserts_that_something_was_quick() -> None:
                     if id(node) not in waits and CLOCKS.search(ast.unparse(left)):
                         found.append(f"{shown(path)}:{node.lineno} {ast.unparse(node)}")
     offenders(found, "no assertion on wall-clock time")
+
+
+def test_the_product_reads_no_variable_of_pytest() -> None:
+    """Broken: the product would behave in one way under test, and in another for its users."""
+    found = [shown(path) for path in sources(*PACKAGES) if "PYTEST_" in path.read_text("utf-8")]
+    offenders(found, "no PYTEST_ variable in the packages")
 
 
 def test_modules_of_tests_have_unique_names() -> None:

@@ -25,8 +25,6 @@ from tracker_raft import TrackerClient
 from tracker_raft.cluster import Cluster
 
 EXECUTIONS = 800
-SECONDS = 1.0
-"""At most, for each target: where inputs are slow fewer are tried."""
 
 
 @pytest.fixture(autouse=True)
@@ -38,7 +36,7 @@ def _logging_comes_back() -> Iterator[None]:
 @pytest.mark.parametrize("name", sorted(TARGETS))
 def test_a_decoder_refuses_in_words_or_gives_a_value(name: str) -> None:
     """Broken: some bytes make this decoder raise what nobody expects, or hang."""
-    report = blind(TARGETS[name], seed=20, executions=EXECUTIONS, seconds=SECONDS)
+    report = blind(TARGETS[name], seed=20, executions=EXECUTIONS)
     assert report.finds == {}
     assert report.accepted, "nothing was ever accepted: the target fuzzes its own mistake"
 
@@ -105,7 +103,7 @@ def _send_all(port: int, inputs: Iterator[bytes], hello_first: bool) -> int:
     sent, sock = 0, None
     for data in inputs:
         if sock is None:
-            sock = socket.create_connection(("127.0.0.1", port), timeout=10)
+            sock = socket.create_connection(("127.0.0.1", port), timeout=60)
             if hello_first:
                 sock.sendall(_frame(msgpack.packb({"id": 0, "op": "hello", "protocol": 1})))
         try:

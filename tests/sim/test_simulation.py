@@ -27,7 +27,6 @@ from tracker_raft.machine.names.registry import Registry  # noqa: E402
 from tracker_raft.raft.proposals.read_index import ReadBarrier  # noqa: E402
 
 PLAIN_SEEDS = 40
-FRESH_SEEDS = 5
 OTHER_SEEDS = 30
 PLAYED_MAX = 100
 STORY_SEEDS = range(12)
@@ -127,30 +126,6 @@ def test_everything_is_met(kind: str) -> None:
         if not left:
             return
     pytest.fail(f"never happened in {PLAYED_MAX} runs: {', '.join(sorted(left))}")
-
-
-@pytest.mark.full
-@pytest.mark.seconds(10)
-@pytest.mark.parametrize(
-    "kind", [(), ("--damage",), ("--identity",)], ids=["plain", "damaged disks", "identity"]
-)
-def test_fresh_seeds_hold(kind: tuple[str, ...]) -> None:
-    """Broken: the same, in histories nobody looked at before. The first seed is printed."""
-    first = int.from_bytes(os.urandom(4), "big")
-    print(f"seeds from {first}")
-    options = ("--seeds", str(FRESH_SEEDS), "--first", str(first), "--jobs", "2", "--json")
-    check(simulate(*options, *kind), FRESH_SEEDS)
-
-
-@pytest.mark.full
-@pytest.mark.seconds(10)
-def test_fresh_seeds_with_changing_members_hold() -> None:
-    """Broken: a removed or emptied node votes; a node that was added never does. The first seed is
-    printed."""
-    first = int.from_bytes(os.urandom(4), "big")
-    print(f"seeds from {first}")
-    options = ("--seeds", str(FRESH_SEEDS), "--first", str(first), "--members", "--jobs", "2")
-    check(simulate(*options, "--json"), FRESH_SEEDS)
 
 
 @pytest.mark.full
