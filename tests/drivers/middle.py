@@ -8,6 +8,8 @@ import threading
 from collections.abc import Callable
 from contextlib import ExitStack
 
+from waiting import LIMIT_S
+
 from peer.protocol.channel import Channel
 from tracker_raft.config import Address
 
@@ -68,5 +70,5 @@ class Middle:
         self._listener.shutdown(socket.SHUT_RDWR)
         self._threads[0].join()
         for end in self._threads[1:]:
-            end.join(30)
+            end.join(LIMIT_S)
         self._ends.close()

@@ -5,8 +5,10 @@ from __future__ import annotations
 import dataclasses
 import math
 import random
+import re
 import socket
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -16,16 +18,23 @@ import pytest
 from fake_client import FakeClient
 from waiting import LIMIT_S, wait_until
 
+from peer.announce import invited
 from peer.announce.trackers import PeerFinder
-from peer.download.downloader import Download
+from peer.content.pieces import Run
+from peer.download import connections
+from peer.download.downloader import Download, NoSource
 from peer.download.interfaces import TrackerView
 from peer.limits import PeerLimits
 from peer.progress import Fetched
+from peer.protocol import connection as peer_connection
 from peer.storage import scan as scan_module
 from peer.storage.open_files import OpenFiles
 from peer.storage.scan import scan
 from peer.storage.shared_files import Content, SharedFiles
 from peer.swarm import rates, reach
+from peer.upload import connection as upload_connection
+from peer.upload import seeder as seeder_module
+from peer.upload.announcements import Announcements
 from peer.upload.connection import UploadConnection
 from peer.upload.seeder import Seeder
 from tracker_raft.config import Address
@@ -47,9 +56,13 @@ QUICK = dataclasses.replace(
 
 class Gate:
     """Holds the pieces of seeders: ``runs`` requests for them pass, the others wait until
-    :meth:`open`, or until their seeder closes. Hellos and manifests are answered as ever."""
+    :meth:`open`, or until their seeder closes. Hellos and manifests are answered as ever.
+    With ``holds`` it stands only before a connection for which that is true, and only so long."""
 
-    def __init__(self, runs: int = 0) -> None:
+    def __init__(
+        self, runs: int = 0, holds: Callable[[UploadConnection], bool] = lambda upload: True
+    ) -> None:
+        self._holds = holds
         self.waiting = 0
         """Requests that are held now."""
         self._runs: float = runs
@@ -60,7 +73,7 @@ class Gate:
         slot = seeder.slot
 
         def held(upload: UploadConnection) -> None:
-            self._pass(seeder)
+            self._pass(seeder, upload)
             slot(upload)
 
         seeder.slot = held  # type: ignore[method-assign]
@@ -73,7 +86,7 @@ class Gate:
 
         def held(seeder: Seeder, upload: UploadConnection) -> None:
             if seeder.peer.startswith(peer):
-                self._pass(seeder)
+                self._pass(seeder, upload)
             slot(seeder, upload)
 
         monkeypatch.setattr(Seeder, "slot", held)
@@ -91,32 +104,104 @@ class Gate:
     def open(self) -> None:
         self.allow(math.inf)
 
-    def _pass(self, seeder: Seeder) -> None:
+    def _pass(self, seeder: Seeder, upload: UploadConnection) -> None:
         with self._lock:
-            if self._take():
+            if self._take(upload):
                 return
             self.waiting += 1
         try:
             while True:
                 seeder.pause(0.005)  # raises when it closes
                 with self._lock:
-                    if self._take():
+                    if self._take(upload):
                         return
         finally:
             with self._lock:
                 self.waiting -= 1
 
-    def _take(self) -> bool:
+    def _take(self, upload: UploadConnection) -> bool:
+        if not self._holds(upload):
+            return True
         if self._runs < 1:
             return False
         self._runs -= 1
         return True
 
 
+def quota(bytes_max: int) -> Callable[[UploadConnection], bool]:
+    """For a :class:`Gate`: whether a peer was sent so many bytes, over all its connections."""
+    seen: set[UploadConnection] = set()
+
+    def is_used_up(upload: UploadConnection) -> bool:
+        seen.add(upload)
+        return sum(one.bytes_sent for one in seen if one.peer == upload.peer) >= bytes_max
+
+    return is_used_up
+
+
+def send_only_for_readers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Seeders send only until the pieces that readers wait for have left. There is one connection,
+    so the order of its requests alone decides what else is sent."""
+    wanted, sent = set[int](), set[int]()
+    prefer, note = Download.prefer, Announcements.sent
+
+    def preferred(download: Download, first: int, count: int) -> None:
+        prefer(download, first, count)
+        wanted.add(first)
+
+    def noted(announcements: Announcements, content: bytes, run: Run) -> None:
+        sent.update(range(run.first, run.end))
+        note(announcements, content, run)
+
+    monkeypatch.setattr(connections, "CONNECTIONS_PER_PEER", 1)
+    monkeypatch.setattr(Download, "prefer", preferred)
+    monkeypatch.setattr(Announcements, "sent", noted)
+    Gate(holds=lambda upload: wanted <= sent).hold_all(monkeypatch)
+
+
+@contextmanager
+def no_stall_before(condition: Callable[[Download], object]) -> Iterator[None]:
+    """The stall time-out of a download runs only while ``condition`` holds, so a short one does not
+    race with what has to happen first."""
+    works, until_s = Download._works, time.monotonic() + LIMIT_S
+
+    def held(download: Download) -> bool:
+        return works(download) or (time.monotonic() < until_s and not condition(download))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Download, "_works", held)
+        yield
+
+
+@contextmanager
+def no_source(match: str) -> Iterator[pytest.ExceptionInfo[NoSource]]:
+    """Expects :class:`NoSource` with this text, from a download that has time to find the cause."""
+    with (
+        no_stall_before(lambda download: re.search(match, download._what_is_missing(0.0))),
+        pytest.raises(NoSource, match=match) as caught,
+    ):
+        yield caught
+
+
+def hurry_only(monkeypatch: pytest.MonkeyPatch, is_hurried: Callable[[Address], bool]) -> None:
+    """A short progress time-out is for connections to these addresses; others get a long one."""
+    connect = peer_connection.PeerConnection.connect
+
+    def connected(address: Address, **options: Any) -> peer_connection.PeerConnection:
+        if not is_hurried(address):
+            options["progress_timeout_s"] = LIMIT_S
+        return connect(address, **options)
+
+    monkeypatch.setattr(peer_connection.PeerConnection, "connect", connected)
+
+
 @contextmanager
 def small_pieces() -> Iterator[None]:
-    """A run is a few pieces of :data:`PIECE` bytes, and lost peers are dialled again at once."""
+    """A run is a few pieces of :data:`PIECE` bytes, lost peers are dialled again at once, and
+    a hello may take long."""
     with pytest.MonkeyPatch.context() as patch:
+        for module in (invited, peer_connection, seeder_module, upload_connection):
+            patch.setattr(module, "HELLO_TIMEOUT_S", LIMIT_S)
         patch.setattr(rates, "RUN_BYTES_TARGET", 4 * PIECE)
         patch.setattr(reach, "RETRY_MIN_S", 0.01)
         patch.setattr(reach, "RETRY_MAX_S", 0.05)
@@ -183,7 +268,7 @@ class World:
         """A peer made by the test: ``serve`` runs in a thread for each connection."""
         listener = socket.create_server(("127.0.0.1", 0))
         threads: list[threading.Thread] = []
-        connections: list[socket.socket] = []
+        accepted: list[socket.socket] = []
 
         def accept() -> None:
             while True:
@@ -191,7 +276,7 @@ class World:
                     connection, _ = listener.accept()
                 except OSError:
                     return
-                connections.append(connection)
+                accepted.append(connection)
                 thread = threading.Thread(target=guarded, args=(connection,))
                 threads.append(thread)
                 thread.start()
@@ -210,7 +295,7 @@ class World:
             listener.shutdown(socket.SHUT_RDWR)
             listener.close()
             acceptor.join()
-            for connection in connections:
+            for connection in accepted:
                 try:
                     connection.shutdown(socket.SHUT_RDWR)
                 except OSError:

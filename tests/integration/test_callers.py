@@ -10,27 +10,30 @@ from pathlib import Path
 
 import pytest
 from fake_client import FakeClient
-from waiting import wait_until
+from peer_world import QUICK, Gate, send_only_for_readers, small_pieces
+from waiting import LIMIT_S, wait_until
 
 from peer import Cancelled, Peer, Progress
 from tracker_raft import Address, TrackerClient
 from tracker_raft.errors import BadRequest, LocalError
 
 MIB = 1 << 20
-UP_BYTES_S = 2 * MIB
 
 
-def slow(trackers: FakeClient, path: Path) -> Peer:
-    """A peer that shares 16 MiB at ``path`` as ``n``, at a rate that leaves time to look."""
+def sharing_peer(trackers: FakeClient, path: Path) -> Peer:
+    """A peer that shares 16 MiB at ``path`` as ``n``."""
     path.write_bytes(os.urandom(16 * MIB))
-    peer = Peer(client=trackers, peer_id="slow", up_bytes_s=UP_BYTES_S)
+    peer = Peer(client=trackers, peer_id="sharing")
     peer.share(path, "n")
     return peer
 
 
-def test_a_task_that_is_cancelled_ends_its_fetch(tmp_path: Path) -> None:
+def test_a_task_that_is_cancelled_ends_its_fetch(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken: a fetch whose caller has gone runs on, and writes the file all the same."""
     trackers = FakeClient()
+    Gate(runs=1).hold_all(monkeypatch)
     outcome: list[BaseException] = []
     running = threading.Event()
 
@@ -54,12 +57,12 @@ def test_a_task_that_is_cancelled_ends_its_fetch(tmp_path: Path) -> None:
 
     async def main(peer: Peer) -> None:
         task = asyncio.create_task(fetch(peer))
-        await asyncio.to_thread(running.wait, 20)
+        assert await asyncio.to_thread(running.wait, LIMIT_S)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
 
-    with slow(trackers, tmp_path / "f"), Peer(client=trackers) as peer:
+    with sharing_peer(trackers, tmp_path / "f"), Peer(client=trackers, limits=QUICK) as peer:
         asyncio.run(main(peer))
         wait_until(lambda: outcome, "the fetch has ended")
         assert isinstance(outcome[0], Cancelled)
@@ -70,7 +73,7 @@ def test_one_that_was_cancelled_before_fetches_nothing(tmp_path: Path) -> None:
     """Broken: what is at the destination is hashed to its end, or the fetch begins."""
     trackers, stop = FakeClient(), threading.Event()
     stop.set()
-    with slow(trackers, tmp_path / "f"), Peer(client=trackers) as peer:
+    with sharing_peer(trackers, tmp_path / "f"), Peer(client=trackers, limits=QUICK) as peer:
         with pytest.raises(Cancelled):
             peer.fetch("n", tmp_path / "copy", cancel=stop)
         with pytest.raises(LocalError, match="exists"):
@@ -84,13 +87,18 @@ def test_a_fork_neither_hangs_nor_takes_away_what_its_parent_reads(
     """Broken: a worker of a data loader waits for ever for a download that only its parent has, or
     ends and removes the parent's file and its place in the swarm."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    send_only_for_readers(monkeypatch)
     trackers = FakeClient()
-    with slow(trackers, tmp_path / "f") as sharing, Peer(client=trackers) as peer:
+    with (
+        small_pieces(),
+        sharing_peer(trackers, tmp_path / "f") as sharing,
+        Peer(client=trackers, limits=QUICK) as peer,
+    ):
         file = peer.open("n")
         assert file.read(1)
         child = os.fork()
         if not child:
-            signal.alarm(20)
+            signal.alarm(int(LIMIT_S))
             status = 1
             try:
                 file.seek(15 * MIB)
@@ -102,7 +110,7 @@ def test_a_fork_neither_hangs_nor_takes_away_what_its_parent_reads(
             sharing.close()
             os._exit(status)
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
-        assert "slow" in str(trackers.swarms)
+        assert "sharing" in str(trackers.swarms)
         file.seek(8 * MIB)
         assert file.read(1000) == (tmp_path / "f").read_bytes()[8 * MIB : 8 * MIB + 1000]
         file.close()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import random
 import socket
 import threading
@@ -12,7 +13,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from peer_world import PIECE, World, world_in
+from peer_world import PIECE, QUICK, World, world_in
 
 from peer.download import connections
 from peer.limits import PeerLimits
@@ -64,7 +65,7 @@ def test_two_hundred_silent_peers_hide_no_living_one(world: World) -> None:
             world.trackers.join(
                 f"dead-{number}", f"127.0.0.1:{dead.getsockname()[1]}", content, complete=True
             )
-        limits = PeerLimits(stall_timeout_s=8.0)  # below the 10 s that each of them is waited for
+        limits = dataclasses.replace(QUICK, progress_timeout_s=3600.0)
         fetched = world.fetch(content, limits=limits)
     assert fetched.bytes == 20 * PIECE
 

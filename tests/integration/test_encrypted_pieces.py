@@ -15,7 +15,8 @@ import pytest
 from authorities import NOW
 from certified_client import CertifiedPeers
 from middle import Change, Middle
-from peer_world import small_pieces
+from peer_world import Gate, quota, small_pieces
+from waiting import LIMIT_S
 
 from peer import Peer
 from peer.limits import PEER_PROTOCOL_VERSION
@@ -39,9 +40,9 @@ def quickly() -> Iterator[None]:
         yield
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> CertifiedPeers:
-    return CertifiedPeers(tmp_path_factory.mktemp("cluster"))
+@pytest.fixture
+def cluster(tmp_path: Path) -> CertifiedPeers:
+    return CertifiedPeers(tmp_path / "cluster")
 
 
 def meet(
@@ -51,7 +52,7 @@ def meet(
 
     def either(tls: PeerTls, channel: Channel, accepted: bool) -> Channel | BaseException:
         try:
-            return tls.open(channel, 20, accepted=accepted)
+            return tls.open(channel, LIMIT_S, accepted=accepted)
         except (OSError, Forbidden) as error:
             channel.close()
             return error
@@ -174,7 +175,7 @@ def test_a_refused_certificate_is_named(
     with cluster.peer(cluster.user("ann"), pieces=pieces) as sharing:
         address = sharing.share(tmp_path / "f", f"{pieces}{days}").address
         link = PeerConnection.connect(
-            address, connect_timeout_s=5, progress_timeout_s=20, progress_bytes_min=1
+            address, connect_timeout_s=LIMIT_S, progress_timeout_s=LIMIT_S, progress_bytes_min=1
         )
         try:
             with pytest.raises(Lost, match=f"refused this certificate.*{reason}"):
@@ -189,14 +190,16 @@ def test_peers_trade_over_encrypted_connections(cluster: CertifiedPeers, tmp_pat
     """Broken: announcements, which another thread sends, disturb what a connection receives."""
     (tmp_path / "f").write_bytes(os.urandom(16 * MIB))
     with ExitStack() as ends, ThreadPoolExecutor() as pool:
-        sharing = ends.enter_context(
-            cluster.peer(cluster.user("ann"), pieces="tls", up_bytes_s=16 * MIB)
-        )
+        sharing = ends.enter_context(cluster.peer(cluster.user("ann"), pieces="tls"))
         sharing.share(tmp_path / "f", "traded")
         peers: list[Peer] = [
             ends.enter_context(cluster.peer(cluster.user(name), pieces="tls"))
             for name in ("bob", "zoe", "eve")
         ]
+        has_half = quota(8 * MIB)
+        Gate(
+            holds=lambda upload: has_half(upload) and not any(peer.bytes_served for peer in peers)
+        ).hold(sharing._service.start().seeder)
         fetches = [
             pool.submit(peer.fetch, "traded", tmp_path / f"copy{number}", seed=True)
             for number, peer in enumerate(peers)

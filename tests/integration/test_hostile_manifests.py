@@ -3,7 +3,6 @@ content can write outside its destination, or exhaust the machine that fetches i
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from pathlib import Path
@@ -21,7 +20,6 @@ from peer.upload.seeder import Seeder
 from tracker_raft.errors import BadRequest, LocalError, P2PError
 
 PIECE = 16 * 1024
-PATIENT = dataclasses.replace(QUICK, progress_timeout_s=20.0)
 """On a busy machine a peer is not left, and asked again, because it takes a moment."""
 
 
@@ -64,10 +62,10 @@ class Offered:
 def fetch(world: World, encoded: bytes) -> None:
     """Raises what ends it. Each connection asks for the manifest once at most."""
     content = Offered(encoded)
-    with_seeder = Seeder("hostile", {content.id: content}, LOOPBACK, limits=PATIENT)
+    with_seeder = Seeder("hostile", {content.id: content}, LOOPBACK, limits=QUICK)
     try:
         world.announce("hostile", with_seeder.address, content.id)
-        world.fetch(content.id, limits=PATIENT)
+        world.fetch(content.id)
     finally:
         with_seeder.close()
         assert 1 <= content.asked <= CONNECTIONS_PER_PEER

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import queue
+import re
 import socket
 import threading
 from collections.abc import Iterator, Sequence
@@ -13,11 +14,11 @@ from pathlib import Path
 import pytest
 from fake_client import FakeClient
 from fake_tracker import dead_address
-from peer_world import QUICK, small_pieces
+from peer_world import QUICK, Gate, no_source, small_pieces
 from test_seeder import Asker, refusal
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
-from peer import NoSource, Peer
+from peer import Peer
 from peer.announce.invited import CONNECTING_HOST_MAX
 from peer.download.downloader import LISTEN
 from peer.progress import Progress
@@ -41,7 +42,7 @@ class Feed:
     def wait(self) -> Sequence[Invitation]:
         if self._taken:  # who asks for the next one is done with the last
             self.told.task_done()
-        told, self._taken = self.told.get(timeout=30), True
+        told, self._taken = self.told.get(timeout=2 * LIMIT_S), True
         if told is None:
             raise LocalError("closed")
         return (told,)
@@ -107,7 +108,8 @@ def test_it_comes_again_when_the_connection_is_lost(
     trackers: InvitingClient, hidden: Peer, tmp_path: Path
 ) -> None:
     """Broken if one lost connection ends what no other peer can give."""
-    sessions = hidden._service.start().seeder._sessions
+    seeder = hidden._service.start().seeder
+    sessions, gate = seeder._sessions, Gate(runs=1).hold(seeder)
     cut = threading.Event()
 
     def cut_once(moment: Progress) -> None:
@@ -115,8 +117,9 @@ def test_it_comes_again_when_the_connection_is_lost(
             cut.set()
             for session in list(sessions):
                 session.abort()
+            gate.open()
 
-    with Peer(client=trackers, limits=QUICK, down_bytes_s=2 * MIB) as other:
+    with Peer(client=trackers, limits=QUICK) as other:
         other.fetch("n", tmp_path / "copy", progress=cut_once)
     assert cut.is_set()
     assert trackers.invited.count("hidden") >= 2
@@ -139,11 +142,11 @@ def test_nothing_but_a_hello_is_sent_to_what_is_no_peer(
     """Broken if an invitation makes peers say what others chose to a service of their choice."""
     with ExitStack() as ends:
         listener = ends.enter_context(socket.create_server(("127.0.0.1", 0)))
-        listener.settimeout(10)
+        listener.settimeout(LIMIT_S)
         address = Address("127.0.0.1", listener.getsockname()[1])
         trackers.invite(["hidden"], str(address), b"FLUSHALL\r\nQUIT\r\n")
         connection = ends.enter_context(listener.accept()[0])
-        connection.settimeout(10)
+        connection.settimeout(LIMIT_S)
         decoder, heard = wire.FrameDecoder(65536), list[wire.Message]()
         while not heard:
             heard += decoder.feed(connection.recv(65536))
@@ -185,12 +188,7 @@ def test_who_serves_nobody_is_told_what_would_help(
     trackers: InvitingClient, hidden: Peer, tmp_path: Path
 ) -> None:
     """Broken if a fetch fails for want of a listening socket, and does not say so."""
-    told, stall_s = "", 0.25
     with Peer(client=trackers, limits=QUICK) as other, pytest.MonkeyPatch.context() as patch:
         patch.setattr(type(other._service), "is_of_use", False)
-        while LISTEN not in told:  # a busy machine may not have tried to connect by then
-            stall_s *= 2
-            assert stall_s < 60, told
-            with pytest.raises(NoSource) as caught:
-                other.fetch("n", tmp_path / "copy", stall_timeout_s=stall_s)
-            told = str(caught.value)
+        with no_source(re.escape(LISTEN)):
+            other.fetch("n", tmp_path / "copy", stall_timeout_s=0.2)

@@ -13,17 +13,23 @@ from pathlib import Path
 
 import pytest
 from fake_client import FakeClient
-from waiting import wait_until
+from peer_world import QUICK, Gate, hurry_only
+from waiting import LIMIT_S, wait_until
 
 from peer import Peer
 from peer.download import neighbours
 from peer.download.neighbours import Neighbours
-from peer.limits import PeerLimits
 from tracker_raft import ContentId, PeerRecord
 
 SIZE = 8 * 1024 * 1024
 ELSEWHERE = "127.0.0.2"
 """Stands for a machine beyond the network."""
+
+
+@pytest.fixture(autouse=True)
+def patiently(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(neighbours, "ANSWER_S", LIMIT_S)
+    monkeypatch.setattr(neighbours, "LINGER_S", LIMIT_S)
 
 
 @pytest.fixture
@@ -36,8 +42,7 @@ def trackers(monkeypatch: pytest.MonkeyPatch) -> FakeClient:
 def far(trackers: FakeClient, tmp_path: Path) -> Iterator[ContentId]:
     """What a peer on another machine shares as ``n``."""
     (tmp_path / "source").write_bytes(os.urandom(SIZE))
-    rate = 2 * SIZE
-    with Peer(client=trackers, peer_id="far", bind=f"{ELSEWHERE}:0", up_bytes_s=rate) as peer:
+    with Peer(client=trackers, peer_id="far", bind=f"{ELSEWHERE}:0", limits=QUICK) as peer:
         yield peer.share(tmp_path / "source", "n").content
 
 
@@ -78,12 +83,13 @@ def test_one_that_hangs_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> No
 
 @pytest.mark.parametrize("ends", ["it gives all", "it goes", "it is silent"])
 def test_what_a_neighbour_fetches_is_not_fetched_again(
-    trackers: FakeClient, far: ContentId, tmp_path: Path, ends: str
+    trackers: FakeClient, far: ContentId, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ends: str
 ) -> None:
     """Broken: the network is used beside a neighbour, or not used when that one is of no use."""
-    limits = PeerLimits()
+    limits = dataclasses.replace(QUICK, progress_timeout_s=3600.0)
     if ends == "it is silent":
         limits = dataclasses.replace(limits, progress_timeout_s=0.3)
+        hurry_only(monkeypatch, lambda address: address.host != ELSEWHERE)
     near_trackers = FakeClient()  # the others know nothing of it
     with (
         Peer(client=near_trackers, peer_id="near") as near,
@@ -100,21 +106,30 @@ def test_what_a_neighbour_fetches_is_not_fetched_again(
             if ends == "it goes":
                 wait_until(lambda: holder._waiting, "it is waited for")
                 holder.close()
-            fetched = fetching.result(30)
+            fetched = fetching.result(LIMIT_S)
         finally:
             holder.close()
     assert fetched.bytes_by_peer == (("near" if ends == "it gives all" else "far", SIZE),)
 
 
 def test_several_destinations_cost_the_network_one(
-    trackers: FakeClient, far: ContentId, tmp_path: Path
+    trackers: FakeClient, far: ContentId, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: each of the processes that start together on a machine loads the network."""
     count = 4
     together = threading.Barrier(count)
+    asked, take = set[Neighbours](), Neighbours.take
+
+    def noted(one: Neighbours) -> PeerRecord | None:
+        holder = take(one)
+        asked.add(one)
+        return holder
+
+    monkeypatch.setattr(Neighbours, "take", noted)
+    Gate(holds=lambda upload: len(asked) < count).hold_all(monkeypatch, "far")
 
     def fetch(number: int) -> int:
-        with Peer(client=trackers, peer_id=f"p{number}") as peer:
+        with Peer(client=trackers, peer_id=f"p{number}", limits=QUICK) as peer:
             together.wait()
             return dict(peer.fetch("n", tmp_path / f"copy{number}").bytes_by_peer).get("far", 0)
 

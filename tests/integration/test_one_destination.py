@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from fake_client import FakeClient
+from waiting import LIMIT_S
 
 from peer import Peer
 from peer.download.downloader import Cancelled
@@ -79,15 +80,15 @@ def test_one_that_holds_it_is_waited_for(tmp_path: Path, ends: str) -> None:
                     cancel=cancel,
                     progress=lambda moment: moment.phase == "waiting" and told.set(),
                 )
-                assert waits.seen.wait(30) and told.wait(30)
+                assert waits.seen.wait(LIMIT_S) and told.wait(LIMIT_S)
                 assert not copy.exists()
                 if ends == "cancelled":
                     cancel.set()
                     with pytest.raises(Cancelled, match="copy was not created"):
-                        fetching.result(30)
+                        fetching.result(LIMIT_S)
             finally:
                 os.close(held)  # as the system does for whoever is killed
             if ends == "killed":
-                assert sum(count for _, count in fetching.result(30).bytes_by_peer) == SIZE
+                assert sum(count for _, count in fetching.result(LIMIT_S).bytes_by_peer) == SIZE
     finally:
         log.removeHandler(waits)

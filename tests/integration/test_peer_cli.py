@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 from fake_client import FakeClient
+from waiting import LIMIT_S
 
 from peer import Peer, Progress, node
 from peer.cli import display, group, names
@@ -223,7 +224,7 @@ def test_share_serves_until_it_is_stopped(tmp_path: Path, number: int) -> None:
         env={**os.environ, "PYTHONPATH": f"{root}{os.pathsep}{root / 'tests' / 'drivers'}"},
     )
     with process:
-        killer = threading.Timer(20, process.kill)
+        killer = threading.Timer(LIMIT_S, process.kill)
         killer.start()
         try:
             assert process.stdout is not None

@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from peer_world import LOOPBACK, PIECE, QUICK, World, world_in
+from peer_world import LOOPBACK, PIECE, QUICK, Gate, World, quota, world_in
 from test_seeder import Asker, refusal
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from peer.content.ranges import Ranges
 from peer.download import peer_search
@@ -36,15 +36,13 @@ from peer.upload.seeder import Seeder
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.commands import PeerRecord
 
-UNHURRIED = dataclasses.replace(
-    QUICK, progress_timeout_s=10.0, stall_timeout_s=20.0, ask_interval_s=30.0
-)
+ASKS_ONCE = dataclasses.replace(QUICK, ask_interval_s=3600.0)
 
 
 @pytest.fixture(autouse=True)
 def trackers_are_asked_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Unless a test gives a short ``ask_interval_s``."""
-    monkeypatch.setattr(peer_search, "ASK_INTERVAL_MIN_S", 30.0)
+    monkeypatch.setattr(peer_search, "ASK_INTERVAL_MIN_S", 3600.0)
 
 
 @pytest.fixture
@@ -85,7 +83,7 @@ class Stranger:
             name,
             own_peer=name,
             limits=limits,
-            service=PartialService(content, self.seeder),
+            service=PartialService(content, self.seeder, seed=True),
             address=str(self.seeder.address),
         )
         self._thread = threading.Thread(target=self.download.run)
@@ -93,12 +91,15 @@ class Stranger:
     def knows(self) -> set[str]:
         return {one["peer"] for one in self.download.snapshot()["peers"]}
 
+    def got_from(self, peer: str) -> int:
+        return sum(one["bytes"] for one in self.download.snapshot()["peers"] if one["peer"] == peer)
+
     def __enter__(self) -> Stranger:
         self._thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._thread.join(30)
+        self._thread.join(LIMIT_S)
         self.seeder.close()
         assert not self._thread.is_alive()
 
@@ -106,19 +107,17 @@ class Stranger:
 def test_two_that_ask_the_same_seeder_trade(world: World) -> None:
     """Broken if what the trackers have not told yet is not known, though the seeder could tell."""
     path = world.random_file(64)
-    held = dataclasses.replace(QUICK, up_bytes_s=60 * PIECE)
-    content = world.seed(path, "seeder", limits=held)
+    content = world.seed(path, "seeder")
+    meeting = Gate().hold(world.seeders["seeder"])
+    trading = Gate(holds=quota(24 * PIECE)).hold(world.seeders["seeder"])
     with ExitStack() as stack:
-        one, two = (stack.enter_context(Stranger(world, name, content, UNHURRIED)) for name in "ab")
+        one, two = (stack.enter_context(Stranger(world, name, content, ASKS_ONCE)) for name in "ab")
         wait_until(lambda: "b" in one.knows() and "a" in two.knows(), "they have met")
+        meeting.open()
+        wait_until(lambda: one.got_from("b") and two.got_from("a"), "each gave to the other")
+        trading.open()
     for name in "ab":
         assert (world.directory / name).read_bytes() == path.read_bytes()
-    gave = {
-        (own, given["peer"]): given["bytes"]
-        for own, stranger in (("a", one), ("b", two))
-        for given in stranger.download.snapshot()["peers"]
-    }
-    assert gave["a", "b"] and gave["b", "a"], f"no trade: {gave}"
 
 
 def test_the_second_connection_to_a_seeder_ends_in_a_crowd(
@@ -126,19 +125,23 @@ def test_the_second_connection_to_a_seeder_ends_in_a_crowd(
 ) -> None:
     """Broken if those who came first hold two connections to a seeder that many want."""
     monkeypatch.setattr(brain, "MANY_PEERS", 2)
-    held = dataclasses.replace(QUICK, up_bytes_s=40 * PIECE)
-    content = world.seed(world.random_file(64), "seeder", limits=held)
+    content = world.seed(world.random_file(256), "seeder")
     seeder = world.seeders["seeder"]
+    meeting = Gate().hold(seeder)
+    # Each connection can finish the requests that it has, and no download ends.
+    ending = Gate(holds=lambda upload: upload.bytes_sent >= 48 * PIECE).hold(seeder)
 
     def connections(peer: str) -> int:
         return sum(session.peer == peer for session in list(seeder._sessions))
 
-    with Stranger(world, "a", content, UNHURRIED) as first:
+    with Stranger(world, "a", content, ASKS_ONCE) as first:
         wait_until(lambda: connections("a") == 2, "alone it has two connections")
-        with Stranger(world, "b", content, UNHURRIED):
-            wait_until(lambda: "b" in first.knows(), "they have met")
+        with Stranger(world, "b", content, ASKS_ONCE):
+            wait_until(lambda: first.download.swarm.in_crowd, "they have met")
+            meeting.open()
             wait_until(lambda: connections("a") == 1, "one connection was given back")
-    assert first.download.snapshot()["bytes_done"] == 64 * PIECE
+            ending.open()
+    assert first.download.snapshot()["bytes_done"] == 256 * PIECE
 
 
 def test_who_asks_before_the_manifest_is_here_is_told_of_all_that_comes(

@@ -16,9 +16,9 @@ from certified_client import TicketOffice
 from fake_client import FakeClient
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from peer_world import QUICK, small_pieces
+from peer_world import QUICK, no_source, small_pieces
 from test_invited import InvitingClient
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from peer import Peer
 from peer.limits import PEER_PROTOCOL_VERSION
@@ -27,6 +27,7 @@ from peer.protocol.connection import PeerConnection
 from peer.protocol.messages import Hello, encode_request
 from peer.protocol.tls import PeerTls
 from peer.upload import bans
+from peer.upload import connection as upload
 from peer.upload.seeder import Seeder
 from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden
@@ -100,6 +101,7 @@ def test_strangers_are_passed_over(
         assert fetched.bytes_by_peer == ((sharing.id, 3 * MIB),)
         for peer in (nobody, foreign):
             trackers.leave(peer.id)
+        wait_until(lambda: not sharing._service.start().seeder.connections, "all is counted")
         before = sharing.bytes_served
         for client, text in (
             (trackers, "serves only peers with a certificate of its cluster"),
@@ -107,9 +109,9 @@ def test_strangers_are_passed_over(
         ):
             with (
                 Peer(client=client, limits=QUICK) as stranger,
-                pytest.raises(Exception, match=text),
+                no_source(text),
             ):
-                stranger.fetch("n", tmp_path / "stolen", stall_timeout_s=2)
+                stranger.fetch("n", tmp_path / "stolen", stall_timeout_s=0.2)
         assert sharing.bytes_served == before
 
 
@@ -159,7 +161,7 @@ def test_nothing_sent_after_the_handshake_is_lost(
         return bytes(data)
 
     def run(end: socket.socket, accepts: bool, sends: bytes, size: int) -> tuple[str, bytes]:
-        principal = ends[accepts].open(Channel(end), 30, accepted=accepts).principal
+        principal = ends[accepts].open(Channel(end), LIMIT_S, accepted=accepts).principal
         end.sendall(sends)
         return str(principal and principal.name), receive(end, size)
 
@@ -179,9 +181,9 @@ def test_a_renewed_certificate_is_shown_at_once(
     def meet() -> str:
         connecting, accepted = socket.socketpair()
         with connecting, accepted, ThreadPoolExecutor(1) as pool:
-            other = pool.submit(sharing.open, Channel(accepted), 30, accepted=True)
+            other = pool.submit(sharing.open, Channel(accepted), LIMIT_S, accepted=True)
             try:
-                principal = ends[0].open(Channel(connecting), 30).principal
+                principal = ends[0].open(Channel(connecting), LIMIT_S).principal
                 return str(principal and principal.name)
             finally:
                 connecting.close()
@@ -194,15 +196,18 @@ def test_a_renewed_certificate_is_shown_at_once(
     assert meet() == "old"
 
 
-def test_half_a_handshake_holds_nobody_up(ends: tuple[PeerTls, PeerTls]) -> None:
+def test_half_a_handshake_holds_nobody_up(
+    ends: tuple[PeerTls, PeerTls], monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken: a stranger that stops in the middle of a handshake keeps a peer from closing."""
+    monkeypatch.setattr(upload, "HELLO_TIMEOUT_S", 3600.0)
     seeder = Seeder("a", {}, Address("127.0.0.1", 0), tls=ends[1])
     with socket.create_connection((seeder.address.host, seeder.address.port)) as stranger:
         stranger.sendall(b"\x16\x03\x01\x02\x00\x01")  # TLS begins so
         wait_until(lambda: bool(seeder._sessions), "the connection is accepted")
         closing = threading.Thread(target=seeder.close)
         closing.start()
-        closing.join(3)  # the handshake itself may take 5 s
+        closing.join(LIMIT_S)
         assert not closing.is_alive()
 
 
@@ -216,7 +221,10 @@ def test_a_ban_is_for_a_key_and_not_for_all_behind_an_address(
 
     def ask(identity: PeerTls, data: bytes) -> object:
         peer = PeerConnection.connect(
-            seeder.address, connect_timeout_s=5, progress_timeout_s=5, progress_bytes_min=1
+            seeder.address,
+            connect_timeout_s=LIMIT_S,
+            progress_timeout_s=LIMIT_S,
+            progress_bytes_min=1,
         )
         try:
             peer.identify(identity)

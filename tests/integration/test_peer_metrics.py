@@ -9,6 +9,7 @@ import pytest
 from fake_client import FakeClient
 from peer_world import QUICK
 from prometheus_client.parser import text_string_to_metric_families
+from waiting import wait_until
 
 from peer import Peer
 from peer.monitoring import METRICS
@@ -38,6 +39,7 @@ def test_bytes_are_counted_on_both_sides(tmp_path: Path) -> None:
         giver.share(tmp_path / "a", name="a")
         taker.fetch("a", tmp_path / "copy", seed=True)
         taker.fetch("a", tmp_path / "copy")
+        wait_until(lambda: giver.bytes_served >= size, "what was sent is counted")
         received, sent = samples(taker), samples(giver)
         assert [
             one.name for one in METRICS if not any(key.startswith(one.name) for key in sent)

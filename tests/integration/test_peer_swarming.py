@@ -3,20 +3,21 @@ and fetching is not what it promises."""
 
 from __future__ import annotations
 
+import dataclasses
 import io
 import os
 import threading
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 from fake_client import FakeClient
-from waiting import wait_until
+from peer_world import QUICK, no_stall_before, send_only_for_readers, small_pieces
+from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.download import downloader
 from peer.download.downloader import NoSource
-from peer.limits import PeerLimits
 from peer.storage.destination import part_path
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 
@@ -30,13 +31,13 @@ def trackers() -> FakeClient:
 
 @pytest.fixture
 def sharing(trackers: FakeClient) -> Iterator[Peer]:
-    with Peer(client=trackers, peer_id="sharing", watch_s=0.01) as peer:
+    with Peer(client=trackers, peer_id="sharing", watch_s=0.01, limits=QUICK) as peer:
         yield peer
 
 
 @pytest.fixture
 def other(trackers: FakeClient) -> Iterator[Peer]:
-    with Peer(client=trackers, peer_id="other", watch_s=0.01) as peer:
+    with Peer(client=trackers, peer_id="other", watch_s=0.01, limits=QUICK) as peer:
         yield peer
 
 
@@ -148,7 +149,7 @@ def test_copies_elsewhere_are_waited_for(
     assert not done.is_set()
     other.close()  # it was seen; that it has left does not count against it
     trackers.join("half", "127.0.0.1:1", content, complete=True)
-    waiting.join(10)
+    waiting.join(LIMIT_S)
     assert done.is_set()
 
 
@@ -183,11 +184,14 @@ def test_a_shared_file_that_changes_is_withdrawn(
 # -- a content as a file object -------------------------------------------------------------------
 
 
-def slow(trackers: FakeClient, path: Path) -> Peer:
-    """A peer that shares ``path`` as ``n`` at a rate that leaves time to look."""
-    peer = Peer(client=trackers, peer_id="slow", up_bytes_s=4 * MIB)
-    peer.share(path, "n")
-    return peer
+@contextmanager
+def slow(trackers: FakeClient, path: Path) -> Iterator[Peer]:
+    """A peer that shares ``path`` as ``n``, and sends only while a reader waits."""
+    with small_pieces(), pytest.MonkeyPatch.context() as patch:
+        send_only_for_readers(patch)
+        with Peer(client=trackers, peer_id="slow", limits=QUICK) as peer:
+            peer.share(path, "n")
+            yield peer
 
 
 def test_a_content_reads_like_a_file(sharing: Peer, other: Peer, tmp_path: Path) -> None:
@@ -267,15 +271,16 @@ def test_a_reader_whose_source_goes_is_told(
 ) -> None:
     """Broken if a read waits for ever for pieces that will not come."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    monkeypatch.setattr(downloader, "GRACE_S", 0.2)
     random_file(tmp_path / "f", 16 * MIB)
-    limits = PeerLimits(stall_timeout_s=0.5)
+    limits, gone = dataclasses.replace(QUICK, stall_timeout_s=0.2), threading.Event()
     with (
+        no_stall_before(lambda download: gone.is_set()),
         slow(trackers, tmp_path / "f") as source,
         Peer(client=trackers, limits=limits) as reading,
         reading.open("n") as file,
     ):
         file.read(10)
         source.close()
+        gone.set()
         with pytest.raises(NoSource, match="pieces are missing"):
             file.read()

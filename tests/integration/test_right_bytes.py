@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 from fake_client import FakeClient
+from peer_world import no_source
 from waiting import wait_until
 
-from peer import NoSource, Peer
+from peer import Peer
 from peer.download import downloader
 from peer.storage import hash_cache, scan
 from peer.storage.partial import PartialChanged
@@ -227,8 +228,8 @@ def test_a_stale_hash_cache_gives_no_wrong_bytes(peer, trackers, tmp_path, monke
         peer.fetch("cached", path)
     with Peer(client=trackers) as seeder:
         assert seeder.share(path).content == content, "the cache is deceived"
-        with pytest.raises(NoSource):
-            peer.fetch("cached", tmp_path / "copy", stall_timeout_s=2)
+        with no_source("sent wrong bytes for"):
+            peer.fetch("cached", tmp_path / "copy", stall_timeout_s=0.2)
     assert not (tmp_path / "copy").exists()
 
 

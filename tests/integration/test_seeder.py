@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from peer_world import PIECE, QUICK, World, world_in
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.protocol import messages
@@ -40,7 +40,7 @@ class Asker:
 
     def __init__(self, address: Address, *, greet: bool = True, peer: str = "asker") -> None:
         self.link = PeerConnection.connect(
-            address, connect_timeout_s=5, progress_timeout_s=5, progress_bytes_min=1
+            address, connect_timeout_s=LIMIT_S, progress_timeout_s=LIMIT_S, progress_bytes_min=1
         )
         self.number = 0
         if greet:
@@ -166,7 +166,7 @@ def test_a_client_that_speaks_tls_is_refused_in_tls(world: World) -> None:
     """Broken: it is left to guess, or what it says is taken for the length of a frame."""
     world.seed(world.random_file(1))
     address = world.seeders["seeder"].address
-    with socket.create_connection((address.host, address.port), timeout=5) as client:
+    with socket.create_connection((address.host, address.port), timeout=LIMIT_S) as client:
         client.sendall(bytes.fromhex("16030100c8010000c4"))
         assert client.recv(100) == TLS_REFUSAL
         assert client.recv(1) == b""
@@ -254,16 +254,17 @@ def test_connections_that_ask_for_nothing_make_room(
         wait_until(is_served, "one of the two has made room")
 
 
-def test_silence_is_not_borne_for_ever(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("greet", [False, True])
+def test_silence_is_not_borne_for_ever(
+    world: World, monkeypatch: pytest.MonkeyPatch, greet: bool
+) -> None:
     """Broken if silent connections hold threads until the process ends."""
-    monkeypatch.setattr(upload, "HELLO_TIMEOUT_S", 0.1)
-    path = world.random_file(1)
-    limits = dataclasses.replace(QUICK, idle_timeout_s=0.1)
-    world.seed(path, limits=limits)
-    for greet in (False, True):
-        asker = Asker(world.seeders["seeder"].address, greet=greet)
-        with asker, pytest.raises(Lost, match="closed"):
-            asker.link.receive_frame(100)
+    monkeypatch.setattr(upload, "HELLO_TIMEOUT_S", 3600.0 if greet else 0.1)
+    limits = dataclasses.replace(QUICK, idle_timeout_s=0.1 if greet else 3600.0)
+    world.seed(world.random_file(1), limits=limits)
+    asker = Asker(world.seeders["seeder"].address, greet=greet)
+    with asker, pytest.raises(Lost, match="closed"):
+        asker.link.receive_frame(100)
 
 
 def test_a_reader_that_takes_nothing_is_closed(world: World) -> None:
@@ -276,8 +277,8 @@ def test_a_reader_that_takes_nothing_is_closed(world: World) -> None:
     )
     seeder = world.seeders["seeder"]
     with Asker(seeder.address) as asker:
-        for number in range(1, 5):
-            asker.link.send(messages.encode_request(number, GetPieces(content, 0, 32)))
+        frames = [messages.encode_request(n, GetPieces(content, 0, 32)) for n in range(1, 5)]
+        asker.link.send(b"".join(frames))
         wait_until(lambda: "0 connections" in repr(seeder), "the seeder closed it")
 
 
@@ -298,7 +299,7 @@ def test_who_reads_nothing_takes_nothing_from_other_addresses(
     with ExitStack() as stack:
         for _ in range(greedy):
             reader = stack.enter_context(
-                socket.create_connection((host, port), 5, source_address=("127.0.0.2", 0))
+                socket.create_connection((host, port), LIMIT_S, source_address=("127.0.0.2", 0))
             )
             hello = messages.encode_request(0, Hello(PEER_PROTOCOL_VERSION, "greedy"))
             reader.sendall(hello + messages.encode_request(1, GetPieces(content, 0, 32)))

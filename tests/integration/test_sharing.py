@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 from fake_client import FakeClient
+from peer_world import no_source
 from waiting import wait_until
 
-from peer import NoSource, Peer
+from peer import Peer
 from peer.announce import publishing
 from peer.storage import scan
 from tracker_raft.errors import BadRequest, Conflict, NotFound
@@ -144,8 +145,8 @@ def test_being_refused_makes_a_seeder_look(
         before = path.stat()
         mapped[2_000_000] ^= 1
         assert path.stat().st_ctime_ns == before.st_ctime_ns
-        with Peer(client=trackers) as other, pytest.raises(NoSource, match="sent wrong bytes for"):
-            other.fetch("n", tmp_path / "copy", stall_timeout_s=5)
+        with Peer(client=trackers) as other, no_source("sent wrong bytes for"):
+            other.fetch("n", tmp_path / "copy", stall_timeout_s=0.2)
         wait_until(lambda: reasons, "it is withdrawn")
     assert "it changed, though its size and times did not" in reasons[0]
     assert not trackers.swarms[shared.content]

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 from certified_client import CertifiedPeers
-from peer_world import small_pieces
-from waiting import wait_until
+from peer_world import Gate, no_source, small_pieces
+from waiting import LIMIT_S, wait_until
 
-from peer import Download, NoSource, Progress
+from peer import Download, Progress
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.protocol.connection import PeerConnection
 from peer.protocol.messages import (
@@ -27,7 +27,6 @@ from peer.protocol.messages import (
     parse_reply,
 )
 from peer.protocol.tls import PeerTls
-from peer.throttle import Throttle
 from tracker_raft.config import Address
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import AccessRole
@@ -53,7 +52,7 @@ class Asker:
 
     def __init__(self, address: Address, identity: Credentials, peer: str = "p") -> None:
         self._link = PeerConnection.connect(
-            address, connect_timeout_s=5, progress_timeout_s=20, progress_bytes_min=1
+            address, connect_timeout_s=LIMIT_S, progress_timeout_s=LIMIT_S, progress_bytes_min=1
         )
         self._link.identify(PeerTls(identity))
         self._link.send(encode_request(0, Hello(PEER_PROTOCOL_VERSION, peer)))
@@ -140,8 +139,8 @@ def test_who_gets_no_ticket_fetches_nothing_and_is_told_why(
     cluster.office.denied.add(eve.principal.key)
     with cluster.peer(cluster.user("ann")) as sharing, cluster.peer(eve) as fetching:
         sharing.share(tmp_path / "f", "n")
-        with pytest.raises(NoSource, match="gave no ticket: no name that you may read"):
-            fetching.fetch("n", tmp_path / "copy", stall_timeout_s=0.5)
+        with no_source("gave no ticket: no name that you may read"):
+            fetching.fetch("n", tmp_path / "copy", stall_timeout_s=0.2)
         assert sharing.bytes_served == 0
 
 
@@ -175,11 +174,12 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
     (tmp_path / "f").write_bytes(os.urandom(32 * MIB))
     started, left = list[Download](), list[float]()
     with (
-        cluster.peer(cluster.user("ann"), up_bytes_s=4 * MIB) as sharing,
+        cluster.peer(cluster.user("ann")) as sharing,
         cluster.peer(cluster.user("bob")) as fetching,
     ):
         content = sharing.share(tmp_path / "f", "n").record.content
         seeder = sharing._service.start().seeder
+        gate = Gate().hold(seeder)
         seeder.on_left = lambda sent: left.append(cluster.now_s)
         assert fetching._tls is not None
         tickets = fetching._tls.tickets
@@ -190,9 +190,13 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
             shown = {one._tickets.get(download.content) for one in download._connections._threads}
             if cluster.now_s > 2 * LIFE_S:
                 cluster.trackers.away = True
-                seeder.up = Throttle(None)  # the rest at full speed
-            elif shown == {tickets.of(content)} and not tickets.is_due(content):
+                gate.open()
+            elif tickets.is_due(content):
+                return
+            elif shown == {tickets.of(content)}:
                 cluster.now_s += RENEW_S
+            else:  # a ticket goes with the next request
+                gate.allow(gate.waiting)
 
         fetching.fetch("n", tmp_path / "copy", progress=pass_time, on_start=started.append)
         wait_until(lambda: not seeder._sessions, "the connections have ended")
@@ -229,8 +233,8 @@ def test_nobody_answers_for_a_peer_of_another_key(cluster: CertifiedPeers, tmp_p
         content = shared.record.content
         cluster.trackers.join(ann.id, str(eve.address), content, complete=True)
         with cluster.peer(cluster.user("bob")) as bob:
-            with pytest.raises(NoSource, match="the address belongs to reader eve"):
-                bob.fetch("f", tmp_path / "copy", stall_timeout_s=2)
+            with no_source("the address belongs to reader eve"):
+                bob.fetch("f", tmp_path / "copy", stall_timeout_s=0.2)
             cluster.trackers.join(ann.id, str(ann.address), content, complete=True)
             assert bob.fetch("f", tmp_path / "copy").bytes_by_peer == ((ann.id, 1000),)
 

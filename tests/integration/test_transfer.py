@@ -16,7 +16,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from peer_world import PIECE, QUICK, World, world_in
+from peer_world import PIECE, QUICK, Gate, World, no_source, world_in
 from waiting import wait_until
 
 from peer.boundary import BOUNDARY
@@ -25,7 +25,7 @@ from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.download import downloader
 from peer.download.connection import DownloadConnection
-from peer.download.downloader import Cancelled, Download, NoSource
+from peer.download.downloader import Cancelled, Download
 from peer.progress import Progress
 from peer.protocol.messages import Greeting
 from peer.storage.scan import scan
@@ -176,6 +176,7 @@ def test_a_seeder_that_dies_is_replaced(world: World) -> None:
 
     content = world.seed(path, "dying", wrap=hook)
     world.seed(path, "surviving")
+    Gate(holds=lambda upload: dying[0].opened < 20).hold(world.seeders["surviving"])
 
     def die() -> None:
         if dying[0].opened == 20:
@@ -301,18 +302,17 @@ def test_no_source_says_what_is_missing(world: World) -> None:
 
     content = world.seed(path, "part", wrap=hook, complete=False)
     limits = dataclasses.replace(QUICK, stall_timeout_s=0.3)
-    with pytest.raises(NoSource) as caught:
+    with no_source(r"10 of 50 pieces are missing \(numbers 40-49\)") as caught:
         world.fetch(content, limits=limits)
     text = str(caught.value)
-    assert "10 of 50 pieces are missing (numbers 40-49)" in text
     kept = r"copy was not created; 40 verified pieces are kept in \.copy\.[0-9a-f]{8}\.part"
     assert re.search(kept, text)
     world.partials_left = 1
     assert "part at 127.0.0.1" in text
-    with pytest.raises(NoSource, match="the trackers know no peer that has the content"):
+    with no_source("the trackers know no peer that has the content"):
         world.fetch(bytes(32), limits=limits)
     world.trackers.away = True
-    with pytest.raises(NoSource, match="trackers: no tracker answered"):
+    with no_source("trackers: no tracker answered"):
         world.fetch(content, limits=limits)
 
 

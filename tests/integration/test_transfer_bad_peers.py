@@ -13,9 +13,11 @@ from typing import Any
 
 import msgpack
 import pytest
-from peer_world import PIECE, QUICK, World, world_in
+from peer_world import PIECE, QUICK, World, hurry_only, no_source, world_in
+from waiting import LIMIT_S
 
 from peer.content.manifest import content_id
+from peer.download import downloader
 from peer.download.downloader import NoSource
 from peer.progress import Fetched
 from peer.protocol import messages
@@ -28,7 +30,6 @@ from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
 
-IMPATIENT = dataclasses.replace(QUICK, stall_timeout_s=0.5)
 Requests = Iterator[tuple[int, object]]
 
 
@@ -36,6 +37,12 @@ Requests = Iterator[tuple[int, object]]
 def world(tmp_path: Path) -> Iterator[World]:
     with world_in(tmp_path) as world:
         yield world
+
+
+@pytest.fixture(autouse=True)
+def no_grace(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A download that has given up every peer ends as soon as the trackers have named no other."""
+    monkeypatch.setattr(downloader, "GRACE_S", 0.0)
 
 
 def requests(connection: socket.socket) -> Requests:
@@ -111,7 +118,7 @@ def test_a_peer_that_sends_wrong_bytes_is_banned(world: World) -> None:
     world.seed(spoiled, "liar", wrap=blind)
     spoil(spoiled)
     with pytest.raises(NoSource, match=r"liar .* sent wrong bytes for piece 30"):
-        world.fetch(scanned_id(path), limits=IMPATIENT)
+        world.fetch(scanned_id(path))
     world.seed(path, "z")
     fetched = world.fetch(scanned_id(path))
     check(fetched, path)
@@ -122,11 +129,25 @@ def scanned_id(path: Path) -> bytes:
     return content_id(scan(path, piece_bytes=PIECE).manifest.encode())
 
 
-def test_a_stalling_peer_costs_a_progress_deadline(world: World) -> None:
+def test_a_stalling_peer_costs_a_progress_deadline(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken if a peer that accepts requests and sends nothing holds a download for ever."""
-    path, content = with_an_honest_peer(world)
+    monkeypatch.setattr(downloader, "GRACE_S", LIMIT_S)
+    path = world.random_file(60)
+    content = world.seed(path, "z")
+    honest = world.seeders["z"].address
+    world.trackers.leave("z", content)  # else it takes the requests over, deadline or not
     world.listen("a", content, manifest_alone(path))
-    check(world.fetch(content), path)
+    hurry_only(monkeypatch, lambda address: address != honest)
+
+    def help_after_the_deadline(_: object) -> None:
+        if any("sent nothing for 0.3 s" in row["trouble"] for row in download.snapshot()["peers"]):
+            world.announce("z", honest, content)
+
+    limits = dataclasses.replace(QUICK, progress_timeout_s=0.3)
+    download = world.download(content, limits=limits, progress=help_after_the_deadline)
+    check(download.run(), path)
 
 
 def test_a_trickling_peer_stalls(world: World) -> None:
@@ -138,8 +159,9 @@ def test_a_trickling_peer_stalls(world: World) -> None:
         return messages.encode_ok(number, {"bytes": wanted.count * PIECE}) + b"x"
 
     world.listen("a", content, manifest_alone(path, trickle))
-    with pytest.raises(NoSource, match=r"a at .* sent (\d+ bytes in|nothing for) 0\.3"):
-        world.fetch(content, limits=IMPATIENT)
+    limits = dataclasses.replace(QUICK, progress_timeout_s=0.3, stall_timeout_s=0.1)
+    with no_source(r"a at .* sent (\d+ bytes in [\d.]+|nothing for 0\.3) s"):
+        world.fetch(content, limits=limits)
 
 
 @pytest.mark.parametrize(
@@ -164,7 +186,7 @@ def test_a_peer_that_talks_nonsense_is_banned(world: World, answer: bytes, reaso
 
     world.listen("a", content, nonsense)
     with pytest.raises(NoSource, match=reason):
-        world.fetch(content, limits=IMPATIENT)
+        world.fetch(content)
     world.seed(path, "z")
     check(world.fetch(content), path)
 
@@ -202,14 +224,14 @@ def test_an_absurd_manifest_size_bans(world: World, size: object) -> None:
 
     world.listen("a", content, serve)
     with pytest.raises(NoSource, match=r"manifest of 1099511627776 bytes|bytes is"):
-        world.fetch(content, limits=IMPATIENT)
+        world.fetch(content)
 
 
 def test_a_manifest_size_that_the_trackers_do_not_know_bans(world: World) -> None:
     """Broken if a peer may send another amount than the record of the file says."""
     content = world.seed(world.random_file(3), "a")
     with pytest.raises(NoSource, match=r"a manifest of \d+ bytes announced, the trackers know 7"):
-        world.fetch(content, limits=IMPATIENT, manifest_bytes=7)
+        world.fetch(content, manifest_bytes=7)
 
 
 @pytest.mark.parametrize(
@@ -303,7 +325,6 @@ def test_a_peer_that_brings_nothing_is_given_up(world: World) -> None:
         next(requests(connection))
 
     world.listen("a", content, hang_up)
-    limits = dataclasses.replace(QUICK, stall_timeout_s=1.5)
     with pytest.raises(NoSource, match=f"a at .*, {FRUITLESS_MAX} times in a row"):
-        world.fetch(content, limits=limits)
+        world.fetch(content)
     assert len(connections) == FRUITLESS_MAX

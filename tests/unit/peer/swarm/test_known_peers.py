@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 from fake_client import FakeClient
 
+from peer import throttle
 from peer.announce.trackers import PeerFinder
 from peer.swarm import rates
 from peer.swarm.known_peers import KNOWN_PEERS_MAX, KnownPeers
@@ -220,8 +222,9 @@ def test_a_token_bucket_keeps_its_average() -> None:
     assert bucket.take(1, now_s + 1000) == pytest.approx(1000 - 0.1, rel=0.01)
 
 
-def test_no_limit_costs_nothing() -> None:
+def test_no_limit_costs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if an unlimited peer waits."""
+    monkeypatch.setattr(throttle, "time", SimpleNamespace(monotonic=lambda: 0.0))
     waits: list[float] = []
     Throttle(None).wait(10**12, waits.append)
     limited = Throttle(1000)
