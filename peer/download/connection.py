@@ -236,6 +236,8 @@ class DownloadConnection:
                 for pending in self._pending:
                     self._task.swarm.ended(self.peer, pending.run)
                 self._pending.clear()
+                if self._queued:
+                    self._task.swarm.left_queue(self.peer)
                 self._task.waiting.discard(self)
                 self._task.wake()
 

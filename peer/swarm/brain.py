@@ -257,6 +257,11 @@ class Swarm:
             state.queued, state.has_turn = False, True
         self.proposed(peer, start_at)
 
+    def left_queue(self, peer: str) -> None:
+        """The connection that waited for a turn at ``peer`` has ended: no turn will come."""
+        if (state := self._peers.get(peer)) is not None:
+            state.queued = False
+
     def proposed(self, peer: str, start_at: int | None) -> None:
         """``peer`` has sent this piece to nobody, and proposes it for the next request."""
         if start_at is not None and (state := self._peers.get(peer)) is not None:

@@ -5,7 +5,9 @@ from __future__ import annotations
 
 import dataclasses
 import threading
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,14 +15,14 @@ from types import SimpleNamespace
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from peer_world import LOOPBACK, PIECE, QUICK, World, world_in
+from peer_world import LOOPBACK, PIECE, QUICK, Gate, World, quota, world_in
 from test_seeder import Asker, refusal
 from test_transfer_bad_peers import manifest_alone, scanned_id
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from peer import throttle
 from peer.announce.lease import PeerLease
-from peer.content.pieces import Run
+from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
 from peer.download import downloader
 from peer.download.downloader import Download, NoSource
@@ -30,18 +32,17 @@ from peer.protocol import messages
 from peer.protocol.channel import Channel
 from peer.protocol.connection import Lost
 from peer.protocol.messages import Answered, Cancel, GetPieces, Have, Hello, Pass
+from peer.swarm import brain
 from peer.swarm.brain import Swarm
 from peer.upload import connection as upload
 from peer.upload import seeder as seeder_module
 from peer.upload import send_queue
 from peer.upload.bans import BAN_S, BREACHES_MAX, SOURCES_MAX, WINDOW_S, Bans
 from peer.upload.seeder import Seeder
-from peer.upload.slots import SLOT_IDLE_S
+from peer.upload.slots import SLOT_IDLE_S, Slots
 from tracker_raft import wire
 from tracker_raft.errors import BadRequest, Busy, NotFound
 
-UNHURRIED = dataclasses.replace(QUICK, progress_timeout_s=10.0, stall_timeout_s=20.0)
-"""For seeders that are held back: slow is not stalled."""
 HOPELESS = dataclasses.replace(QUICK, stall_timeout_s=1000.0)
 """Only the loss of every known peer ends a fetch; one that waits longer runs into the time limit of
 the test."""
@@ -63,7 +64,6 @@ class Trader:
             content,
             name,
             own_peer=name,
-            limits=UNHURRIED,
             service=PartialService(content, self.seeder, self.lease, seed=seed),
         )
 
@@ -78,8 +78,8 @@ class Trader:
 def test_a_peer_serves_while_it_fetches(world: World) -> None:
     """Broken if a newcomer waits for the seeder although another peer has the pieces."""
     path = world.random_file(40)
-    held = dataclasses.replace(QUICK, up_bytes_s=20 * PIECE)
-    content = world.seed(path, "slow", limits=held)
+    content = world.seed(path, "slow")
+    gate = Gate(runs=1).hold(world.seeders["slow"])
     with Trader(world, "first", content) as first:
         thread = threading.Thread(target=first.download.run)
         thread.start()
@@ -91,6 +91,7 @@ def test_a_peer_serves_while_it_fetches(world: World) -> None:
             answer = asker.ask(Have(content, follow=True))
             here = Ranges.from_bitmap(asker.payload(answer["bytes"]), 40)
             assert 0 < here.count < 40
+            gate.allow(1)
             news = messages.parse_new_pieces(asker.link.receive_frame(65536), content)
             assert news is not None
             told = Ranges(*((run.first, run.end) for run in news))
@@ -104,7 +105,7 @@ def test_a_peer_serves_while_it_fetches(world: World) -> None:
             with pytest.raises(Lost, match="closed"):
                 while True:
                     asker.link.receive_frame(65536)
-        thread.join(20)
+        thread.join(LIMIT_S)
         assert not thread.is_alive()
         assert "first" not in world.trackers.swarms[content], "it left when it was done"
 
@@ -124,9 +125,19 @@ def test_with_seed_it_stays_and_is_complete(world: World) -> None:
 def test_partial_peers_complete_each_other(world: World) -> None:
     """Broken if pieces go round only by way of a complete peer."""
     path = world.random_file(64)
-    held = dataclasses.replace(QUICK, up_bytes_s=100 * PIECE)
-    content = world.seed(path, "seeder", limits=held)
-    traders = [Trader(world, name, content) for name in ("one", "two", "three")]
+    content = world.seed(path, "seeder")
+    traders = [Trader(world, name, content, seed=True) for name in ("one", "two", "three")]
+    has_a_part = quota(20 * PIECE)
+
+    def holds(asker: upload.UploadConnection) -> bool:
+        """Each gets a part from the seeder, and one of them what nobody has then."""
+        lacking = Ranges((0, 64))
+        for trader in traders:
+            if trader.download.store is not None:
+                lacking = lacking.minus(trader.download.store.verified)
+        return has_a_part(asker) and (asker.peer != "one" or not lacking)
+
+    Gate(holds=holds).hold(world.seeders["seeder"])
     threads = [threading.Thread(target=trader.download.run) for trader in traders]
     with ExitStack() as stack:
         for trader in traders:
@@ -140,13 +151,23 @@ def test_partial_peers_complete_each_other(world: World) -> None:
     assert sent < 2.5 * 64 * PIECE, f"{sent / 64 / PIECE:.1f} copies"
 
 
-def test_what_is_read_is_fetched_first(world: World) -> None:
+def test_what_is_read_is_fetched_first(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if a reader of an open content waits for pieces nobody reads."""
     path = world.random_file(200)
-    content = world.seed(path, limits=dataclasses.replace(QUICK, up_bytes_s=100 * PIECE))
+    content = world.seed(path)
     download = world.download(content)
     download.prefer(150, 10)
     seen: list[bool] = []
+    announcements = world.seeders["seeder"].announcements
+    sent = announcements.sent
+
+    def hold_the_others(content: bytes, run: Run) -> None:
+        """What is requested behind one of them on its connection does not come either."""
+        if not 150 <= run.first < 160:
+            wait_until(lambda: seen, "the preferred pieces have come")
+        sent(content, run)
+
+    monkeypatch.setattr(announcements, "sent", hold_the_others)
 
     def look(_: object) -> None:
         missing = Ranges(*download.snapshot()["missing"])
@@ -165,7 +186,7 @@ def test_a_peer_that_lies_about_what_it_has_is_given_up_with_a_reason(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken if nobody can read why a peer was left alone."""
-    monkeypatch.setattr(downloader, "GRACE_S", 0.2)
+    monkeypatch.setattr(downloader, "GRACE_S", 0.0)
     path = world.random_file(20)
     content = scanned_id(path)
 
@@ -195,7 +216,7 @@ def test_a_flood_of_news_bans(
     world: World, news: dict[str, object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken if a peer can keep another one busy with what it says it has."""
-    monkeypatch.setattr(downloader, "GRACE_S", 0.2)
+    monkeypatch.setattr(downloader, "GRACE_S", 0.0)
     path = world.random_file(20)
     content = scanned_id(path)
     if news["content"] == b"c":
@@ -272,7 +293,8 @@ def test_bans_end_and_are_bounded() -> None:
 def test_trackers_may_be_away_while_it_runs(world: World) -> None:
     """Broken if a running download needs its trackers."""
     path = world.random_file(30)
-    content = world.seed(path, limits=dataclasses.replace(QUICK, up_bytes_s=60 * PIECE))
+    content = world.seed(path)
+    Gate(runs=1, holds=lambda upload: not world.trackers.away).hold(world.seeders["seeder"])
     download = world.download(content)
     download._progress = lambda moment: setattr(world.trackers, "away", moment.bytes_done > 0)
     assert download.run().path.read_bytes() == path.read_bytes()
@@ -288,7 +310,10 @@ def test_no_slot_is_busy_with_a_time_and_the_connection_goes_on(world: World) ->
     path = world.random_file(20)
     content = world.seed(path, limits=dataclasses.replace(QUICK, upload_slots_max=1))
     address = world.seeders["seeder"].address
-    with Asker(address) as one, Asker(address) as two:
+    take, now_s = Slots.take, time.monotonic()
+    with Asker(address) as one, Asker(address) as two, pytest.MonkeyPatch.context() as patch:
+        # No time passes, so the slot does not become idle.
+        patch.setattr(Slots, "take", lambda self, who, _, share: take(self, who, now_s, share))
         one.payload(one.ask(GetPieces(content, 0, 1))["bytes"])
         error = refusal(two, GetPieces(content, 0, 1))
         assert isinstance(error, Busy)
@@ -398,7 +423,23 @@ def test_a_crowd_takes_turns(world: World, monkeypatch: pytest.MonkeyPatch) -> N
 
     monkeypatch.setattr(Swarm, "queued", note)
     path = world.random_file(256)
-    content = world.seed(path, "seeder", limits=dataclasses.replace(QUICK, up_bytes_s=400 * PIECE))
+    content = world.seed(path, "seeder")
+    # The first turn neither ends nor runs out before somebody had to wait.
+    monkeypatch.setattr(Swarm, "in_crowd", True)
+    seeder, now_s = world.seeders["seeder"], time.monotonic()
+    ask, shared = seeder._send_queue.ask, seeder.announcements.find(content)
+    read = shared.read
+
+    def read_late(span: Span, view: memoryview) -> None:
+        wait_until(lambda: waits, "a request was given back")
+        read(span, view)
+
+    monkeypatch.setattr(shared, "read", read_late)
+    monkeypatch.setattr(
+        seeder._send_queue,
+        "ask",
+        lambda who, at_s, share: ask(who, at_s if waits else now_s, share),
+    )
     traders = [Trader(world, f"trader{number}", content) for number in range(6)]
     threads = [threading.Thread(target=trader.download.run) for trader in traders]
     with ExitStack() as stack:
@@ -410,6 +451,40 @@ def test_a_crowd_takes_turns(world: World, monkeypatch: pytest.MonkeyPatch) -> N
             thread.join()
     assert all(trader.download.snapshot()["bytes_done"] == 256 * PIECE for trader in traders)
     assert waits
+
+
+def test_a_turn_is_not_waited_for_after_its_connection_has_ended(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: a download gives back its second connection while that waits in the queue of a
+    seeder, and requests nothing over the first one."""
+    monkeypatch.setattr(send_queue, "SENDING_MAX", 1)
+    monkeypatch.setattr(send_queue, "SENDING_S", 3600.0)
+    monkeypatch.setattr(brain, "IDLE_CLOSE_S", 3600.0)
+    monkeypatch.setattr(Channel, "stays_here", False)
+    monkeypatch.setattr(Swarm, "in_crowd", True)
+    content = world.seed(world.random_file(1))
+    seeder, download = world.seeders["seeder"], world.download(content)
+    connections = download._connections._threads
+
+    def is_queued_beside_another() -> bool:
+        with download.changed:
+            return sorted(one._queued for one in connections if one.greeted) == [False, True]
+
+    with Asker(seeder.address), ThreadPoolExecutor(1) as pool:
+        (sending,) = seeder._sessions
+        assert seeder.may_send(sending)
+        fetching = pool.submit(download.run)
+        try:
+            wait_until(is_queued_beside_another, "one of two connections waits for its turn")
+            with download.changed:
+                (queued,) = (one for one in connections if one._queued)
+                queued.retire()
+            wait_until(lambda: queued not in connections, "it has ended")
+            seeder.end_turn(sending)
+            assert fetching.result(LIMIT_S).bytes == PIECE
+        finally:
+            download.cancel()
 
 
 def test_cancelled_requests_are_answered_with_no_bytes(world: World) -> None:
