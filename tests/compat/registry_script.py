@@ -1,4 +1,7 @@
-"""A program for every release: ``write PREFIX`` fills the registry, ``read`` prints all of it."""
+"""A program for every release: ``write PREFIX`` fills the registry, ``read`` prints all of it.
+
+From 0.3.0 on, ``copies NAME`` prints how many copies are wanted and held, and by whom.
+"""
 
 import hashlib
 import json
@@ -36,8 +39,13 @@ def read(client):
     print(json.dumps(rows))
 
 
+def copies(client, name):
+    found = client.copies(name, deadline_s=60)
+    print(json.dumps([found.wanted, found.held, found.holders]))
+
+
 if __name__ == "__main__":
     directory, action, *arguments = sys.argv[1:]
     nodes = json.loads(Path(directory, "cluster.json").read_text())["nodes"]
     with tracker_raft.TrackerClient([node["endpoint"] for node in nodes]) as tracker:
-        {"write": write, "read": read}[action](tracker, *arguments)
+        {"write": write, "read": read, "copies": copies}[action](tracker, *arguments)

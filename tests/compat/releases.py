@@ -18,7 +18,7 @@ from waiting import wait_until
 ROOT = Path(__file__).resolve().parents[2]
 LIMIT_S = 120
 
-PROGRAMS_OF = ("b588d32f", "4a7ea541")
+PROGRAMS_OF = ("b588d32f", "4a7ea541", "4ce05f42")
 """Programs that were written against these commits keep working."""
 DATA_OF = ("bdaa75d2", *PROGRAMS_OF)
 """What these commits stored opens whole."""
@@ -76,7 +76,8 @@ class Release:
     @contextmanager
     def serving(self, *arguments) -> Iterator[Path]:
         """A command that stays, from the moment it serves. Gives the file with its output."""
-        log = self.home / f"{arguments[0]}.log"
+        earlier = len([*self.home.glob(f"{arguments[0]}-*.log")])
+        log = self.home / f"{arguments[0]}-{earlier + 1}.log"
         with (
             log.open("w") as output,
             self._start(("-m", "peer", *arguments), stdout=output, stderr=output) as process,

@@ -13,6 +13,7 @@ from pathlib import Path
 import click
 
 PACKAGES = ("tracker_raft", "peer", "tracker_raft.testing")
+SUB_PACKAGES = ("peer.fsspec", "tracker_raft.testing.linearizability")
 
 
 def is_ours(thing):
@@ -73,9 +74,19 @@ def flags(name, command):
             yield from flags(f"{name} {inner}", command.get_command(context, inner))
 
 
+def exists(module):
+    try:
+        return util.find_spec(module) is not None
+    except ModuleNotFoundError:  # nor does its package
+        return False
+
+
 def surface(more):
     packages = [import_module(name) for name in PACKAGES if util.find_spec(name)]
-    for name in {*more, *(f"{one.__name__}.{name}" for one in packages for name in one.__all__)}:
+    names = {*more}
+    for one in (*packages, *map(import_module, filter(exists, SUB_PACKAGES))):
+        names.update(f"{one.__name__}.{name}" for name in getattr(one, "__all__", ()))
+    for name in names:
         yield from exported(name)
     for package in packages:
         for path in Path(package.__file__).parent.rglob("*.py"):
