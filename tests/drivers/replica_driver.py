@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 from ports import free_port
+from waiting import LIMIT_S
 
-from tracker_raft.config import Address, Member, NodeConfig, SnapshotPolicy
+from tracker_raft.config import Address, Member, NodeConfig, RaftTiming, SnapshotPolicy, WireLimits
 from tracker_raft.errors import P2PError
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.node import as_founded
@@ -27,8 +29,9 @@ from tracker_raft.raft.transport.links import TcpLinks
 
 Answered = tuple[dict[str, Any], Position]
 OPEN = pack_operation(0, 0, 0, {"op": "open_session"})
-WAIT_S = 20.0
-"""Limit of every wait; nothing here takes a tenth of it."""
+WAIT_S = LIMIT_S
+TIMING = RaftTiming(election_timeout_s=2.0)
+LIMITS = WireLimits(hello_timeout_s=LIMIT_S, progress_timeout_s=LIMIT_S)
 
 
 def story(run: Callable[[Path], Awaitable[None]]) -> Callable[[Path], None]:
@@ -136,13 +139,30 @@ async def cluster(
                 member.raft,
                 Address("127.0.0.1", 1),
                 cluster="test",
+                timing=TIMING,
+                limits=LIMITS,
                 snapshots=snapshots or SnapshotPolicy(),
             )
             node = Node(config, segment_bytes)
             stack.push_async_callback(node.close)
             await node.links.start()
             nodes.append(node)
+        electing = asyncio.create_task(elect_at_once(nodes))
+        stack.callback(electing.cancel)
         yield nodes
+
+
+async def elect_at_once(nodes: list[Node]) -> None:
+    """Spare new nodes the time-out for which they wait for a leader that may be there: the first
+    one campaigns as soon as all are linked."""
+    while any(len(node.links.connected) < len(nodes) - 1 for node in nodes):  # noqa: ASYNC110
+        await asyncio.sleep(0.002)
+    policies = [node.replica._elections._elections for node in nodes]
+    for policy in policies:
+        policy._grace_until_s = -math.inf
+    if all(node.replica.term == 0 for node in nodes):
+        policies[0]._campaign_at(asyncio.get_running_loop().time())
+        nodes[0].replica.kick()
 
 
 async def until(condition: Callable[[], Any]) -> Any:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
+from unittest.mock import Mock, patch
 
-from replica_driver import Node, cluster, leader_of, story, until
+from replica_driver import WAIT_S, Node, cluster, leader_of, story, until
 
 from tracker_raft import versions
+from tracker_raft.server import admin
 
 
 @story
@@ -39,13 +42,13 @@ async def test_an_election_says_why_it_was(tmp_path: Path) -> None:
         assert won.election is not None
         assert won.election.leader == second.name
         gone = f"leader {first.name} "
-        assert won.election.reason.startswith((f"{gone}is gone (", f"{gone}silent for 0."))
+        assert won.election.reason.startswith((f"{gone}is gone (", f"{gone}silent for 2."))
         assert won.election_ago_s is not None and 0 <= won.election_ago_s < 60
         assert won.behind is not None and set(won.behind) == {n.name for n in nodes} - {second.name}
 
         third = next(node for node in others if node is not second)
         third.replica.kick()
-        second.replica.transfer_leadership(third.name, 5.0, lambda leader, error: None)
+        second.replica.transfer_leadership(third.name, WAIT_S, lambda leader, error: None)
         await leader_of([third])
         election = third.replica.status().elections.election
         assert election is not None
@@ -53,6 +56,24 @@ async def test_an_election_says_why_it_was(tmp_path: Path) -> None:
         await until(
             lambda: (e := second.replica.status().elections.election) and e.leader == third.name
         )
+
+
+@story
+async def test_a_leader_that_stops_waits_for_no_successor_once_all_are_gone(tmp_path: Path) -> None:
+    """Broken: to stop a whole cluster takes four election time-outs."""
+    async with cluster(tmp_path, 3) as nodes:
+        leader = await leader_of(nodes)
+        leader.links.send = lambda node, message: True  # nobody hears that it is to campaign
+        with patch.object(admin, "TRANSFER_TIMEOUTS", 3600.0):
+            control = admin.Admin(leader.config, "boot", leader.replica, leader.links, Mock())
+            leaving = asyncio.create_task(control.leave())
+            await until(lambda: leader.replica._transfer.waits)
+            assert not leaving.done()
+            for node in nodes:
+                if node is not leader:
+                    await node.close()
+            await leaving
+        control.close()
 
 
 @story

@@ -39,6 +39,8 @@ log = logging.getLogger(__name__)
 
 TRANSFER_TIMEOUTS = 4.0
 """A leadership transfer is abandoned after this many election time-outs."""
+LEAVE_LOOK_S = 0.02
+"""How often a leader that stops checks whether anybody is left to take over."""
 
 
 class Admin:
@@ -222,7 +224,9 @@ class Admin:
         except P2PError as error:
             log.info("leadership was not transferred: %s", error)
             return
-        await asyncio.wait([left], timeout=2 * self._patience_s)
+        until_s = time.monotonic() + 2 * self._patience_s
+        while not left.done() and self._links.connected and time.monotonic() < until_s:
+            await asyncio.wait([left], timeout=LEAVE_LOOK_S)
 
     def _members(self, behind: dict[str, int] | None) -> list[dict[str, Any]]:
         links = self._links
