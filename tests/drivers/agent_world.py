@@ -33,6 +33,7 @@ class FakeAgentTrackers(FakeClient):
         self.reports: list[dict[str, Any]] = []
         self._placed: list[str] = []
         self._revision = 0
+        self._told: Assignments | None = None
         self._changed = threading.Condition()
 
     def place(self, *names: str) -> None:
@@ -78,8 +79,10 @@ class FakeAgentTrackers(FakeClient):
         with self._changed:
             self._changed.wait_for(lambda: str(self._revision) != seen, 0.2)
             revision, names = str(self._revision), list(self._placed)
-        found = tuple(Assignment(name, self.lookup(name)) for name in names)
-        return Assignments(revision, found)
+        if self._told is None or self._told.revision != revision:  # no news before `moved`
+            found = tuple(Assignment(name, self.lookup(name)) for name in names)
+            self._told = Assignments(revision, found)
+        return self._told
 
 
 @dataclass

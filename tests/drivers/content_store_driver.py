@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 from pathlib import Path
 
 from store_driver import PIECE, fill, store_for
@@ -25,7 +26,8 @@ def put(store: ContentStore, scanned: Scanned, name: str = "") -> bytes:
 
 
 def random_file(path: Path, size: int = PIECE) -> Scanned:
-    path.write_bytes(os.urandom(size))
+    """The name of the file is the seed of its bytes."""
+    path.write_bytes(random.Random(path.name).randbytes(size))
     return scan(path, piece_bytes=PIECE)
 
 

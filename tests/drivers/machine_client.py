@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
+from collections.abc import Callable
 from typing import Any
 
 from machine_driver import Driver
@@ -29,11 +30,23 @@ class MachineClient(TrackerClient):
         self.config = ClientConfig()
         self._signed = self._renewal = None
         self._lock = threading.Lock()
-        self._began_s = time.monotonic()
+        self._clock: Callable[[], float] = time.monotonic
+        self._began_s = self._clock()
         self._driver = Driver(limits)
         self._driver.entry((0, 0, 0, {"op": "raise_version", "version": NEWEST}))
         self.refused: dict[str, Exception] = {}
         """Errors to raise, by operation."""
+
+    def stop_clock(self) -> None:
+        """From now on logical time passes only by :meth:`skip`."""
+        with self._lock:
+            now_s = self._clock()
+            self._clock = lambda: now_s
+
+    def skip(self, seconds: float) -> None:
+        """So much logical time passes at once."""
+        with self._lock:
+            self._began_s -= seconds
 
     def call(
         self,
@@ -48,7 +61,7 @@ class MachineClient(TrackerClient):
             return Reply(self._run(operation), self._driver.index, 0, HERE, 1)
 
     def _run(self, operation: Operation) -> dict[str, Any]:
-        driver, now_ms = self._driver, round((time.monotonic() - self._began_s) * 1000)
+        driver, now_ms = self._driver, round((self._clock() - self._began_s) * 1000)
         if isinstance(operation, commands.Renew):
             driver.run({"op": "renew", "peers": (operation.peer,)})
             return {"lease_ms": driver.machine.lease_left_ms(operation.peer) or 0}

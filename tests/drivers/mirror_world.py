@@ -3,10 +3,11 @@
 import threading
 from contextlib import ExitStack, contextmanager
 
-import pytest
 import urllib3
 from agent_world import socket_directory
 from machine_client import MachineClient
+from patience import be_patient
+from peer_world import QUICK
 
 from bench.harness.hub import FakeHub
 from peer import Peer
@@ -42,7 +43,9 @@ class Host:
             peer_id = ends.enter_context(owned(directory))
             socket = ends.enter_context(socket_directory()) / "agent"
             _, listener = ends.enter_context(listening(str(socket)))
-            self.peer = ends.enter_context(Peer(client=trackers, peer_id=peer_id, agent=False))
+            self.peer = ends.enter_context(
+                Peer(client=trackers, limits=QUICK, peer_id=peer_id, agent=False)
+            )
             parts = self.store, self.peer, trackers, listener
             agent = ends.enter_context(HostAgent(*parts, mirror=options, on_event=self.said.append))
             self.url = agent.mirror.endpoint
@@ -63,13 +66,15 @@ class Host:
 
 
 class World:
-    def __init__(self, directory, hub, ends):
-        self.directory, self.hub, self.ends = directory, hub, ends
-        self.trackers = Trackers(MachineLimits(origin_claim_ms=200))
-
-    def count_bytes(self):
-        """Before the first host. On a busy machine a reader may be late."""
+    def __init__(self, directory, hub, ends, patch):
+        self.directory, self.hub, self.ends, self._patch = directory, hub, ends, patch
         self.trackers = Trackers(MachineLimits(origin_claim_ms=60_000))
+
+    def read_lost_parts_soon(self):
+        """Before the first host. Not in tests that count bytes: a reader may lose its claim."""
+        self.trackers = Trackers(MachineLimits(origin_claim_ms=200))
+        self._patch.setattr(work, "LOST_ALONE_S", 0.05)
+        self._patch.setattr(work, "ALONE_S", 0.05)  # after wrong hashes, it reads without the swarm
 
     def host(self, name="a", **options):
         host = Host(self.directory / name, self.trackers, **options)
@@ -90,11 +95,11 @@ class World:
 
 
 @contextmanager
-def mirror_world(directory):
-    with pytest.MonkeyPatch.context() as patch, FakeHub() as hub, ExitStack() as ends:
+def mirror_world(directory, patch):
+    be_patient(patch.setattr)
+    with FakeHub() as hub, ExitStack() as ends:
         patch.setenv("HF_ENDPOINT", hub.url)
         patch.setattr(files, "PAUSE_MIN_S", 0.001)
         patch.setattr(work, "POLL_S", 0.02)
-        patch.setattr(work, "ALONE_S", 0.5)
         patch.setattr(hub_files, "OFFER_S", 0.05)
-        yield World(directory, hub, ends)
+        yield World(directory, hub, ends, patch)

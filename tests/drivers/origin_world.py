@@ -11,12 +11,17 @@ from typing import Any
 import pytest
 from machine_client import MachineClient
 from origin_server import OriginServer
+from patience import be_patient
+from peer_world import QUICK
+from waiting import LIMIT_S
 
 from peer import Fetched, Peer
 from peer.origin import draft, files, work
 from tracker_raft.config import MIB, MachineLimits
 
 NAME = "models/a"
+CLAIM_S = LIMIT_S / 2
+"""Less than the lease of a peer, so that the one can end without the other."""
 
 
 class World:
@@ -24,16 +29,20 @@ class World:
 
     def __init__(self, directory: Path, server: OriginServer, ends: ExitStack) -> None:
         self.directory, self.server, self._ends = directory, server, ends
-        self.client = MachineClient(MachineLimits(origin_claim_ms=60_000))
+        self.claims_last(CLAIM_S)
 
-    def forget_readers_soon(self) -> None:
-        """Not in tests that count bytes: on a busy machine a reader may be late."""
-        self.client = MachineClient(MachineLimits(origin_claim_ms=1_000))
+    def claims_last(self, seconds: float) -> None:
+        """Before anything is bound."""
+        self.client = MachineClient(MachineLimits(origin_claim_ms=round(seconds * 1000)))
+
+    def end_claims(self) -> None:
+        """The time of the present claims is over, and parts that were read may count as lost."""
+        self.client.skip(CLAIM_S)
 
     def peer(self, *allowed: str) -> Peer:
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("P2P_ORIGINS", " ".join(allowed or [self.server.url]))
-            return self._ends.enter_context(Peer(client=self.client, insecure=False))
+            return self._ends.enter_context(Peer(client=self.client, limits=QUICK, insecure=False))
 
     def fetch(self, peer: Peer, name: str = "copy", **options: Any) -> Fetched:
         return peer.fetch(NAME, self.directory / name, **{"seed": True, **options})
@@ -46,11 +55,11 @@ class World:
 
 
 @contextmanager
-def quick_world(directory: Path, data: bytes) -> Iterator[World]:
-    """Small parts, and no long pauses. Its HTTP server has ``data``."""
-    with pytest.MonkeyPatch.context() as patch, ExitStack() as ends:
+def quick_world(directory: Path, data: bytes, patch: pytest.MonkeyPatch) -> Iterator[World]:
+    """Small parts, long limits, and no long pauses. Its HTTP server has ``data``."""
+    be_patient(patch.setattr)
+    with ExitStack() as ends:
         patch.setattr(draft, "PART_BYTES_MIN", MIB)
         patch.setattr(files, "PAUSE_MIN_S", 0.01)
         patch.setattr(work, "POLL_S", 0.02)
-        patch.setattr(work, "ALONE_S", 0.5)
         yield World(directory, ends.enter_context(OriginServer(data)), ends)

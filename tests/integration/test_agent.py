@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import dataclasses
 import json
 import os
+import random
 import socket as sockets
 import tempfile
+import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -18,10 +19,11 @@ import http_client
 import pytest
 from agent_world import LABELS, FakeAgentTrackers, running_agent, socket_directory
 from click.testing import CliRunner
-from peer_world import QUICK, small_pieces
+from patience import be_patient, impatient
+from peer_world import QUICK, Gate, small_pieces
 from waiting import wait_until
 
-from peer import Fetched, NoSource, Peer, Progress
+from peer import Cancelled, Fetched, NoSource, Peer, Progress
 from peer.agent import fetches, heartbeat, responses
 from peer.agent import placed as placed_module
 from peer.agent.ownership import listening
@@ -31,6 +33,9 @@ from peer.boundary import BOUNDARY
 from peer.cli.group import main
 from peer.content_store import ContentStore
 from peer.content_store.layout import STORED_NS
+from peer.download.arriving import AHEAD_PIECES
+from peer.download.downloader import Download
+from peer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.http.connection import HttpConnection
 from tracker_raft.http.messages import EVENTS, Request, Response, said
@@ -38,7 +43,12 @@ from tracker_raft.http.thread import HttpThread
 from tracker_raft.net.local_users import LocalUsers
 
 SIZE = 3_000_000
-HASTY = dataclasses.replace(QUICK, stall_timeout_s=0.5)
+PIECE_BYTES = 512 * 1024
+
+
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    be_patient(monkeypatch.setattr)
 
 
 @pytest.fixture
@@ -58,8 +68,26 @@ def peer_of(trackers: FakeAgentTrackers, **options: Any) -> Peer:
 
 
 def made(path: Path, size: int = SIZE) -> bytes:
-    path.write_bytes(os.urandom(size))
+    path.write_bytes(random.Random(path.name).randbytes(size))
     return path.read_bytes()
+
+
+def gate_before(giver: Peer, runs: int = 0) -> Gate:
+    """A run is one piece here."""
+    return Gate(runs).hold(giver.sources.service.start().seeder)
+
+
+def pass_when_read(gate: Gate, monkeypatch: pytest.MonkeyPatch, *pieces: int) -> None:
+    """When a reader first waits for one of these, enough runs pass for it, for what it reads ahead
+    and for what was requested before: 24 or so."""
+    prefer, awaited = Download.prefer, dict.fromkeys(pieces, True)
+
+    def preferred(download: Download, first: int, count: int) -> None:
+        prefer(download, first, count)
+        if awaited.pop(first, False):
+            gate.allow(REQUESTS_IN_FLIGHT_MAX + 2 * AHEAD_PIECES)
+
+    monkeypatch.setattr(Download, "prefer", preferred)
 
 
 def test_eight_programs_get_a_content_once(
@@ -103,7 +131,7 @@ def test_a_restarted_agent_serves_what_it_had(
     with running_agent(tmp_path / "store", trackers, socket) as agent:
         assert agent.peer.id == peer_id
         with peer_of(trackers, agent=False) as peer:
-            fetched = peer.fetch("a", tmp_path / "second", stall_timeout_s=30)
+            fetched = peer.fetch("a", tmp_path / "second")
         assert dict(fetched.bytes_by_peer) == {peer_id: SIZE}
     assert (tmp_path / "second").read_bytes() == shared
 
@@ -117,7 +145,8 @@ def test_a_fetch_goes_on_when_the_agent_ends(
     """Broken: programs that wait for a content fail because the agent was restarted."""
     shared = made(tmp_path / "a")
     progress: list[Progress] = []
-    with peer_of(trackers, agent=False, up_bytes_s=SIZE) as giver, ExitStack() as ends:
+    with peer_of(trackers, agent=False) as giver, ExitStack() as ends:
+        gate = gate_before(giver, runs=1)
         giver.share(tmp_path / "a", "a")
         ends.enter_context(running_agent(tmp_path / "store", trackers, socket))
 
@@ -125,6 +154,7 @@ def test_a_fetch_goes_on_when_the_agent_ends(
             progress.append(moment)
             if moment.bytes_done:
                 ends.close()
+                gate.open()
 
         with peer_of(trackers, agent=str(socket)) as peer:
             fetched = peer.fetch("a", tmp_path / "copy", progress=look)
@@ -246,13 +276,13 @@ def test_a_host_has_what_is_placed_there(
     trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a rollout leaves a host without any version, or never ends."""
-    monkeypatch.setattr(placed_module, "RETRY_MIN_S", 0.5)
+    monkeypatch.setattr(placed_module, "RETRY_MIN_S", 0.1)
     monkeypatch.setattr(heartbeat, "NEWS_S", 0.1)
     made(tmp_path / "v1")
     made(tmp_path / "v2")
     with (
         peer_of(trackers, agent=False) as giver,
-        running_agent(tmp_path / "store", trackers, socket, limits=HASTY) as agent,
+        running_agent(tmp_path / "store", trackers, socket) as agent,
     ):
         first = giver.share(tmp_path / "v1", "a").content
 
@@ -263,8 +293,9 @@ def test_a_host_has_what_is_placed_there(
         wait_until(lambda: placed() == {first}, "the first version is here")
         second = giver.share(tmp_path / "v2", "a", replace=True)
         second.close()  # nobody has it
-        trackers.moved()
-        wait_until(lambda: failures(trackers), "the failure is reported")
+        with impatient(agent.peer):
+            trackers.moved()
+            wait_until(lambda: failures(trackers), "the failure is reported")
         assert placed() == {first}
         giver.share(tmp_path / "v2", "a")
         wait_until(lambda: placed() == {second.content}, "the second version has replaced it")
@@ -380,7 +411,7 @@ def test_rotten_bytes_are_not_offered_again(
     with (
         peer_of(trackers, agent=False) as giver,
         running_agent(tmp_path / "store", trackers, socket) as agent,
-        Peer(client=trackers, limits=HASTY, agent=False) as taker,
+        peer_of(trackers, agent=False) as taker,
     ):
         with giver.share(tmp_path / "a", "a") as shared:
             content = shared.content
@@ -392,9 +423,17 @@ def test_rotten_bytes_are_not_offered_again(
         place.chmod(0o600)
         place.write_bytes(bytes(SIZE))
         os.utime(place, ns=(STORED_NS, STORED_NS))
-        with pytest.raises(NoSource):
-            taker.fetch("a", tmp_path / "taken")
+        known = threading.Event()
+
+        def look(_: Progress) -> None:
+            if agent.store.unfinished():
+                known.set()
+
+        with pytest.raises((NoSource, Cancelled)):
+            taker.fetch("a", tmp_path / "taken", progress=look, cancel=known)
         wait_until(agent.store.unfinished, "the store knows")
+        with impatient(taker), pytest.raises(NoSource):
+            taker.fetch("a", tmp_path / "taken")
         assert agent.store.find(content) is None
 
 
@@ -436,11 +475,12 @@ def test_files_can_be_read_while_they_arrive(
     large = made(tmp_path / "d" / "x" / "large", 16 * SIZE)  # far more than is requested ahead
     made(tmp_path / "d" / "small", 10)
     with (
-        peer_of(trackers, agent=False, up_bytes_s=SIZE // 2) as giver,
+        peer_of(trackers, agent=False) as giver,
         running_agent(tmp_path / "store", trackers, socket, http="127.0.0.1:0") as agent,
         peer_of(trackers, agent=str(socket)) as peer,
-        peer_of(trackers, agent=False) as fast_giver,
     ):
+        gate = gate_before(giver)
+        pass_when_read(gate, monkeypatch, 1, 1 + len(large) // PIECE_BYTES)  # its first and last
         content = giver.share(tmp_path / "d", "sets/d").content
         with LocalAgent(socket).fetch(content) as told, peer.open("sets/d", "x/large") as file:
             assert next(told)["event"] == "progress"
@@ -451,7 +491,7 @@ def test_files_can_be_read_while_they_arrive(
             assert file.read(50_000) == large[1000:51_000]
             (arriving,) = listed_at(socket, "/contents")
             assert arriving["state"] == "fetching"
-            fast_giver.share(tmp_path / "d", "sets/d")
+            gate.open()
             file.seek(0)
             assert file.read() == large
         # It is wanted no more, and what has arrived is resumed.
@@ -505,11 +545,11 @@ def test_readers_that_went_keep_nobody_waiting(
     of them has arrived."""
     monkeypatch.setattr(responses, "READERS_MAX", 2)
     made(tmp_path / "a")
-    patient = dataclasses.replace(QUICK, progress_timeout_s=60.0, stall_timeout_s=60.0)
     with (
-        peer_of(trackers, agent=False, up_bytes_s=1000) as giver,
-        running_agent(tmp_path / "store", trackers, socket, limits=patient) as agent,
+        peer_of(trackers, agent=False) as giver,
+        running_agent(tmp_path / "store", trackers, socket) as agent,
     ):
+        gate_before(giver)
         giver.share(tmp_path / "a", "a")
         with ExitStack() as readers:
             for _ in range(2):
@@ -544,16 +584,19 @@ def test_one_file_of_a_directory_is_fetched_alone(
 
 
 def test_a_reader_goes_on_when_the_agent_ends(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path
+    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a program that reads a file fails because the agent was restarted."""
-    shared = made(tmp_path / "a")
-    with peer_of(trackers, agent=False, up_bytes_s=SIZE) as giver, ExitStack() as ends:
+    shared = made(tmp_path / "a", 6 * SIZE)  # more than is requested ahead
+    with peer_of(trackers, agent=False) as giver, ExitStack() as ends:
+        gate = gate_before(giver)
+        pass_when_read(gate, monkeypatch, 0)
         giver.share(tmp_path / "a", "a")
         ends.enter_context(running_agent(tmp_path / "store", trackers, socket))
         with peer_of(trackers, agent=str(socket)) as peer, peer.open("a") as file:
             begin = file.read(100_000)
             ends.close()
+            gate.open()
             assert begin + file.read() == shared
 
 

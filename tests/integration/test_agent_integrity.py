@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import mmap
 import os
 import random
@@ -15,6 +14,7 @@ from types import SimpleNamespace
 import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from content_store_driver import rot, stored_files
+from patience import be_patient, impatient
 from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
@@ -27,7 +27,11 @@ from tracker_raft.errors import Damaged, LocalError
 
 DATA = random.Random(1).randbytes(1_000_000)
 ROTTEN = 600_000
-HASTY = dataclasses.replace(QUICK, stall_timeout_s=0.5)
+
+
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch):
+    be_patient(monkeypatch.setattr)
 
 
 @pytest.fixture
@@ -40,7 +44,7 @@ def host(request, tmp_path):
         socket_directory() as directory,
         Peer(client=trackers, limits=QUICK, agent=False) as giver,
         running_agent(tmp_path / "store", trackers, directory / "s", **options) as agent,
-        Peer(client=trackers, limits=HASTY, agent=str(agent.socket)) as program,
+        Peer(client=trackers, limits=QUICK, agent=str(agent.socket)) as program,
     ):
         shared = giver.share(tmp_path / "a", "a")
         trackers.place("a")
@@ -53,7 +57,11 @@ def host(request, tmp_path):
         )
 
 
-without_source = pytest.mark.parametrize("host", [{"limits": HASTY}], indirect=True)
+@pytest.fixture
+def without_source(host):
+    host.giver.withdraw(host.shared.content)
+    with impatient(host.agent.peer), impatient(host.program):
+        yield
 
 
 def ask(agent, path, *headers):
@@ -124,10 +132,9 @@ def test_a_file_that_is_cut_short_while_it_is_open_does_not_end_early(host):
         assert file.read() == DATA
 
 
-@without_source
+@pytest.mark.usefixtures("without_source")
 @pytest.mark.parametrize("way", ["fetch", "open", "http"])
 def test_without_a_source_damage_is_an_error(host, tmp_path, way):
-    host.giver.withdraw(host.shared.content)
     rot(host.file, ROTTEN)
     if way == "fetch":
         with pytest.raises(NoSource):
@@ -152,13 +159,13 @@ def test_a_peer_reveals_one_rotten_piece_and_is_served_after_the_repair(host, tm
     with host.giver.share(tmp_path / "b", "b") as shared:
         host.program.fetch("b", tmp_path / "first")
     rot(Path(store.find(shared.content).sources[0].path), 9_000_000)
-    with Peer(client=host.trackers, limits=HASTY, agent=False) as taker:
+    with Peer(client=host.trackers, limits=QUICK, agent=False) as taker:
         with pytest.raises(NoSource, match="sent wrong bytes"):
-            taker.fetch("b", tmp_path / "taken", stall_timeout_s=60)
+            taker.fetch("b", tmp_path / "taken")
         wait_until(store.unfinished, "the store knows")
         with host.giver.share(tmp_path / "b", "b"):
             assert host.program.fetch("b", tmp_path / "second").by_agent
-        taken = taker.fetch("b", tmp_path / "taken", stall_timeout_s=60)
+        taken = taker.fetch("b", tmp_path / "taken")
         assert taken.path.read_bytes() == data
 
 

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from origin_world import NAME, quick_world
+from patience import be_patient
 from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
@@ -33,6 +34,11 @@ def ask(agent, path, method="GET", **headers):
         connection.request(method, path, headers=headers)
         reply = connection.getresponse()
         return SimpleNamespace(status=reply.status, body=reply.read(), headers=reply.headers)
+
+
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch):
+    be_patient(monkeypatch.setattr)
 
 
 @pytest.fixture
@@ -205,8 +211,8 @@ def test_requests_that_are_odd(host):
 
 
 @pytest.fixture
-def world(tmp_path):
-    with quick_world(tmp_path, DATA) as world, ExitStack() as ends:
+def world(tmp_path, monkeypatch):
+    with quick_world(tmp_path, DATA, monkeypatch) as world, ExitStack() as ends:
         socket = ends.enter_context(socket_directory()) / "s"
         options = {"http": "127.0.0.1:0", "origins": [world.server.url, f"file://{tmp_path}/"]}
         agent = running_agent(tmp_path / "store", world.client, socket, **options)

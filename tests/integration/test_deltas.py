@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import random
 from array import array
 from collections.abc import Iterator
@@ -13,6 +12,7 @@ from typing import Any
 import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from certified_client import CertifiedPeers
+from patience import be_patient
 from peer_world import QUICK
 from test_seeder import Asker
 from waiting import wait_until
@@ -24,7 +24,6 @@ from peer.protocol.messages import Answered, GetDelta, GetOutline
 from peer.upload import connection as upload
 
 MB = 1_000_000
-PATIENT = dataclasses.replace(QUICK, progress_timeout_s=20.0)
 Version = bytes | dict[str, bytes]
 
 
@@ -65,7 +64,7 @@ class Versions:
         self.publisher = self.peer()
 
     def peer(self, **options: Any) -> Peer:
-        options = {"client": self.trackers, "limits": PATIENT, "agent": False, **options}
+        options = {"client": self.trackers, "limits": QUICK, "agent": False, **options}
         return self._ends.enter_context(Peer(**options))
 
     def publish(self, old: Version, new: Version, *, keeps_old: bool) -> None:
@@ -81,6 +80,11 @@ class Versions:
         assert read(place) == self.new
         assert not fetched.banned
         return fetched
+
+
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    be_patient(monkeypatch.setattr)
 
 
 @pytest.fixture
@@ -173,7 +177,6 @@ def test_unrelated_versions_are_probed_and_then_fetched_plain(
 ) -> None:
     answered = spy(monkeypatch, upload.UploadConnection, "_answer")
     indexed, hashed = spy(monkeypatch, AnchorIndex, "grow"), spy(monkeypatch, receiving, "scan")
-    monkeypatch.setattr(receiving, "PROBE_WAIT_S", 60.0)
     versions.publish(noise(8 * MB), noise(8 * MB, 1), keeps_old=True)
     assert versions.update().bytes_saved == 0
     assert sum(one.count for one in asked(answered, GetOutline)) == receiving.PROBES_MIN
@@ -278,7 +281,7 @@ def test_an_agent_updates_a_placed_name_from_its_store(versions: Versions) -> No
     trackers.place("m")
     with (
         socket_directory() as sockets,
-        running_agent(versions.directory / "store", trackers, sockets / "a", limits=PATIENT) as one,
+        running_agent(versions.directory / "store", trackers, sockets / "a") as one,
     ):
         wait_until(lambda: any("here after" in line for line in one.said), "it has the first")
         versions.publisher.close()

@@ -7,7 +7,6 @@ import multiprocessing
 import os
 import pickle
 import random
-import secrets
 import subprocess
 import sys
 import tempfile
@@ -17,6 +16,7 @@ from types import SimpleNamespace
 
 import pytest
 from agent_world import running_agent, socket_directory
+from patience import be_patient
 from waiting import wait_until
 
 from peer import Peer
@@ -33,7 +33,12 @@ pytestmark = pytest.mark.full
 DATA = random.Random(3).randbytes(3_000_000)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch):
+    be_patient(monkeypatch.setattr)
+
+
+@pytest.fixture
 def trackers(tmp_path_factory):
     with Cluster.up(1, data_dir=tmp_path_factory.mktemp("trackers")) as cluster:
         yield list(cluster.endpoints)
@@ -46,7 +51,7 @@ def giver(trackers):
 
 
 def file_system(trackers, **options):
-    options = {"agent": False, "stall_timeout_s": 30, **options}
+    options = {"agent": False, "stall_timeout_s": 60, **options}
     return fsspec.filesystem("p2p", trackers=trackers, skip_instance_cache=True, **options)
 
 
@@ -59,7 +64,7 @@ def fs(trackers):
 
 @pytest.fixture
 def name():
-    return f"sets/{secrets.token_hex(4)}"
+    return "sets/tokens"
 
 
 @pytest.fixture
@@ -213,21 +218,14 @@ def test_an_outage_is_not_an_empty_data_set(fs, monkeypatch):
 
 
 def test_a_failed_get_keeps_the_local_file(trackers, giver, tree, tmp_path):
-    fs, local = file_system(trackers, stall_timeout_s=0.3), tmp_path / "out/data"
-    wait_until(lambda: _succeeds(fs.get_file, f"{tree}/a/b/data", local), "it has arrived")
+    fs, local = file_system(trackers), tmp_path / "out/data"
+    fs.get_file(f"{tree}/a/b/data", local)
+    fs.names.stall_timeout_s = 0.1  # the listing is known, so it is the fetch that fails
     giver.close()
     with pytest.raises(ConnectionError):
         fs.get_file(f"{tree}/a/b/data", local)
     assert list(local.parent.iterdir()) == [local]
     assert local.read_bytes() == DATA
-
-
-def _succeeds(call, *arguments):
-    try:
-        call(*arguments)
-    except ConnectionError:
-        return False
-    return True
 
 
 def test_an_open_file_stays_at_its_version(trackers, giver, name, tmp_path):
@@ -321,7 +319,7 @@ def test_the_collector_closes_a_file_under_a_lock_of_its_download(
     lock, could_lock, cancel = threading.Lock(), [], Download.cancel
 
     def cancel_under_lock(download):
-        could_lock.append(locked := lock.acquire(timeout=20))
+        could_lock.append(locked := lock.acquire(timeout=60))
         if locked:
             lock.release()
         cancel(download)

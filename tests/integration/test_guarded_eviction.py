@@ -29,7 +29,8 @@ def store(tmp_path, client):
 
 
 def add(store):
-    return put(store, random_file(store.directory.parent / os.urandom(4).hex()))
+    top = store.directory.parent
+    return put(store, random_file(top / str(len([*top.iterdir()]))))
 
 
 def add_tagged(store, client):

@@ -31,8 +31,8 @@ LATE = "file:///late"
 
 
 @pytest.fixture
-def world(tmp_path):
-    with quick_world(tmp_path, OLD) as world:
+def world(tmp_path, monkeypatch):
+    with quick_world(tmp_path, OLD, monkeypatch) as world:
         yield world
 
 
@@ -93,12 +93,13 @@ def test_with_a_hash_the_servers_may_have_different_etags(world, other):
             world.fetch(world.peer())
 
 
-def test_a_file_that_has_changed_since_the_last_fetch_is_read_anew(world):
+def test_a_file_that_has_changed_since_the_last_fetch_is_read_anew(world, monkeypatch):
     """Broken: the trackers keep the old description, and every fetch fails for a day."""
-    world.forget_readers_soon()
     world.client.bind_origin(NAME, world.server.url)
     with world.peer() as gone:
         world.fetch(gone, "gone", seed=False)
+    world.end_claims()
+    monkeypatch.setattr(work, "ALONE_S", 0.05)
     world.server.data = NEW
     world.fetch(world.peer())
     assert (world.directory / "copy").read_bytes() == NEW
@@ -108,10 +109,13 @@ def test_a_file_that_has_changed_since_the_last_fetch_is_read_anew(world):
 
 
 def count_renewals(world, monkeypatch):
+    """The clock of the trackers moves only with them, by the time between two."""
+    world.client.stop_clock()
     fences, report = [], world.client.report_part
 
     def report_part(name, peer, claim, hashes=b""):
         fences.append(claim.fence)
+        world.client.skip(claim.lease_s / claims.RENEWALS)
         return report(name, peer, claim, hashes)
 
     monkeypatch.setattr(world.client, "report_part", report_part)
@@ -120,7 +124,7 @@ def count_renewals(world, monkeypatch):
 
 @pytest.mark.full
 def test_a_slow_reader_keeps_its_claim(world, monkeypatch):
-    world.forget_readers_soon()
+    world.claims_last(0.4)
     renewals = count_renewals(world, monkeypatch)
     world.server.data = OLD[:MIB]
 
@@ -137,7 +141,7 @@ def test_a_slow_reader_keeps_its_claim(world, monkeypatch):
 
 @pytest.mark.full
 def test_the_part_of_a_stalled_reader_goes_to_the_next(world, monkeypatch):
-    world.forget_readers_soon()
+    world.claims_last(0.4)
     monkeypatch.setattr(claims, "STALL_S", 0.3)
     reads = itertools.count()
 
@@ -201,7 +205,6 @@ def test_a_rate_limit_pauses_all_peers(world, monkeypatch):
 
 def test_a_peer_without_access_waits_for_one_that_reads(world, monkeypatch):
     """Broken: it fails because nobody has a piece yet, and so nobody sends it the draft."""
-    monkeypatch.setattr(work, "ALONE_S", 60)
     opened, go_on, describe_it = [], threading.Event(), work.OriginWork._describe
     monkeypatch.setattr(work.OriginWork, "_describe", lambda s: opened.append(describe_it(s)))
     world.server.answer_first = lambda handler, _: is_read(handler) and not go_on.wait(60)

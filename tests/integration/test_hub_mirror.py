@@ -17,6 +17,7 @@ from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.hub import api, bodies, fetch, upstream
 from peer.hub.fetch import draft_for
 from peer.hub.mirror import HUB, upstream_for
+from peer.origin import work
 from peer.origin.lingering import ServedDraft
 from tracker_raft.config import MIB, Address
 from tracker_raft.errors import BadRequest
@@ -30,8 +31,8 @@ TOKEN = "hf_secret_of_ann"
 
 
 @pytest.fixture
-def world(tmp_path):
-    with mirror_world(tmp_path) as world:
+def world(tmp_path, monkeypatch):
+    with mirror_world(tmp_path, monkeypatch) as world:
         world.commit = world.hub.push("org/model", FILES)
         yield world
 
@@ -67,9 +68,7 @@ def test_files_have_the_headers_of_the_hub_and_no_trace_of_xet(world):
     assert world.hub.sent == 0
 
 
-def test_only_what_is_asked_for_is_fetched(world, monkeypatch):
-    monkeypatch.setattr(bodies, "FIRST_S", 60)
-    world.count_bytes()
+def test_only_what_is_asked_for_is_fetched(world):
     host = world.host()
     for _ in range(2):
         assert host.read("d/e/%C3%A9%20%2B%2541.txt") == b"deep"
@@ -135,9 +134,7 @@ def test_a_few_ranges_of_a_large_file_do_not_fetch_all_of_it(world, monkeypatch)
 
 
 @pytest.mark.full
-def test_the_fleet_reads_each_byte_once_also_after_restarts(world, monkeypatch):
-    monkeypatch.setattr(bodies, "FIRST_S", 60)
-    world.count_bytes()
+def test_the_fleet_reads_each_byte_once_also_after_restarts(world):
     hosts = [world.host(name) for name in "abc"]
     with ThreadPoolExecutor(6) as pool:
         assert all(pool.map(lambda host: host.read("weights") == WEIGHTS, hosts * 2))
@@ -151,6 +148,7 @@ def test_the_fleet_reads_each_byte_once_also_after_restarts(world, monkeypatch):
 
 
 def test_a_damaged_file_is_fetched_again_and_offered(world):
+    world.read_lost_parts_soon()
     host = world.host()
     host.read("weights")
     wait_until(lambda: offers(host), "it is offered")
@@ -189,6 +187,7 @@ def test_a_response_never_falls_silent(world, monkeypatch):
 @pytest.mark.parametrize("path", ["weights", "config.json"])
 @pytest.mark.parametrize("wanted", [{}, {"Range": "bytes=0-5"}], ids=["whole", "range"])
 def test_wrong_bytes_of_the_hub_never_end_as_a_complete_response(world, path, wanted):
+    world.read_lost_parts_soon()
     host = world.host()
     world.hub.alter = lambda at, chunk: chunk if at else bytes(len(chunk))
     reply = host.ask(f"/org/model/resolve/main/{path}", stream=True, **wanted)
@@ -200,6 +199,7 @@ def test_wrong_bytes_of_the_hub_never_end_as_a_complete_response(world, path, wa
 
 
 def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, monkeypatch):
+    world.read_lost_parts_soon()
     lie = bytes(100) + WEIGHTS[100:]
     (tmp_path / "lie").write_bytes(lie)
     liar = world.ends.enter_context(Peer(client=world.trackers, agent=False))
@@ -280,12 +280,11 @@ def test_without_trackers_the_store_and_the_hub_are_served(world):
 def test_trackers_that_go_down_halfway_cost_no_byte_twice(world, monkeypatch):
     monkeypatch.setattr(fetch, "SILENT_S", 0.1)
     monkeypatch.setattr(fetch, "CONNECTIONS", 1)
-    monkeypatch.setattr(bodies, "FIRST_S", 60)
-    world.count_bytes()
     host, go = world.host(), world.hold_from(3 * MIB)
     reply = host.ask(FILE, stream=True)
     first = reply.read(2 * MIB)
     world.trackers.is_down = True
+    monkeypatch.setattr(work, "ALONE_S", 0.1)  # until now, silence has not counted
     go.set()
     assert first + reply.read() == WEIGHTS
     assert world.hub.sent <= len(WEIGHTS) + MIB  # the rest of the part that was being read

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import random
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -27,7 +28,7 @@ from peer.origin.files import (
 from peer.origin.opening import is_listed, open_origin
 from tracker_raft.config import MIB
 
-DATA = os.urandom(3 * MIB + 5)
+DATA = random.Random(1).randbytes(3 * MIB + 5)
 
 
 def everything(origin: Origin, file: OriginFile) -> bytes:

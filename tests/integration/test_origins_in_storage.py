@@ -71,8 +71,8 @@ def store(request, monkeypatch):
 
 
 @pytest.fixture
-def world(tmp_path):
-    with quick_world(tmp_path, b"") as world:
+def world(tmp_path, monkeypatch):
+    with quick_world(tmp_path, b"", monkeypatch) as world:
         yield world
 
 
@@ -188,7 +188,6 @@ def test_the_hub_is_read_at_one_commit_over_one_connection(store):
 
 @hub
 def test_a_peer_that_comes_after_a_push_gets_the_commit_of_the_others(store, world, monkeypatch):
-    monkeypatch.setattr(work, "ALONE_S", 60)
     store.objects, go_on = {"a": OLD}, threading.Event()
     store.after_read = lambda: store.sent > MIB and go_on.wait(60)
     world.client.bind_origin(NAME, "hf://org/model/a", readers=2)
@@ -225,8 +224,16 @@ def test_a_peer_that_comes_after_a_push_gets_the_commit_of_the_others(store, wor
 @pytest.mark.full
 @pytest.mark.parametrize("replies", [1, 1000])
 @pytest.mark.parametrize("objects", [{"a": OLD, "b": b"b" * 1000}, {"not in LFS": b"small"}])
-def test_damage_is_found_by_the_hash_of_the_hub(store, world, replies, objects):
-    world.forget_readers_soon()
+def test_damage_is_found_by_the_hash_of_the_hub(store, world, monkeypatch, replies, objects):
+    claim_part = world.client.claim_part
+
+    def without_the_wait(name, peer, **options):
+        """To report the damage, the peer claims a part that it has just read."""
+        if options.get("lost"):
+            world.end_claims()
+        return claim_part(name, peer, **options)
+
+    monkeypatch.setattr(world.client, "claim_part", without_the_wait)
     store.objects, damaged = objects, iter(range(replies))
     store.damage = lambda data: data if next(damaged, None) is None else bytes(len(data))
     world.client.bind_origin(NAME, "hf://org/model")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import random
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -13,6 +14,7 @@ from pathlib import Path
 import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from content_store_driver import put, rot, stored_files
+from patience import be_patient
 from peer_world import QUICK, small_pieces
 from store_driver import PIECE
 from waiting import wait_until
@@ -47,7 +49,7 @@ class Host:
         source = self.directory / f"source-{text}"
         (source / "in" / "hollow").mkdir(parents=True)
         (source / "version").write_text(text)
-        (source / "in" / "weights").write_bytes(os.urandom(3 * PIECE))
+        (source / "in" / "weights").write_bytes(random.Random(text).randbytes(3 * PIECE))
         (source / "in" / "alias").symlink_to("../version")
         (source / "empty").touch()
         return record_of(put(self.store, scan(source, piece_bytes=PIECE)))
@@ -63,6 +65,7 @@ def record_of(content: bytes) -> FileRecord:
 @pytest.fixture(autouse=True)
 def _quick(monkeypatch) -> None:
     monkeypatch.setattr(paths, "LOOK_S", 0.02)
+    be_patient(monkeypatch.setattr)
 
 
 @pytest.fixture

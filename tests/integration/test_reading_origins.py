@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import os
 import random
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -32,8 +31,8 @@ DATA = random.Random(7).randbytes(5 * MIB + 123)
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
-    with quick_world(tmp_path, DATA) as world:
+def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
+    with quick_world(tmp_path, DATA, monkeypatch) as world:
         yield world
 
 
@@ -139,8 +138,11 @@ def test_a_file_that_changes_midway_is_read_anew(world: World) -> None:
     assert (world.directory / "0").read_bytes() == (world.directory / "1").read_bytes() == new
 
 
-def test_a_file_that_always_changes_is_given_up(world: World) -> None:
+def test_a_file_that_always_changes_is_given_up(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken: a log file that grows is read for ever."""
+    monkeypatch.setattr(work, "ALONE_S", 0.05)
 
     def change(_: Handler, number: int) -> bool:
         world.server.data = DATA + bytes(number)
@@ -159,7 +161,7 @@ def test_somebody_publishes_other_files_meanwhile(world: World) -> None:
     shared.write_bytes(DATA[:-1])
 
     def answer_late(_: Handler, number: int) -> bool:
-        return number > 2 and not published.wait(30)
+        return number > 2 and not published.wait(60)
 
     world.server.answer_first = answer_late
     world.client.bind_origin(NAME, world.server.url)
@@ -226,8 +228,8 @@ def claimed_by_the_dead(client: MachineClient, server: OriginServer) -> PartClai
 
 def test_the_part_of_a_dead_peer_is_read_by_the_next(world: World) -> None:
     """Broken: one killed agent stops the rollout on all hosts."""
-    world.forget_readers_soon()
     claimed_by_the_dead(world.client, world.server)
+    world.end_claims()
     world.fetch(world.peer())
     assert (world.directory / "copy").read_bytes() == DATA
 
@@ -236,33 +238,49 @@ def test_the_pieces_of_a_dead_peer_are_read_with_its_part(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: after a killed agent all hosts wait twice, for its part and then for its pieces."""
-    world.forget_readers_soon()
     monkeypatch.setattr(work, "LOST_S", 3600)
-    monkeypatch.setattr(work, "LOST_ALONE_S", 0.01)
+    monkeypatch.setattr(work, "LOST_ALONE_S", 0)
     claim = claimed_by_the_dead(world.client, world.server)
     piece = hashlib.sha256(DATA[: MIB // 2]).digest()
     world.client.report_part(NAME, "dead", claim, piece)
-    world.fetch_all([world.peer(), world.peer()], deadline_s=60)
+
+    def both_wait() -> bool:
+        update = world.client.origin(NAME)
+        return update.peers == 2 and update.origin.known == update.origin.pieces - 1
+
+    with ThreadPoolExecutor(1) as pool:
+        task = pool.submit(world.fetch_all, [world.peer(), world.peer()], deadline_s=60)
+        wait_until(both_wait, "only its part is left, and no peer is alone")
+        world.end_claims()
+        task.result()
     assert (world.directory / "0").read_bytes() == (world.directory / "1").read_bytes() == DATA
 
 
-def test_pieces_that_left_with_their_only_peer_are_read_again(world: World) -> None:
-    """Broken: the trackers know the hashes, nobody has the bytes, and every fetch waits."""
-    world.forget_readers_soon()
+def read_and_lost(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The trackers know all hashes, and the only peer with the pieces has gone."""
     world.client.bind_origin(NAME, world.server.url)
     with world.peer() as gone:
         world.fetch(gone, "gone", seed=False)
+    world.end_claims()
+    monkeypatch.setattr(work, "LOST_S", 0.05)
+    monkeypatch.setattr(work, "LOST_ALONE_S", 0.05)
+
+
+def test_pieces_that_left_with_their_only_peer_are_read_again(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: the trackers know the hashes, nobody has the bytes, and every fetch waits."""
+    read_and_lost(world, monkeypatch)
     world.fetch_all([world.peer(), world.peer()])
     assert (world.directory / "1").read_bytes() == DATA
     assert world.server.sent >= 2 * len(DATA)
 
 
-def test_a_fetch_that_ends_while_it_looks_at_the_origin_can_be_repeated(world: World) -> None:
+def test_a_fetch_that_ends_while_it_looks_at_the_origin_can_be_repeated(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken: the partial stays locked, and the next fetch says that another one is running."""
-    world.forget_readers_soon()
-    world.client.bind_origin(NAME, world.server.url)
-    with world.peer() as gone:
-        world.fetch(gone, "gone", seed=False)
+    read_and_lost(world, monkeypatch)
     cancel, started = threading.Event(), list[Download]()
 
     def answer_late(_: Handler, number: int) -> bool:
@@ -275,6 +293,7 @@ def test_a_fetch_that_ends_while_it_looks_at_the_origin_can_be_repeated(world: W
     with pytest.raises(Cancelled):
         world.fetch(peer, cancel=cancel, on_start=started.append)
     world.server.answer_first = lambda _, number: False
+    world.end_claims()  # it may have taken a part as it ended
     world.fetch(peer)
     assert (world.directory / "copy").read_bytes() == DATA
 
@@ -297,7 +316,7 @@ def test_a_directory_becomes_a_tree(world: World) -> None:
     source = world.directory / "source"
     (source / "sub" / "deep").mkdir(parents=True)
     for name, size in (("a.bin", 3 * MIB), ("sub/b", 10), ("sub/deep/c", 0), ("ä", 1)):
-        (source / name).write_bytes(os.urandom(size))
+        (source / name).write_bytes(random.Random(name).randbytes(size))
     (source / "sub/b").chmod(0o755)
     url = f"file://{source}"
     world.client.bind_origin(NAME, url)

@@ -4,6 +4,7 @@ more than what is new in it, or a killed agent leaves a store that is damaged or
 from __future__ import annotations
 
 import os
+import random
 import signal
 import subprocess
 import sys
@@ -43,7 +44,8 @@ def test_a_new_version_costs_what_is_new(world: World) -> None:
     old, new = world.directory / "old", world.directory / "new"
     for top in (old, new):
         (top / "deep").mkdir(parents=True)
-    same, large = os.urandom(20 * PIECE + 3), bytearray(os.urandom(30 * PIECE))
+    noise = random.Random(1).randbytes
+    same, large = noise(20 * PIECE + 3), bytearray(noise(30 * PIECE))
     (old / "same").write_bytes(same)
     (new / "deep/moved").write_bytes(same)
     (old / "large").write_bytes(large)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-import os
+import random
 import socket as sockets
 import threading
 import time
@@ -15,6 +15,7 @@ import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from authorities import NOW, Authorities
 from content_store_driver import put, random_file, rot, stored_files
+from patience import be_patient
 from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
@@ -64,7 +65,7 @@ class World:
         source = self.directory / f"source-{text}"
         (source / "hollow").mkdir(parents=True)
         (source / "version").write_text(text)
-        (source / "weights").write_bytes(os.urandom(100_000))
+        (source / "weights").write_bytes(random.Random(text).randbytes(100_000))
         (source / "empty").touch()
         (source / "alias").symlink_to("version")
         return self.giver.share(source, "m", replace=True).record.content
@@ -72,6 +73,11 @@ class World:
     def get(self, name: str | bytes = "m", **options) -> str:
         fetched = self.job.fetch(name, self.directory / "job", update=True, **options)
         return (fetched.path / "version").read_text()
+
+
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch) -> None:
+    be_patient(monkeypatch.setattr)
 
 
 @pytest.fixture
@@ -266,13 +272,12 @@ def test_an_expired_certificate_counts_while_a_tracker_runs(tmp_path: Path, sock
         with Peer(cluster.endpoints, identity=own.directory, agent=str(socket)) as job:
             job.verify(FileRecord("m", 1, content, 1, 1, 524288), "m")
             with pytest.raises(Forbidden):
-                job.path("m", deadline_s=30)
+                job.path("m", deadline_s=60)
             assert not job.has("m")
 
 
 @pytest.mark.full
 def test_a_dead_tracker_does_not_hide_a_live_one(tmp_path: Path, socket: Path, monkeypatch) -> None:
-    monkeypatch.setattr(resolver, "PATIENCE_S", 30.0)
     monkeypatch.setattr(hedged, "HEAD_START", 0.001)
     store, over = ContentStore(tmp_path / "store"), threading.Event()
     content = put(store, random_file(tmp_path / "a"))

@@ -1,0 +1,89 @@
+"""Makes long those limits of the product after which it takes another way: an old binding, whole
+pieces, the Hub, a fetch without the agent. A test shortens the one that it examines.
+
+As a script it is ``python -m peer`` with these limits.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from importlib import import_module
+
+from waiting import LIMIT_S
+
+from peer import Peer
+
+LIMITS = {
+    "peer.agent.grace": {"GRACE_S": LIMIT_S},
+    "peer.agent.paths": {"ASK_S": LIMIT_S},
+    "peer.agent_client.fetching": {"SILENT_S": LIMIT_S},
+    "peer.agent_client.location": {"ANSWER_S": LIMIT_S},
+    "peer.delta.host_store": {"WAIT_S": LIMIT_S},
+    "peer.delta.receiving": {"PROBE_WAIT_S": LIMIT_S},
+    "peer.download.neighbours": {"ANSWER_S": LIMIT_S},
+    # Less than the others: a look-up with no more time than this counts as hurried.
+    "peer.fetcher.resolver": {"PATIENCE_S": LIMIT_S / 2, "OUTAGE_PATIENCE_S": LIMIT_S / 4},
+    "peer.hub.bodies": {"FIRST_S": LIMIT_S, "LEAD_S": LIMIT_S},
+    "peer.hub.fetch": {"TRACKERS_S": LIMIT_S, "SILENT_S": LIMIT_S},
+    "peer.hub.files": {"CLOSE_S": LIMIT_S},
+    "peer.hub.names": {"TRACKERS_S": LIMIT_S},
+    "peer.hub.upstream": {"PATIENCE_S": LIMIT_S},
+    "peer.origin.work": dict.fromkeys(
+        ("ALONE_S", "LOST_S", "LOST_ALONE_S", "RESET_S", "JOIN_S"), LIMIT_S
+    ),
+    "peer.pushing": {"STARTING_S": LIMIT_S},
+}
+
+
+def be_patient(change: Callable[[object, str, float], None]) -> None:
+    """Set :data:`LIMITS` in this process. ``change``: the test's own ``monkeypatch.setattr``, so
+    that what it shortens later is undone in the right order."""
+    for module, limits in LIMITS.items():
+        for name, seconds in limits.items():
+            change(import_module(module), name, seconds)
+
+
+@contextmanager
+def impatient(peer: Peer) -> Iterator[None]:
+    """The fetches that ``peer`` begins meanwhile give up soon. For what nobody has."""
+    vars(peer)["fetch"] = partial(peer.fetch, stall_timeout_s=0.1)
+    try:
+        yield
+    finally:
+        del vars(peer)["fetch"]
+
+
+def command_line(*arguments: object) -> list[str]:
+    """That of a patient ``p2p-cluster``."""
+    return [sys.executable, __file__, *map(str, arguments)]
+
+
+@contextmanager
+def command(*arguments: object, **environment: str) -> Iterator[subprocess.Popen[str]]:
+    """A patient ``p2p-cluster``, killed at the end. The errors that the test has not read go into
+    its report."""
+    with subprocess.Popen(
+        command_line(*arguments),
+        env={**os.environ, **environment},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+            if process.stderr is not None and not process.stderr.closed:
+                sys.stderr.write(f"-- {arguments}\n{process.stderr.read()}")
+
+
+if __name__ == "__main__":
+    from peer.__main__ import main
+
+    be_patient(setattr)
+    main()
