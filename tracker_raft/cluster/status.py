@@ -28,13 +28,15 @@ ASK_TIMEOUT_S = 1.0
 
 
 def ask_status(
-    address: Address, timeout_s: float = ASK_TIMEOUT_S, identity: Credentials | None = None
+    address: Address, timeout_s: float | None = None, identity: Credentials | None = None
 ) -> dict[str, Any]:
     """The status of the tracker at ``address`` (``docs/protocol.md``: ``status``), asked once.
 
     ``identity``: None: connect without TLS. A tracker that does not reply is not pinged: it may be
-    slow. Raises :class:`P2PError`.
+    slow. ``timeout_s``: None: :data:`ASK_TIMEOUT_S`. Raises :class:`P2PError`.
     """
+    if timeout_s is None:
+        timeout_s = ASK_TIMEOUT_S
     config = ClientConfig(
         deadline_s=timeout_s,
         connect_timeout_s=timeout_s,
@@ -152,7 +154,7 @@ class NodeReport:
 
 def ask(
     bare: Sequence[NodeReport],
-    timeout_s: float = ASK_TIMEOUT_S,
+    timeout_s: float | None = None,
     identity: Credentials | None = None,
 ) -> list[NodeReport]:
     """The reports with the status of each node. All are asked at once, within ``timeout_s``.
@@ -163,7 +165,9 @@ def ask(
         return list(pool.map(lambda report: _ask_one(report, timeout_s, identity), bare))
 
 
-def _ask_one(report: NodeReport, timeout_s: float, identity: Credentials | None) -> NodeReport:
+def _ask_one(
+    report: NodeReport, timeout_s: float | None, identity: Credentials | None
+) -> NodeReport:
     place, pid, paused = report.place, report.pid, report.paused
     if pid is None or paused:
         return report
