@@ -16,6 +16,9 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Any, Self
 
+from ports import free_port
+from waiting import LIMIT_S
+
 from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, SessionExpired
@@ -25,6 +28,8 @@ from tracker_raft.protocol import commands
 FRAME_BYTES_MAX = 1024 * 1024
 TLS: ssl.SSLContext | None = None
 """For trackers that are given none: a whole module of tests can run with TLS."""
+LINES: dict[tuple[int, int], Line] = {}
+"""The open connections of all fake trackers, by the ports of client and tracker."""
 WRITE_WORDS = {cls.op for cls in commands.WRITES}
 
 
@@ -137,6 +142,8 @@ class Line:
         self.pings = 0
         self.held: tuple[wire.Message, int] | None = None
         """A request, to be answered once so many pings have come."""
+        self.awaits_ping = False
+        """It holds a request, and says nothing before the next ping."""
 
     def ping(self, request: wire.Message) -> None:
         """A ping came; none is a request of the test's story."""
@@ -147,6 +154,7 @@ class Line:
         if self.held is not None and self.pings >= self.held[1]:
             held, self.held = self.held[0], None
             serve(self, held)
+        self.awaits_ping = self.held is not None
 
     def send(self, message: wire.Message) -> None:
         self.sock.sendall(wire.encode(message, FRAME_BYTES_MAX))
@@ -171,8 +179,8 @@ def silent(line: Line, request: wire.Message) -> None:
 
 
 def run_and_stay_silent(line: Line, request: wire.Message) -> None:
-    line.mute = True
     line.tracker.cluster.serve(request)
+    line.mute = True
 
 
 def take_time(pings: int) -> Behaviour:
@@ -180,6 +188,7 @@ def take_time(pings: int) -> Behaviour:
 
     def behaviour(line: Line, request: wire.Message) -> None:
         line.held = request, pings
+        line.awaits_ping = True
 
     return behaviour
 
@@ -248,7 +257,7 @@ class FakeTracker:
         self._open: set[socket.socket] = set()
         self._closed = False
         self._threads: list[threading.Thread] = []
-        self._listener = socket.create_server(("127.0.0.1", port))
+        self._listener = socket.create_server(("127.0.0.1", port or free_port()))
         tcp.prompt(self._listener)  # as real ones do
         self.address = Address("127.0.0.1", self._listener.getsockname()[1])
         self._start(self._accept)
@@ -280,7 +289,7 @@ class FakeTracker:
         self._listener.close()
         self.hang_up_all()
         for thread in self._threads:
-            thread.join(5)
+            thread.join(LIMIT_S)
             assert not thread.is_alive(), "a thread of the fake tracker did not end"
         assert not self.problems, self.problems
 
@@ -303,7 +312,7 @@ class FakeTracker:
     def _accept(self) -> None:
         while True:
             try:
-                sock, _ = self._listener.accept()
+                sock, (_, port) = self._listener.accept()
             except OSError:
                 return
             with self._lock:
@@ -314,7 +323,7 @@ class FakeTracker:
             if closed:
                 sock.close()
                 return
-            self._start(self._serve, sock)
+            self._start(self._serve, sock, (port, self.address.port))
 
     def _secure(self, accepted: socket.socket) -> socket.socket:
         """``accepted`` with TLS, if this tracker uses it; the old object loses its descriptor."""
@@ -326,9 +335,10 @@ class FakeTracker:
             self._open.add(sock)
         return sock
 
-    def _serve(self, sock: socket.socket) -> None:
+    def _serve(self, sock: socket.socket, ends: tuple[int, int]) -> None:
         sock = self._secure(sock)
         line, decoder = Line(self, sock), wire.FrameDecoder(FRAME_BYTES_MAX)
+        LINES[ends] = line
         try:
             if isinstance(sock, ssl.SSLSocket):
                 sock.do_handshake()
@@ -340,6 +350,7 @@ class FakeTracker:
         except Exception as error:  # noqa: BLE001 - reported by close(), in the test's thread
             self.problems.append(error)
         finally:
+            del LINES[ends]
             with self._lock:
                 self._open.discard(sock)
             sock.close()
@@ -373,6 +384,5 @@ class FakeTracker:
 
 
 def dead_address() -> Address:
-    """An address of loopback where nobody listens: it was free a moment ago."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return Address("127.0.0.1", listener.getsockname()[1])
+    """An address of loopback where nobody listens."""
+    return Address("127.0.0.1", free_port())

@@ -1,4 +1,4 @@
-"""Runs the tests of the client a second time, with TLS."""
+"""For the tests of the client: a second run with TLS, and simulated time."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from pathlib import Path
 import fake_tracker
 import pytest
 from authorities import Authorities
+from simulated_time import SimulatedTime
 
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole
@@ -28,3 +29,9 @@ def with_and_without_tls(
         patch.setattr(fake_tracker, "TLS", tracker.server(Trust.CLIENTS))
         patch.setenv("P2P_IDENTITY", str(ann.directory))
         yield
+
+
+@pytest.fixture
+def simulated_time(monkeypatch: pytest.MonkeyPatch) -> SimulatedTime:
+    """For short limits of a client, which a fake tracker that answers must not run into."""
+    return SimulatedTime(monkeypatch)

@@ -12,8 +12,11 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import fake_tracker as fake
+import patient
 import pytest
 from fake_tracker import FakeCluster, FakeTracker, dead_address
+from simulated_time import SimulatedTime
+from waiting import LIMIT_S
 
 from tracker_raft import wire
 from tracker_raft.client import Published, TrackerClient
@@ -35,17 +38,14 @@ from tracker_raft.protocol.commands import Level, Lookup
 
 pytestmark = pytest.mark.usefixtures("with_and_without_tls")
 CONTENT = bytes(range(32))
-PATIENT = ClientConfig(
-    deadline_s=10.0,
-    attempt_timeout_s=5.0,
-    silence_s=5.0,
-    connect_timeout_s=0.5,
+PATIENT = replace(
+    patient.PATIENT,
     backoff_max_s=0.02,
     breaker_open_min_s=0.02,
     breaker_open_max_s=0.1,
 )
 QUICK = replace(PATIENT, attempt_timeout_s=0.15)
-"""For trackers that are silent on purpose; a busy machine is silent for a moment too."""
+"""For trackers that are silent on purpose. Only with the fixture ``simulated_time``."""
 
 
 def client(
@@ -207,6 +207,7 @@ def test_the_next_tracker_serves_when_one_is_killed() -> None:
     ],
     ids=["silent", "hang_up", "http", "no_leader", "shutting_down", "busy"],
 )
+@pytest.mark.usefixtures("simulated_time")
 def test_trouble_with_one_tracker_is_served_by_the_next(trouble: fake.Behaviour) -> None:
     """Broken: one tracker's trouble becomes the caller's, or costs more than one time-out."""
     with (
@@ -229,6 +230,7 @@ def test_a_refused_connection_is_served_by_the_next_tracker(code: str) -> None:
         assert tracker.endpoint == two.address
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_wait_for_the_trackers_is_in_the_log_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -283,14 +285,15 @@ def test_busy_comes_back_when_it_was_told_to(monkeypatch: pytest.MonkeyPatch) ->
     assert 0.08 <= now_s <= 0.08 * (1 + REST_JITTER)
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_clients_told_the_same_time_do_not_come_back_together() -> None:
     """Broken: all that were refused meet again at the same moment, and are refused again."""
     rests = set()
     for seed in range(3):
         with FakeTracker() as one:
-            told = TrackerClient([one.address], random=random.Random(seed), clock=lambda: 0.0)
+            told = TrackerClient([one.address], random=random.Random(seed))
             with told as tracker, pytest.raises(Busy):
-                tracker.peers(CONTENT)  # connects, which may take longer than the deadline below
+                tracker.peers(CONTENT)
                 one.script(fake.fail("busy", retry_after_ms=4_000))
                 tracker.peers(CONTENT, deadline_s=0.02)
             rests.add(tracker._requester.rotation.wake_in_s(0.0))
@@ -321,6 +324,7 @@ def test_a_dead_tracker_is_left_alone_and_then_probed() -> None:
             assert len(first.requests) == 2 and tracker.endpoint == first.address
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_status_asks_exactly_the_tracker_named() -> None:
     """Broken: the status of a dead or paused tracker is another one's."""
     gone = dead_address()
@@ -341,28 +345,34 @@ def test_status_asks_exactly_the_tracker_named() -> None:
         assert paused.words() == ["status"] and tracker.endpoints == (one.address,)
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_tracker_that_is_asked_by_name_gets_all_of_its_time() -> None:
     """Broken: a new node that is busy for a moment "does not answer", and is not added."""
-    hasty = replace(QUICK, silence_s=0.01, connect_timeout_s=5.0)
+    hasty = replace(QUICK, silence_s=0.01)
     with FakeTracker(always=fake.silent) as one, client(one, config=hasty) as tracker:
         with pytest.raises(NoTracker) as caught:
             tracker.status(one.address)
         assert "was silent for" in str(caught.value) and "ping" not in str(caught.value)
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_leader_that_is_silent_for_a_moment_is_found() -> None:
     """Broken: ``members`` and ``transfer-leadership`` say that no tracker leads."""
 
     def lead(line: fake.Line, request: wire.Message) -> None:
         line.answer(request, {"ok": {"role": "leader", "term": 1}})
 
-    with FakeTracker(always=lead).script(lead, fake.silent) as one, client(one) as tracker:
+    with (
+        FakeTracker(always=lead).script(lead, fake.silent) as one,
+        client(one, config=QUICK) as tracker,
+    ):
         assert tracker.members() == []
 
 
 # -- deadlines and clear ends ---------------------------------------------------------------------
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_unreachable_trackers_are_each_named_with_what_happened() -> None:
     """Broken: "it does not work" instead of which tracker, what, and whether anything was done."""
     gone = dead_address()
@@ -377,42 +387,44 @@ def test_unreachable_trackers_are_each_named_with_what_happened() -> None:
 
 def test_a_tracker_that_answers_no_ping_is_left_long_before_the_time_for_an_answer() -> None:
     """Broken: a tracker that is stopped holds its clients for as long as a slow one may take."""
-    patient = ClientConfig(deadline_s=60.0, attempt_timeout_s=60.0, silence_s=0.05)
+    config = replace(PATIENT, silence_s=0.05)
     with (
         FakeTracker(always=fake.silent) as one,
         FakeTracker() as two,
-        client(one, two, config=patient) as tracker,
+        client(one, two, config=config) as tracker,
     ):
         publish(tracker)  # by the other one: an attempt may take as long as the whole call
         assert tracker.endpoint == two.address
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_tracker_that_answers_pings_may_take_its_time() -> None:
     """Broken: a busy tracker is left for another one, and its work is done twice."""
-    patient = ClientConfig(attempt_timeout_s=60.0, silence_s=0.05)
+    config = replace(PATIENT, silence_s=0.05)
     with (
         FakeTracker(always=fake.take_time(3)) as one,
-        client(one, config=patient) as tracker,
+        client(one, config=config) as tracker,
     ):
         assert tracker.list().files == ()
         assert one.words() == ["list"]
 
 
-def test_the_deadline_holds_when_all_are_silent() -> None:
-    """Broken: a call takes the sum of its time-outs in place of the time it was given. Each is
-    longer than the time limit of this test."""
-    patient = replace(PATIENT, attempt_timeout_s=1000.0, silence_s=1000.0)
+def test_the_deadline_holds_when_all_are_silent(simulated_time: SimulatedTime) -> None:
+    """Broken: a call takes the sum of its time-outs in place of the time it was given."""
+    config = replace(PATIENT, attempt_timeout_s=1000.0, silence_s=1000.0)
     with (
         FakeTracker(always=fake.silent) as one,
         FakeTracker(always=fake.silent) as two,
-        client(one, two, config=patient) as tracker,
+        client(one, two, config=config) as tracker,
     ):
         with pytest.raises(NoTracker):
             tracker.lookup("a", deadline_s=0.4)
         (request,) = one.requests + two.requests
         assert 0 < request["deadline_ms"] <= 400
+        assert simulated_time.now_s == pytest.approx(0.4)
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_tracker_is_told_to_answer_before_the_client_gives_up_on_it() -> None:
     """Broken: a tracker without a leader is taken for a silent one, and "not run" for unknown."""
     with FakeTracker() as one, client(one, config=QUICK) as tracker:
@@ -422,6 +434,7 @@ def test_a_tracker_is_told_to_answer_before_the_client_gives_up_on_it() -> None:
         assert 1 <= told[0] <= QUICK.attempt_timeout_s * 750 and 1 <= told[1] <= 37
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_what_the_trackers_said_last_is_the_error() -> None:
     """Broken: a cluster without a leader is reported as a network problem."""
     gone = dead_address()
@@ -444,6 +457,7 @@ def test_a_frame_over_the_limit_is_not_sent() -> None:
         assert one.connections == 1
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_closed_client_refuses_and_frees_those_who_wait() -> None:
     """Broken: closing leaves threads waiting, sockets open or a request session behind."""
     with FakeTracker() as one:
@@ -453,17 +467,17 @@ def test_a_closed_client_refuses_and_frees_those_who_wait() -> None:
         one.script(lambda line, request: arrived.set())
         with ThreadPoolExecutor(1) as pool:
             waiting = pool.submit(tracker.lookup, "models/a")
-            assert arrived.wait(5)
+            assert arrived.wait(LIMIT_S)
             tracker.close()
             with pytest.raises(LocalError, match="the client was closed"):
-                waiting.result(timeout=2)
+                waiting.result(LIMIT_S)
         tracker.close()
         with pytest.raises(LocalError, match="closed; nothing was sent"):
             tracker.lookup("models/a")
         assert one.cluster.sessions == {}
 
 
-def test_closing_waits_no_longer_than_half_a_second() -> None:
+def test_closing_waits_no_longer_than_half_a_second(simulated_time: SimulatedTime) -> None:
     """Broken: a program cannot end because its tracker does not answer."""
     with FakeTracker() as one:
         tracker = client(one)
@@ -472,6 +486,7 @@ def test_closing_waits_no_longer_than_half_a_second() -> None:
         tracker.close()
         assert one.words()[-1] == "close_session"
         assert one.requests[-1]["deadline_ms"] <= CLOSE_SESSION_S * 1000
+        assert simulated_time.now_s == pytest.approx(0.5)
 
 
 # -- connections ----------------------------------------------------------------------------------
@@ -567,6 +582,7 @@ def test_a_reply_that_cannot_be_read_is_a_clear_error() -> None:
             tracker.lookup("a")
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_name_that_is_not_known_is_told_like_any_other_trouble(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

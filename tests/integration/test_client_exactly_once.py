@@ -11,6 +11,7 @@ import fake_tracker as fake
 import pytest
 from fake_tracker import FakeCluster, FakeTracker
 from test_client import CONTENT, QUICK, client, publish
+from waiting import LIMIT_S
 
 from tracker_raft import wire
 from tracker_raft.client.transport.call import Call
@@ -37,6 +38,7 @@ from tracker_raft.protocol.commands import CloseSession
     [fake.run_and_stay_silent, fake.run_and_hang_up, fake.run_and_die_in_mid_reply],
     ids=["silent", "hang_up", "mid_reply"],
 )
+@pytest.mark.usefixtures("simulated_time")
 def test_a_lost_reply_is_asked_for_again_and_not_run_again(loss: fake.Behaviour) -> None:
     """Broken: a tracker dying after the commit makes its client's write happen twice."""
     cluster = FakeCluster()
@@ -69,6 +71,7 @@ def test_a_lost_refusal_stays_the_same_refusal() -> None:
             publish(tracker)
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_lost_reply_and_an_expired_session_is_an_unknown_outcome() -> None:
     """Broken: "it did not happen" is said of a write that did."""
     cluster = FakeCluster()
@@ -82,6 +85,7 @@ def test_a_lost_reply_and_an_expired_session_is_an_unknown_outcome() -> None:
         def run_then_expire(line: fake.Line, request: dict[str, object]) -> None:
             cluster.serve(request)
             cluster.sessions.clear()
+            line.mute = True
 
         one.script(run_then_expire)
         with pytest.raises(OutcomeUnknown, match="answered session_expired"):
@@ -119,7 +123,7 @@ def test_only_one_of_many_threads_opens_the_new_session() -> None:
         gate = threading.Barrier(16)
 
         def work(number: int) -> bool:
-            gate.wait(5)
+            gate.wait(LIMIT_S)
             return publish(tracker, f"t{number}").created
 
         with ThreadPoolExecutor(16) as pool:
@@ -150,6 +154,7 @@ def test_outcome_unknown_from_a_tracker_is_settled_by_the_reply_table() -> None:
         assert one.cluster.runs.count("publish") == 2
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_write_that_may_have_run_ends_as_unknown_at_its_deadline() -> None:
     """Broken: a caller is told "nothing happened" and does it again, twice in all."""
     with FakeTracker() as one, client(one, config=QUICK) as tracker:
@@ -161,6 +166,7 @@ def test_a_write_that_may_have_run_ends_as_unknown_at_its_deadline() -> None:
         assert "second" in one.cluster.files
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_unavailable_after_a_lost_reply_is_still_unknown() -> None:
     """Broken: the last tracker's "not now" hides that an earlier one may have run it."""
     with FakeTracker() as one, client(one, config=QUICK) as tracker:
@@ -185,6 +191,7 @@ def test_an_attempt_that_the_deadline_cuts_short_hides_no_answer() -> None:
 
 
 @pytest.mark.parametrize("word", ["bad_request", "forbidden"])
+@pytest.mark.usefixtures("simulated_time")
 def test_a_refusal_outside_the_reply_table_cannot_settle_a_lost_write(word: str) -> None:
     """Broken: a tracker refuses the retry, as a role was taken away since, and the first ran."""
     with FakeTracker() as one, client(one, config=QUICK) as tracker:
@@ -194,6 +201,7 @@ def test_a_refusal_outside_the_reply_table_cannot_settle_a_lost_write(word: str)
             publish(tracker, "second")
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_write_that_never_left_is_definite() -> None:
     """Broken: callers must check after failures in which nothing can have happened."""
     with FakeTracker() as one, client(one) as tracker:
@@ -203,6 +211,7 @@ def test_a_write_that_never_left_is_definite() -> None:
             publish(tracker, deadline_s=0.2)
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_a_definite_failure_is_not_spoiled_by_a_last_attempt_sent_too_late(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -215,6 +224,8 @@ def test_a_definite_failure_is_not_spoiled_by_a_last_attempt_sent_too_late(
         def no_leader_in_time(line: fake.Line, request: wire.Message) -> None:
             if request["deadline_ms"] > 500:
                 line.answer(request, {"error": "no_leader", "message": "not run"})
+            else:
+                line.mute = True
 
         one.always = no_leader_in_time
         with pytest.raises(NoLeader):
@@ -234,6 +245,7 @@ def test_reads_and_renewals_are_never_unknown() -> None:
                 call()
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_low_says_what_is_still_waited_for_and_abandoned_ones_are_not() -> None:
     """Broken: the machine keeps replies for ever, or forgets one that is asked for again."""
     with FakeTracker() as one, client(one, config=QUICK) as tracker:
@@ -248,22 +260,22 @@ def test_low_says_what_is_still_waited_for_and_abandoned_ones_are_not() -> None:
 
             def wait_then_serve(line: fake.Line, request: dict[str, object]) -> None:
                 arrived.set()
-                assert answer.wait(5)
+                assert answer.wait(LIMIT_S)
                 fake.serve(line, request)
 
             one.script(wait_then_serve)
             slow = pool.submit(publish, tracker, "slow")
-            assert arrived.wait(5)
+            assert arrived.wait(LIMIT_S)
             publish(tracker, "quick")
             assert (one.requests[-1]["seq"], one.requests[-1]["low"]) == (5, 4)
             answer.set()
-            assert slow.result(5).created
+            assert slow.result(LIMIT_S).created
 
 
 def test_the_window_of_unanswered_writes_is_kept() -> None:
     """Broken: the client sends what the machine has no room to remember, and is refused."""
     session = RequestSession(1, window_max=2)
-    deadline = Deadline(5)
+    deadline = Deadline(LIMIT_S)
     assert [session.take(deadline), session.take(deadline)] == [1, 2]
     session.answered(2)
     with pytest.raises(Busy, match="1 operations of this client are unanswered, limit 2"):
@@ -272,7 +284,7 @@ def test_the_window_of_unanswered_writes_is_kept() -> None:
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(session.take, deadline)
         session.answered(1)
-        assert waiting.result(5) == 3
+        assert waiting.result(LIMIT_S) == 3
     assert session.low() == 3
 
 
@@ -286,6 +298,7 @@ def test_an_unreadable_reply_to_a_write_is_not_taken_for_a_failure() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.usefixtures("simulated_time")
 def test_whatever_is_lost_every_answer_is_true(seed: int) -> None:
     """Broken: under some mix of losses a write runs twice, or a caller is told what is not so."""
     chance = random.Random(seed)
@@ -338,6 +351,7 @@ def test_whatever_is_lost_every_answer_is_true(seed: int) -> None:
     assert done and unknown, f"seed {seed}: the mix was too mild or too wild to show anything"
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_an_error_names_its_request_as_the_trackers_do() -> None:
     """Broken: whoever has an error cannot find it in the logs of the trackers, or finds the wrong
     attempt."""

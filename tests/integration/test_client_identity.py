@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import datetime
+import random
 import re
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from authorities import NOW, Authorities
 from fake_tracker import FakeTracker, fail
-from waiting import wait_until
+from patient import PATIENT, patient_client
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.transport import dial
-from tracker_raft.config import Address, ClientConfig
+from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden, NoLeader, NoTracker
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials, Trust
@@ -25,7 +28,7 @@ from tracker_raft.net.acceptor import TLS_REFUSAL
 
 READER, TRACKER = AccessRole.READER, AccessRole.TRACKER
 YEAR = datetime.timedelta(days=365)
-SOON = ClientConfig(deadline_s=0.5, connect_timeout_s=0.2)
+SOON = replace(PATIENT, deadline_s=0.5)
 
 
 @pytest.fixture
@@ -43,7 +46,7 @@ def test_each_side_knows_the_other_and_one_connection_serves_many_calls(
     """Broken: a client with a certificate cannot use its cluster, or shakes hands for each call."""
     tls = accepting(cluster.credentials(TRACKER, "n1"))
     ann = cluster.credentials(READER, "ann").directory
-    with FakeTracker(tls=tls) as one, TrackerClient([one.address], identity=ann) as client:
+    with FakeTracker(tls=tls) as one, patient_client([one.address], identity=ann) as client:
         for _ in range(20):
             client.list()
         assert one.connections == 1
@@ -70,7 +73,7 @@ def test_a_refused_identity_is_explained_at_once(cluster: Authorities, tmp_path:
         with (
             FakeTracker(tls=tls) as one,
             FakeTracker(tls=tls) as two,
-            TrackerClient([one.address, two.address], identity=client.directory) as asking,
+            patient_client([one.address, two.address], identity=client.directory) as asking,
         ):
             with pytest.raises(Forbidden, match=text):
                 asking.list()
@@ -85,7 +88,7 @@ def test_a_tracker_that_refuses_the_certificate_later_is_explained(cluster: Auth
     with FakeTracker(tls=only_trackers) as one:
         for _ in range(10):  # the alert arrives before, while or after the request is written
             with (
-                TrackerClient([one.address], identity=ann) as client,
+                patient_client([one.address], identity=ann) as client,
                 pytest.raises(Forbidden, match=r"refused this certificate.* join LINE"),
             ):
                 client.list()
@@ -97,7 +100,7 @@ def test_nothing_is_said_in_the_clear_to_a_tracker_without_identity(cluster: Aut
     first_bytes = []
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = Address("127.0.0.1", listener.getsockname()[1])
-        listener.settimeout(10)
+        listener.settimeout(LIMIT_S)
 
         def refuse() -> None:
             accepted, _ = listener.accept()
@@ -105,7 +108,7 @@ def test_nothing_is_said_in_the_clear_to_a_tracker_without_identity(cluster: Aut
                 first_bytes.append(accepted.recv(4096)[:1])
                 accepted.sendall(TLS_REFUSAL)
 
-        with ThreadPoolExecutor(1) as pool, TrackerClient([address], identity=ann) as client:
+        with ThreadPoolExecutor(1) as pool, patient_client([address], identity=ann) as client:
             served = pool.submit(refuse)
             with pytest.raises(Forbidden, match=r"has no identity.* '--identity none'"):
                 client.list()
@@ -113,6 +116,7 @@ def test_nothing_is_said_in_the_clear_to_a_tracker_without_identity(cluster: Aut
     assert first_bytes == [b"\x16"]
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_the_next_tracker_serves_when_one_is_of_another_cluster(
     cluster: Authorities, tmp_path: Path
 ) -> None:
@@ -121,8 +125,8 @@ def test_the_next_tracker_serves_when_one_is_of_another_cluster(
     foreign = accepting(Authorities(tmp_path / "b").credentials(TRACKER, "n1"))
     ann = cluster.credentials(READER, "ann").directory
     with FakeTracker(tls=tls) as one, FakeTracker(tls=foreign) as two:
-        for _ in range(8):  # the order is random
-            with TrackerClient([one.address, two.address], identity=ann) as client:
+        for chance in map(random.Random, range(8)):  # it decides the order
+            with patient_client([one.address, two.address], identity=ann, random=chance) as client:
                 client.list()
         assert two.connections and not two.requests
         one.always = fail("no_leader")
@@ -137,11 +141,11 @@ def test_a_paused_tracker_does_not_hold_up_the_handshake(cluster: Authorities) -
     """Broken: the system accepts connections for a paused tracker, and clients wait there."""
     tls = accepting(cluster.credentials(TRACKER, "n1"))
     ann = cluster.credentials(READER, "ann").directory
-    patient = ClientConfig(deadline_s=10, connect_timeout_s=60)
+    config = replace(PATIENT, silence_s=0.02)
     with socket.create_server(("127.0.0.1", 0)) as paused, FakeTracker(tls=tls) as one:
         addresses = [Address("127.0.0.1", paused.getsockname()[1]), one.address]
-        for _ in range(6):  # the order is random
-            with TrackerClient(addresses, identity=ann, config=patient) as client:
+        for chance in map(random.Random, range(6)):  # it decides the order
+            with TrackerClient(addresses, identity=ann, config=config, random=chance) as client:
                 client.list()
 
 
@@ -157,7 +161,7 @@ def test_an_overloaded_tracker_gets_more_time_for_each_handshake(cluster, monkey
 
     monkeypatch.setattr(dial.TlsClient, "handshake", overloaded)
     ann = cluster.credentials(READER, "ann").directory
-    config = ClientConfig(deadline_s=30, connect_timeout_s=0.2, silence_s=10)
+    config = replace(PATIENT, connect_timeout_s=0.2)
     with (
         FakeTracker(tls=accepting(cluster.credentials(TRACKER, "n1"))) as one,
         TrackerClient([one.address], identity=ann, config=config) as client,
@@ -165,6 +169,7 @@ def test_an_overloaded_tracker_gets_more_time_for_each_handshake(cluster, monkey
         assert not client.list().files
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_the_joined_cluster_is_the_default_and_leaves_local_clusters_alone(
     cluster: Authorities, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -179,10 +184,10 @@ def test_the_joined_cluster_is_the_default_and_leaves_local_clusters_alone(
         (tmp_path / "p2p-cluster").mkdir()
         joined.rename(tmp_path / "p2p-cluster/identity")
         for trackers in (None, [secure.address]):
-            with TrackerClient(trackers) as client:
+            with patient_client(trackers) as client:
                 client.list()
                 assert client.configured == (secure.address,) and client.identity is not None
-        with TrackerClient([local.address]) as client:
+        with patient_client([local.address]) as client:
             client.list()
             assert client.identity is None
         with (
@@ -190,5 +195,5 @@ def test_the_joined_cluster_is_the_default_and_leaves_local_clusters_alone(
             pytest.raises(NoTracker),
         ):
             client.list()
-        with TrackerClient(["192.0.2.1:7000"]) as client:  # nothing is sent before a call
+        with patient_client(["192.0.2.1:7000"]) as client:  # nothing is sent before a call
             assert re.search("reader ann", repr(client.identity))

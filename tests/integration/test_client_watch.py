@@ -10,19 +10,20 @@ import fake_tracker as fake
 import pytest
 from click.testing import CliRunner
 from fake_tracker import Behaviour, FakeTracker, Line, dead_address
+from patient import PATIENT
+from simulated_time import SimulatedTime
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft import wire
 from tracker_raft.cli.group import main
 from tracker_raft.client import TrackerClient
-from tracker_raft.config import ClientConfig
 from tracker_raft.errors import BadRequest, Compacted, LocalError, NoLeader, NoTracker
 from tracker_raft.protocol.changes import Change, Place
 from tracker_raft.protocol.commands import FileRecord
 
 pytestmark = pytest.mark.usefixtures("with_and_without_tls")
-CONFIG = ClientConfig(
-    deadline_s=10.0,
-    attempt_timeout_s=5.0,
+CONFIG = replace(
+    PATIENT,
     backoff_max_s=0.02,
     breaker_open_min_s=0.02,
     breaker_open_max_s=0.1,
@@ -124,11 +125,12 @@ def test_compacted_is_told_with_the_oldest_index() -> None:
         assert caught.value.oldest == 17
 
 
-def test_it_ends_when_nothing_came_for_so_long() -> None:
+def test_it_ends_when_nothing_came_for_so_long(simulated_time: SimulatedTime) -> None:
     """Broken: a script that waits for one more change waits for ever."""
 
     def nothing(line: Line, request: wire.Message) -> None:
         assert request["wait_ms"] <= 50
+        simulated_time.now_s += 0.02
         tell(following=(8, 0))(line, request)
 
     with FakeTracker(always=nothing) as tracker:
@@ -140,15 +142,6 @@ def test_it_ends_when_nothing_came_for_so_long() -> None:
             assert [each.place for each in watch] == [(5, 0)]
             assert watch.place == (8, 0)
             assert list(watch) == []
-
-
-def wait_for_question(tracker: FakeTracker) -> None:
-    pause = threading.Event()
-    for _ in range(1000):
-        if places(tracker):
-            return
-        pause.wait(0.01)
-    raise AssertionError("no tracker was asked in 10 s")
 
 
 @pytest.mark.parametrize("what", ["watch", "client"])
@@ -167,9 +160,9 @@ def test_closing_it_from_another_thread_ends_it(what: str) -> None:
 
         thread = threading.Thread(target=follow)
         thread.start()
-        wait_for_question(tracker)
+        wait_until(lambda: places(tracker), "a question")
         (watch if what == "watch" else client).close()
-        thread.join(5)
+        thread.join(LIMIT_S)
         assert not thread.is_alive()
         watch.close()
         client.close()
@@ -180,13 +173,13 @@ def test_closing_it_from_another_thread_ends_it(what: str) -> None:
         assert list(watch) == []
 
 
+@pytest.mark.usefixtures("simulated_time")
 def test_no_tracker_at_all_is_told_and_the_watch_can_go_on() -> None:
     """Broken: an outage of all trackers hangs a watch, or loses its place."""
-    config = replace(CONFIG, attempt_timeout_s=0.2)
     with FakeTracker() as tracker:
         tracker.always = fake.fail("no_leader")
         with (
-            TrackerClient([tracker.address], config=config) as client,
+            TrackerClient([tracker.address], config=CONFIG) as client,
             client.watch(from_index=6, deadline_s=0.3) as watch,
         ):
             with pytest.raises(NoLeader, match="no_leader"):
@@ -194,7 +187,7 @@ def test_no_tracker_at_all_is_told_and_the_watch_can_go_on() -> None:
             tracker.always = tell(change(6))
             assert next(watch).place == (6, 0)
     with (
-        TrackerClient([dead_address()], config=config) as client,
+        TrackerClient([dead_address()], config=CONFIG) as client,
         client.watch(from_index=6, deadline_s=0.3) as watch,
         pytest.raises(NoTracker),
     ):
@@ -240,7 +233,9 @@ def news(*trackers: FakeTracker, index: int = 7) -> wire.Message:
     return {"trackers": (index, [str(tracker.address) for tracker in trackers])}
 
 
-def test_what_a_watch_learns_of_the_trackers_the_next_one_knows() -> None:
+def test_what_a_watch_learns_of_the_trackers_the_next_one_knows(
+    simulated_time: SimulatedTime,
+) -> None:
     """Broken: a client that only watches is lost once all the trackers it was given are replaced:
     each of its watches begins with those."""
     with (
@@ -248,10 +243,14 @@ def test_what_a_watch_learns_of_the_trackers_the_next_one_knows() -> None:
         FakeTracker(always=tell(change(8))) as new,
         TrackerClient([old.address], config=CONFIG) as client,
     ):
-        reply = {"ok": {"changes": [], "next": (8, 0)}, **news(new)}
-        old.script(lambda line, request: line.answer(request, reply))
+
+        def only_news(line: Line, request: wire.Message) -> None:
+            simulated_time.now_s += request["wait_ms"] / 1000
+            line.answer(request, {"ok": {"changes": [], "next": (8, 0)}, **news(new)})
+
+        old.script(only_news)
         with client.watch(from_index=5, idle_s=0.1) as first:
-            assert list(first) in ([], [change(8)])
+            assert list(first) == []
         assert new.address in client.endpoints
         old.close()
         with client.watch(from_index=8) as second:
@@ -290,7 +289,7 @@ def test_news_on_an_idle_connection_are_read_before_it_is_used_again() -> None:
         TrackerClient([old.address], config=CONFIG) as client,
     ):
         client.list()
-        assert sent.wait(10)
+        assert sent.wait(LIMIT_S)
         assert new.address not in client.endpoints
         old.close()
         client.list()
@@ -299,8 +298,8 @@ def test_news_on_an_idle_connection_are_read_before_it_is_used_again() -> None:
 
 def test_a_watch_that_found_no_tracker_says_how_to_go_on() -> None:
     """Broken: after an outage nobody knows from where on changes were missed."""
-    words = ["watch", "models/", "--from", "5.1", "--timeout", "0.2", "--trackers", "127.0.0.1:1"]
-    run = CliRunner().invoke(main, words)
+    words = ["watch", "models/", "--from", "5.1", "--timeout", "0.2"]
+    run = CliRunner().invoke(main, [*words, "--trackers", str(dead_address())])
     assert run.exit_code == 1, run.output
     assert "stopped; to resume: p2p-cluster watch models/ --from 5.1\n" in run.output
     assert "error: watch: no tracker answered" in run.output

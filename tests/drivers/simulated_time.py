@@ -1,0 +1,67 @@
+"""Time for clients of fake trackers that passes only when waiting is all there is to do.
+
+That is in a pause between attempts, and while a tracker is silent on purpose. It then passes at
+once. Connecting, and the answer of a tracker that gives one, take no time however slow they are.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from typing import Any
+
+import fake_tracker
+import pytest
+from waiting import LIMIT_S
+
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.transport import connection
+from tracker_raft.client.transport.connection import TrackerConnection
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.requester import Requester
+
+LOOK_S = 0.001
+
+
+class SimulatedTime:
+    """The clock of each client that is made from now on without one."""
+
+    def __init__(self, patch: pytest.MonkeyPatch) -> None:
+        self.now_s = 0.0
+        init, dial, read = Requester.__init__, connection.dial, TrackerConnection._read
+        clock = self
+
+        class Pause(threading.Event):
+            def wait(self, timeout: float | None = None) -> bool:
+                assert timeout is not None
+                if not self.is_set():
+                    clock.now_s += timeout
+                return self.is_set()
+
+        def init_with_pause(requester: Requester, *args: Any, **more: Any) -> None:
+            init(requester, *args, **more)
+            requester._closed = Pause()
+
+        def dial_in_no_time(address: Any, deadline: Deadline, tls: Any, silence_s: float) -> Any:
+            return dial(address, Deadline(LIMIT_S), tls)[0], 0.0
+
+        def read_or_pass(own: TrackerConnection, wait_s: float, heard: bool) -> bool:
+            until_s = time.monotonic() + LIMIT_S
+            ends = own._sock.getsockname()[1], own.address.port
+            while time.monotonic() < until_s:
+                line = fake_tracker.LINES.get(ends)
+                is_silent = line is not None and (line.mute or line.awaits_ping)
+                if read(own, LOOK_S, heard):  # also what it sent before it fell silent
+                    return True
+                if line is not None and is_silent:
+                    line.awaits_ping = False
+                    clock.now_s += wait_s
+                    return False
+            raise AssertionError(f"{own.address} neither answers nor is mute")
+
+        defaults = TrackerClient.__init__.__kwdefaults__
+        assert defaults is not None
+        patch.setitem(defaults, "clock", lambda: self.now_s)
+        patch.setattr(Requester, "__init__", init_with_pause)
+        patch.setattr(connection, "dial", dial_in_no_time)
+        patch.setattr(TrackerConnection, "_read", read_or_pass)
