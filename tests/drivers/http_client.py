@@ -9,7 +9,9 @@ from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from typing import Any
 
-WAIT_S = 30.0
+from waiting import LIMIT_S
+
+WAIT_S = LIMIT_S
 
 
 def get(

@@ -12,10 +12,12 @@ from typing import Any
 
 import msgpack
 from ports import free_port
+from replica_driver import LIMITS, TIMING
+from waiting import LIMIT_S
 
 from tracker_raft import wire
 from tracker_raft.boundary import Boundary
-from tracker_raft.config import MIB, Address, Member, NodeConfig, RaftTiming
+from tracker_raft.config import MIB, Address, Member, NodeConfig
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.protection import Protection
 from tracker_raft.raft.log.directory import Directory, ThreadWriter
@@ -31,7 +33,7 @@ from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.server import Server
 from tracker_raft.versions import NEWEST
 
-WAIT_S = 60.0
+WAIT_S = LIMIT_S
 HELLO = {"id": 0, "op": "hello", "protocol": 1, "features": []}
 
 
@@ -115,11 +117,13 @@ async def serving(
     credentials: Credentials | None = None,
     is_revoked: Callable[[str], bool] = lambda key: False,
 ) -> AsyncIterator[Serving]:
-    """A cluster of one that leads and is at the newest version; it must not stop meanwhile."""
+    """A cluster of one that leads, is at the newest version and has logged its own key, if it has
+    one. It must not stop meanwhile."""
     client, raft = (Address("127.0.0.1", free_port()) for _ in range(2))
-    timing = RaftTiming(election_timeout_s=0.05)
     member = Member("n1", raft)
-    config = NodeConfig("n1", directory, (member,), client, raft, client, timing=timing)
+    config = NodeConfig(
+        "n1", directory, (member,), client, raft, client, timing=TIMING, limits=LIMITS
+    )
     loop = asyncio.get_running_loop()
     boundary, fatal = Boundary(), list[str]()
     loop.set_exception_handler(
@@ -156,7 +160,9 @@ async def serving(
     await links.start()
     identity.start()
     try:
-        while replica.machine.version < NEWEST:
+        while replica.machine.version < NEWEST or (
+            credentials is not None and not replica.machine.has_certificate("n1")
+        ):
             assert not fatal, fatal
             await asyncio.sleep(0.005)
         tracker = Serving(config, replica, server, boundary, control._backups, fatal)

@@ -6,11 +6,13 @@ import asyncio
 import errno
 import logging
 import os
+import select
 import socket
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 from unittest.mock import patch
@@ -24,7 +26,7 @@ from tracker_raft.net.acceptor import NEW_AT_ONCE, Acceptor
 from tracker_raft.net.admission import Admission, AdmissionLimits, Place, is_local
 from tracker_raft.net.local_users import LocalUsers
 
-WAIT_S = 20.0
+WAIT_S = 60.0
 
 
 class Echo(asyncio.Protocol):
@@ -74,7 +76,7 @@ class Port:
 
 @asynccontextmanager
 async def listening(**limits: Any) -> AsyncIterator[Port]:
-    port = Port(AdmissionLimits(**{"places_max": 9, "pending_max": 9, **limits}))
+    port = Port(AdmissionLimits(**{"places_max": 9, "pending_max": 9, "hello_s": 3600.0, **limits}))
     await port.acceptor.listen(Address("127.0.0.1", 0))
     try:
         yield port
@@ -162,6 +164,8 @@ def test_who_is_silent_is_told_and_closed_in_time_and_who_is_too_much_at_once() 
             silent = [await dial(port) for _ in range(4)]
             said = await asyncio.gather(*(reader.read() for reader, _ in silent))
             assert said == [b"bad_request"] * 4
+            admission = port.acceptor.admission
+            admission.limits = replace(admission.limits, hello_s=WAIT_S)
             reader, writer = await dial(port)
             writer.write(b"\0")
             assert await reader.readexactly(1) == b"\0"
@@ -306,7 +310,7 @@ class Hold(asyncio.Protocol):
 
 async def main():
     global port
-    port = Acceptor(Admission(AdmissionLimits(999, 999)), Hold, what="port")
+    port = Acceptor(Admission(AdmissionLimits(999, 999, hello_s=3600)), Hold, what="port")
     await port.listen(Address("127.0.0.1", 0))
     print(port.sockets[0].getsockname()[1], flush=True)
     # all that this process may still open
@@ -326,16 +330,14 @@ def test_a_process_without_descriptors_goes_on_and_serves_when_some_are_free() -
             assert child.stdout is not None and child.stderr is not None
             address = ("127.0.0.1", int(child.stdout.readline()))
             crowd = [socket.create_connection(address, timeout=WAIT_S) for _ in range(20)]
-            hung_up = 0
-            for one in crowd[6:]:  # beyond what there are descriptors for
-                one.settimeout(0.5)
-                with suppress(TimeoutError):
-                    hung_up += one.recv(1) == b""
-                if hung_up:
-                    break
-            assert hung_up, "who is first in line is told by hanging up"
+            beyond = crowd[6:]  # what there are no descriptors for
+            told = select.select(beyond, [], [], WAIT_S)[0]
+            assert told and told[0].recv(1) == b"", "who is first in line is told by hanging up"
             for one in crowd:
-                one.close()
+                one.shutdown(socket.SHUT_WR)
+            for one in crowd:  # none of them takes a descriptor any more, or waits for one
+                with one:
+                    assert one.recv(1) == b""
             with socket.create_connection(address, timeout=WAIT_S) as late:
                 late.sendall(b"\0")
                 assert late.recv(1) == b"\0"

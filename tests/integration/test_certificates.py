@@ -16,6 +16,7 @@ from authorities import NOW, Authorities
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import rsa
+from waiting import LIMIT_S
 
 from tracker_raft.client.transport.dial import PinnedTls
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
@@ -30,7 +31,7 @@ def handshake(server: ssl.SSLContext, client: ssl.SSLContext) -> tuple[Principal
     """Connect both; returns whom the server and the client see."""
     ends = socket.socketpair()
     for end in ends:
-        end.settimeout(10)
+        end.settimeout(LIMIT_S)
 
     def accept() -> Principal:
         with server.wrap_socket(ends[0], server_side=True) as accepted:

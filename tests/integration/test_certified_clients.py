@@ -199,9 +199,15 @@ def test_a_connection_ends_only_when_its_requests_are_answered(tmp_path: Path) -
         ann = authorities.credentials(AccessRole.PUBLISHER, "ann")
         client = await tracker.client(tls=ann.client(Trust.TRACKERS))
         session, answers = await client.session(), []
-        with patch.object(
-            tracker.replica, "submit", lambda _, s, done, **more: answers.append(done)
-        ):
+        submit = tracker.replica.submit
+
+        def hold(packed: bytes, deadline_s: float, done: Any, **more: Any) -> None:
+            if more.get("own"):  # the tracker writes too, at times of its own
+                submit(packed, deadline_s, done, **more)
+            else:
+                answers.append(done)
+
+        with patch.object(tracker.replica, "submit", hold):
             write = {"op": "remove", "name": "a", "session": session, "seq": 1, "low": 1}
             client.send({"id": 7, **write})
             while not answers:  # noqa: ASYNC110 nobody tells

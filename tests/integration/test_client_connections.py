@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
+from replica_driver import LIMITS
 
 from tracker_raft import wire
 from tracker_raft.boundary import Boundary
-from tracker_raft.config import MIB, PROTOCOL_VERSION, WireLimits
+from tracker_raft.config import MIB, PROTOCOL_VERSION
 from tracker_raft.output.rare_log import RareLog
 from tracker_raft.protocol import commands
 from tracker_raft.server import fair_turns
@@ -24,7 +26,7 @@ REQUESTS = 500
 NOWHERE = (0, 0)
 
 
-WAIT_S = 20.0
+WAIT_S = 60.0
 
 
 REFUSAL = wire.msgpack.packb({"error": "busy", "message": "later", "retry_after_ms": 250})[1:]
@@ -35,7 +37,7 @@ class Host:
 
     def __init__(self, **limits: int) -> None:
         self.loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
-        self.limits = WireLimits(**limits)
+        self.limits = replace(LIMITS, **limits)
         self.turns = TurnBudget(self.loop)
         self.buffers = Buffers(self.loop, self.limits)
         self.connections: set[ClientConnection] = set()

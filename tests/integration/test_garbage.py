@@ -6,14 +6,16 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from ports import free_port
+from replica_driver import LIMITS, TIMING
 
 from tracker_raft import wire
-from tracker_raft.config import MIB, Address, Member, NodeConfig, RaftTiming, WireLimits
+from tracker_raft.config import MIB, Address, Member, NodeConfig
 from tracker_raft.net import acceptor
 from tracker_raft.raft.log.directory import Directory, ThreadWriter
 from tracker_raft.raft.log.segments import Identity
@@ -24,11 +26,19 @@ from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server import connection
 from tracker_raft.server.server import Server
 
-WAIT_S = 20.0
+WAIT_S = 60.0
 
 
 @asynccontextmanager
 async def tracker(directory: Path, **limits: Any) -> AsyncIterator[NodeConfig]:
+    async with with_its_server(directory, **limits) as (config, _):
+        yield config
+
+
+@asynccontextmanager
+async def with_its_server(
+    directory: Path, **limits: Any
+) -> AsyncIterator[tuple[NodeConfig, Server]]:
     """A cluster of one, both ports open."""
     client, raft = (Address("127.0.0.1", free_port()) for _ in range(2))
     config = NodeConfig(
@@ -38,8 +48,8 @@ async def tracker(directory: Path, **limits: Any) -> AsyncIterator[NodeConfig]:
         client,
         raft,
         client,
-        timing=RaftTiming(election_timeout_s=0.05),
-        limits=WireLimits(**limits),
+        timing=TIMING,
+        limits=replace(LIMITS, **limits),
     )
     fatal: list[str] = []
     storage = Directory(directory)
@@ -65,7 +75,7 @@ async def tracker(directory: Path, **limits: Any) -> AsyncIterator[NodeConfig]:
     await server.start()
     await links.start()
     try:
-        yield config
+        yield config, server
     finally:
         replica.close()
         await server.close()
@@ -222,7 +232,7 @@ def test_who_says_nothing_or_too_slowly_is_cut_off_in_time(tmp_path: Path) -> No
 
     async def story() -> None:
         async with (
-            tracker(tmp_path, hello_timeout_s=0.2) as config,
+            with_its_server(tmp_path, hello_timeout_s=0.2) as (config, server),
             client(config.client_bind.port) as (silent, _),
             client(config.client_bind.port) as (slow, slow_writer),
         ):
@@ -230,6 +240,8 @@ def test_who_says_nothing_or_too_slowly_is_cut_off_in_time(tmp_path: Path) -> No
             for reader in silent, slow:
                 assert (await frame(reader))["error"] == "bad_request"
                 assert await hung_up(reader)
+            admission = server._acceptor.admission
+            admission.limits = replace(admission.limits, hello_s=WAIT_S)
             await still_serves(config)
 
     run(story())

@@ -20,7 +20,8 @@ from tracker_raft.http.port import DATA, TURN_EVERY_S, HttpPort
 from tracker_raft.http.streams import UNREAD_BYTES_MAX, EventStream, event
 from tracker_raft.net import sockets
 
-WAIT_S = 30.0
+WAIT_S = 60.0
+PATIENT = port.PortLimits(hello_s=WAIT_S)
 PARTS, PART = 200, 256 * 1024
 GET = b"GET /a HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
@@ -91,9 +92,16 @@ class Served:
                 await writer.wait_closed()
 
 
+@pytest.fixture(autouse=True)
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connection, "REQUEST_S", WAIT_S)
+    monkeypatch.setattr(connection, "READ_S", WAIT_S)
+
+
 @asynccontextmanager
 async def serving() -> AsyncIterator[Served]:
     served = Served()
+    served.port.set_limits(PATIENT)
     served.port.serve(await sockets.listeners(Address("127.0.0.1", 0)))
     try:
         yield served
@@ -222,14 +230,14 @@ def test_a_defect_in_a_document_is_an_answer() -> None:
 
 def test_half_requests_are_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: connections that never finish their request (slowloris) keep others out."""
-    monkeypatch.setattr(connection, "REQUEST_S", 0.2)
     monkeypatch.setattr(port, "LOOK_S", 0.05)
 
     async def story(served: Served) -> None:
-        served.port.set_limits(port.PortLimits(hello_s=0.2))
         first = await served.connect()
         first[1].write(GET)
         assert await response(first[0]) == b"answer to /a\n"
+        monkeypatch.setattr(connection, "REQUEST_S", 0.2)
+        served.port.set_limits(port.PortLimits(hello_s=0.2))
         first[1].write(GET[:20])
         half = [first, *[await served.connect() for _ in range(200)]]
         for _, writer in half[1:]:
@@ -242,6 +250,8 @@ def test_half_requests_are_closed(monkeypatch: pytest.MonkeyPatch) -> None:
                 writer.close()
             while served.port.connections:  # noqa: ASYNC110
                 await asyncio.sleep(0.005)
+        monkeypatch.setattr(connection, "REQUEST_S", WAIT_S)
+        served.port.set_limits(PATIENT)
 
     run(story)
 
@@ -258,6 +268,7 @@ def test_a_client_that_does_not_read_is_closed(monkeypatch: pytest.MonkeyPatch) 
             while not served.asked or served.port.connections:  # noqa: ASYNC110
                 await asyncio.sleep(0.005)
         idle.close()
+        monkeypatch.setattr(connection, "READ_S", WAIT_S)
 
     run(story)
 

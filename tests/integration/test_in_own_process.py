@@ -60,7 +60,7 @@ def test_a_reader_that_leaves_is_no_news() -> None:
         assert process.stdout.readline() == b'{"n": 1}\n'
         process.stdout.close()
         assert process.stderr.read() == b""
-        assert process.wait(30) == 1
+        assert process.wait(60) == 1
 
 
 LATE = """

@@ -32,7 +32,7 @@ from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.membership.members import AllowedNodes, IndexedConfiguration
 from tracker_raft.raft.transport.links import TcpLinks
 
-LIMITS = WireLimits(hello_timeout_s=0.3, link_frame_bytes_max=MIB)
+LIMITS = WireLimits(hello_timeout_s=3600.0, link_frame_bytes_max=MIB)
 
 
 class Owner:
@@ -298,6 +298,12 @@ def test_who_does_not_say_a_proper_hello_is_cut_off(
             other.writer.write(NOT_HELLO[name])
             if name == "tls":  # in its own words
                 assert await other.reader.readexactly(len(TLS_REFUSAL)) == TLS_REFUSAL
+            if name == "not a member":  # it is ignored until its time for a hello is over
+                await until(lambda: "is refused" in caplog.text)
+                acceptor = links._port._acceptor
+                over = replace(acceptor.admission.limits, hello_s=0.0)
+                with patch.object(acceptor.admission, "limits", over):
+                    acceptor._overdue()
             assert await other.hung_up()
             assert owner.told == []
             async with running(two):
@@ -313,13 +319,16 @@ def test_who_does_not_say_a_proper_hello_is_cut_off(
 async def test_who_says_nothing_or_too_slowly_is_cut_off_in_time(tmp_path: Path) -> None:
     """Broken: silent connections pile up until the tracker has no descriptors left."""
     one, _ = configs(tmp_path, "n1", "n2")
+    hello_s, loop = WAIT_S / 2, asyncio.get_running_loop()
+    one = replace(one, limits=replace(LIMITS, hello_timeout_s=hello_s))
     async with running(one), stranger(one) as silent, stranger(one) as slow, stranger(one) as probe:
         slow.writer.write(wire.encode(hello(), 999)[:20])
         probe.say(hello(probe=True))
         assert (await probe.hear())["boot"] == "first"
-        assert await silent.hung_up()
-        assert await slow.hung_up()
-        assert await probe.hung_up(), "who only asked hangs up, or is"
+        with patch.object(loop, "time", lambda now=loop.time: now() + hello_s):
+            assert await silent.hung_up()
+            assert await slow.hung_up()
+            assert await probe.hung_up(), "who only asked hangs up, or is"
 
 
 @story
@@ -338,7 +347,7 @@ async def test_a_probe_is_no_link(tmp_path: Path) -> None:
 async def test_a_member_comes_in_past_a_crowd_of_strangers(tmp_path: Path) -> None:
     """Broken: whoever opens connections fast enough keeps the members out for good."""
     one, two = configs(tmp_path, "n1", "n2")
-    one = replace(one, limits=replace(LIMITS, hello_timeout_s=60.0, raft_pending_max=4))
+    one = replace(one, limits=replace(LIMITS, raft_pending_max=4))
     async with AsyncExitStack() as stack:
         links, _ = await stack.enter_async_context(running(one))
         crowd = [await stack.enter_async_context(stranger(one)) for _ in range(7)]
@@ -421,7 +430,7 @@ async def test_closing_leaves_no_connection_behind(tmp_path: Path) -> None:
     accepted: list[socket.socket] = []
     with closing(socket.create_server(("127.0.0.1", one.raft_bind.port))) as mute:
         mute.setblocking(False)
-        async with running(replace(two, limits=replace(LIMITS, hello_timeout_s=60.0))):
+        async with running(two):
             loop = asyncio.get_running_loop()
             accepted.append((await loop.sock_accept(mute))[0])
             assert await loop.sock_recv(accepted[0], 4)
@@ -447,6 +456,7 @@ async def test_a_stranger_learns_no_storage_id(tmp_path: Path) -> None:
         ):
             async with stranger(one) as other:
                 other.say(said)
+                other.writer.write_eof()  # who is refused without a word would be left waiting
                 with suppress(EOFError, ConnectionError):
                     assert "birth of" not in str(await other.hear())
         assert "zz" not in {*links.refused, *links.others, *links._hellos, *links._said_addresses}

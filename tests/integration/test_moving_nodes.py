@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from ports import free_port
-from replica_driver import Node, story, until
+from replica_driver import LIMITS, TIMING, WAIT_S, Node, elect_at_once, story, until
 
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.raft.reconfiguration import leader as reconfiguration
@@ -33,7 +33,17 @@ class Town:
             own = replace(own, raft=Address("127.0.0.1", free_port()))
         members = tuple(own if one.node == name else one for one in self.founding)
         directory = self.directory / name
-        here = NodeConfig(name, directory, members, CLIENTS, own.raft, CLIENTS, cluster="test")
+        here = NodeConfig(
+            name,
+            directory,
+            members,
+            CLIENTS,
+            own.raft,
+            CLIENTS,
+            cluster="test",
+            timing=TIMING,
+            limits=LIMITS,
+        )
         node = self.nodes[name] = Node(here)
         await node.links.start()
         return node
@@ -46,7 +56,7 @@ class Town:
         leader = await self.leader()
         if leader.name != name:
             told: list[object] = []
-            leader.replica.transfer_leadership(name, 10.0, lambda node, error: told.append(error))
+            leader.replica.transfer_leadership(name, WAIT_S, lambda node, error: told.append(error))
             await until(lambda: told and self.nodes[name].leads)
 
     async def leader(self) -> Node:
@@ -77,6 +87,7 @@ async def town(directory: Path) -> AsyncIterator[Town]:
     try:
         for member in it.founding:
             await it.start(member.node)
+        await elect_at_once([*it.nodes.values()])
         await until(lambda: all(node.machine.version >= 2 for node in it.nodes.values()))
         yield it
     finally:

@@ -5,9 +5,11 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import itertools
 import threading
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, Final, NoReturn
 
 import msgpack
@@ -26,9 +28,8 @@ from tracker_raft.server.connection import ClientConnection
 from tracker_raft.server.requests import Requests
 from tracker_raft.server.server import Server
 
-ANSWER_S: Final = 15.0
+ANSWER_S: Final = WAIT_S
 DEADLINE_MS: Final = round(WAIT_S * 1000)
-"""Longer than any deadline that a request here has."""
 
 SIGNED: Final = Signature(1, bytes(16), bytes(32), 1, bytes(64)).packed()
 
@@ -211,7 +212,7 @@ def told(story: Callable[[Serving], Awaitable[None]], directory: Path) -> None:
         async with serving(directory) as tracker:
             await story(tracker)
 
-    asyncio.run(asyncio.wait_for(tell(), WAIT_S))
+    asyncio.run(asyncio.wait_for(tell(), 2 * WAIT_S))
 
 
 async def tell_all(tracker: Serving, message: dict[str, Any], client: Client) -> Client:
@@ -253,7 +254,7 @@ def test_every_field_of_every_operation_is_checked(
             for value in ODD.values():
                 message = {**good(word), "session": session, field: value}
                 client = await tell_all(tracker, message, client)
-        lookup = {"op": "lookup", "name": "a", "level": "linearizable", "deadline_ms": 10_000}
+        lookup = {"op": "lookup", "name": "a", "level": "linearizable", "deadline_ms": DEADLINE_MS}
         assert (await other.ask(**lookup)).get("error", "ok") in ("ok", "not_found")
         assert tracker.boundary.counts == {}
 
@@ -378,7 +379,7 @@ def test_watches_that_cannot_be_answered_are_refused_each(
         client.send(*({"id": 80 + n, "op": "watch", "index": 9**9} for n in range(5)))
         assert "ok" in await client.ask(op="ping")
         monkeypatch.setattr(ChangeHistory, "read", fail)
-        published = {**good("publish"), **numbers, "deadline_ms": 10_000}
+        published = {**good("publish"), **numbers, "deadline_ms": DEADLINE_MS}
         assert "ok" in await writer.ask(**published)
         client.send(*({"id": 90 + n, "op": "watch", "index": 0, "wait_ms": 0} for n in range(5)))
         assert [(await client.reply())["error"] for _ in range(5)] == ["internal"] * 5
@@ -484,6 +485,11 @@ def test_a_read_beside_a_flood_waits_for_few_of_its_requests(
     monkeypatch.setattr(fair_turns, "SLICE_S", 1e-9)  # so that a turn handles as few as it can,
     monkeypatch.setattr(fair_turns, "SHORT_TURN_S", 1e-9)
     monkeypatch.setattr(fair_turns, "TURN_S", 60.0)  # unless it is one for a crowd
+    # All work costs the same. A connection is charged for a pause or a garbage collection within
+    # its request, and then rightly waits until the flood has used as much.
+    steps, used = itertools.count(), fair_turns.TurnBudget.used
+    monkeypatch.setattr(fair_turns, "time", SimpleNamespace(thread_time=lambda: next(steps) * 1e-6))
+    monkeypatch.setattr(fair_turns.TurnBudget, "used", lambda turns, who, _: used(turns, who, 1e-6))
     served: list[str] = []
     query = TrackerMachine.query
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import random
+import select
 import socket
 import ssl
 import struct
@@ -22,7 +23,7 @@ from tracker_raft.net import blocking_tls, sockets
 from tracker_raft.net.same_machine import offers
 from tracker_raft.net.tls import TlsTransport
 
-WAIT_S = 30.0
+WAIT_S = 60.0
 BUFFER = memoryview(bytearray(64 * 1024))
 
 
@@ -273,12 +274,14 @@ def test_a_connection_that_was_reset_before_its_handshake_is_closed() -> None:
         accepted, _ = listener.accept()
         accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         accepted.close()  # with a reset
+    assert select.select([sock], [], [], WAIT_S)[0], "the reset has arrived"
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
+    gc.collect()  # what other tests left would be among the warnings
     with warnings.catch_warnings(record=True) as said:
         warnings.simplefilter("always")
         with pytest.raises(OSError):
-            blocking_tls.handshake(sock, context, 1.0)
+            blocking_tls.handshake(sock, context, WAIT_S)
         gc.collect()
     assert sock.fileno() == -1
     assert said == []

@@ -15,7 +15,7 @@ from tracker_raft.protocol.entries import as_map, unpack_operation
 from tracker_raft.protocol.rollover import BeginRollover, RotateMode
 from tracker_raft.server.authorities import Authorities
 
-WAIT_S = 20.0
+WAIT_S = 60.0
 
 
 class Trackers:

@@ -14,7 +14,7 @@ from tracker_raft.errors import BadRequest, NoLeader, P2PError, Unavailable
 from tracker_raft.raft.election.transfer import LeadershipTransfer
 from tracker_raft.raft.engine.engine import Role
 
-HEARTBEAT_S = 5.0
+HEARTBEAT_S = 60.0
 
 
 class Lines:

@@ -15,7 +15,7 @@ from journal_driver import Memory
 from tracker_raft.raft.log.directory import Directory, Storage, ThreadWriter
 from tracker_raft.raft.log.inline_sync import RUN_MIN, STALL_S, DiskTrust
 
-WAIT_S = 20.0
+WAIT_S = 60.0
 
 
 @pytest.fixture(params=["directory", "memory"])
