@@ -19,8 +19,8 @@ from authorities import Authorities
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from https_tracker import NAME, Tracker, own_certificate, secure_tracker
+from patient import patient_client
 
-from tracker_raft.client import TrackerClient
 from tracker_raft.config import Address, HttpConfig
 from tracker_raft.errors import LocalError
 from tracker_raft.identity.credentials import Credentials, Trust
@@ -29,9 +29,9 @@ from tracker_raft.identity.protection import Protection
 from tracker_raft.monitoring import https, monitor, page_links
 
 
-@pytest.fixture(scope="module")
-def tracker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tracker]:
-    with secure_tracker(tmp_path_factory.mktemp("https")) as made:
+@pytest.fixture
+def tracker(tmp_path: Path) -> Iterator[Tracker]:
+    with secure_tracker(tmp_path) as made:
         yield made
 
 
@@ -86,8 +86,8 @@ def test_a_link_ends_with_the_key_that_made_it(tracker: Tracker, tmp_path: Path)
     ann = user(tracker, AccessRole.OPERATOR, tmp_path)
     path = json.loads(http_client.get(tracker.http, "/link", ann.client(Trust.TRACKERS))[1])["path"]
     with (
-        closing(HTTPConnection(tracker.http, timeout=30)) as connection,
-        TrackerClient(tracker.identity.trackers(), identity=tracker.identity) as client,
+        closing(HTTPConnection(tracker.http, timeout=http_client.WAIT_S)) as connection,
+        patient_client(tracker.identity.trackers(), identity=tracker.identity) as client,
     ):
         connection.connect()
         connection.sock = verifying(tracker).wrap_socket(

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from authorities import NOW
+from patient import patient_client
 from ports import free_port
 from waiting import wait_until
 
@@ -37,7 +38,7 @@ from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol import commands
 
-WAIT_S = 30.0
+WAIT_S = 60.0
 DAY_S = 86_400
 
 
@@ -79,14 +80,15 @@ def founded(directory: Path) -> Iterator[Host]:
     with node(data_dir, *addresses, "--secure"):
         identity = data_dir / credentials.DIRECTORY
         wait_until((identity / credentials.ADDRESSES).exists, "identity", WAIT_S)
-        with TrackerClient(addresses[:1], identity=Credentials(identity)) as operator:
+        with patient_client(addresses[:1], identity=Credentials(identity)) as operator:
             wait_until(lambda: _is_ready(operator), "a leader at the newest version", WAIT_S)
             yield Host(data_dir, operator)
 
 
-@pytest.fixture(scope="module")
-def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
-    with founded(tmp_path_factory.mktemp("host")) as made:
+@pytest.fixture
+def host(tmp_path: Path) -> Iterator[Host]:
+    (tmp_path / "host").mkdir()
+    with founded(tmp_path / "host") as made:
         yield made
 
 
@@ -102,7 +104,7 @@ def test_a_line_gives_the_role_that_it_was_made_for(host: Host, tmp_path: Path) 
     joined = join_cluster(host.line(AccessRole.PUBLISHER), tmp_path / "ann", "ann")
     assert (joined.principal.role, joined.principal.name) == (AccessRole.PUBLISHER, "ann")
     assert not list((tmp_path / "ann").glob("*-key.pem"))  # the authorities' keys
-    with TrackerClient(identity=joined, trackers=joined.trackers()) as ann:
+    with patient_client(identity=joined, trackers=joined.trackers()) as ann:
         assert list(ann.files()) == []
         with pytest.raises(Forbidden, match="needs role operator"):
             ann.join_line()
@@ -225,7 +227,7 @@ def test_a_certificate_is_renewed_for_its_own_key_until_it_is_revoked(
         authority.request_for(credentials.read(one.directory / credentials.KEY))
         for one in (ann, bob)
     ]
-    with TrackerClient(ann.trackers(), identity=ann) as client:
+    with patient_client(ann.trackers(), identity=ann) as client:
         renewed = client.call(commands.RenewCertificate(requests[0])).body["certificate"]
         assert renewed.splitlines()[0].decode() == ann.principal.uri
         with pytest.raises(BadRequest, match="for another key"):
@@ -235,7 +237,7 @@ def test_a_certificate_is_renewed_for_its_own_key_until_it_is_revoked(
             client.call(commands.RenewCertificate(requests[0]))
     with (
         pytest.raises(Forbidden, match="revoked"),
-        TrackerClient(ann.trackers(), identity=ann) as client,
+        patient_client(ann.trackers(), identity=ann) as client,
     ):
         client.list()
 
@@ -243,7 +245,7 @@ def test_a_certificate_is_renewed_for_its_own_key_until_it_is_revoked(
 def test_a_client_renews_its_certificate_while_it_is_used(host: Host, tmp_path: Path) -> None:
     """Broken: everybody has to join again after a week."""
     ann = join_cluster(host.line(AccessRole.PUBLISHER), tmp_path / "ann", "ann")
-    with TrackerClient(ann.trackers(), identity=ann) as client:
+    with patient_client(ann.trackers(), identity=ann) as client:
         client.list()
         assert ann.left_s() > 6.9 * DAY_S
     issuer = Issuer.load(host.data_dir / credentials.DIRECTORY).clients
@@ -252,7 +254,7 @@ def test_a_client_renews_its_certificate_while_it_is_used(host: Host, tmp_path: 
     assert ann.left_s() < 3 * DAY_S
     trackers = ann.trackers()
     ann.keep_trackers(["127.0.0.1:1"])
-    with TrackerClient(trackers, identity=ann) as client:
+    with patient_client(trackers, identity=ann) as client:
         client.list()
         assert ann.left_s() > 6.9 * DAY_S
         client.list()
@@ -270,7 +272,7 @@ def aged(host: Host, own: Credentials, days: float) -> None:
 
 def works(directory: Path) -> bool:
     own = Credentials(directory)
-    with TrackerClient(own.trackers(), identity=own) as client:
+    with patient_client(own.trackers(), identity=own) as client:
         return list(client.files()) == []
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from authorities import Authorities
 from fake_tracker import FakeTracker
+from patient import patient_client
 from waiting import wait_until
 
 from peer.protocol.channel import Channel
@@ -40,7 +41,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 def operator(cluster: Cluster) -> TrackerClient:
-    return TrackerClient(cluster.endpoints, identity=cluster.identity)
+    return patient_client(cluster.endpoints, identity=cluster.identity)
 
 
 def test_a_local_cluster_is_reached_after_another_operator_replaced_its_authorities(
@@ -48,7 +49,7 @@ def test_a_local_cluster_is_reached_after_another_operator_replaced_its_authorit
 ):
     with operator(cluster) as boss:
         other = join_cluster(JoinLine.parse(boss.join_line("operator")), tmp_path / "bob", "bob")
-    with TrackerClient(cluster.endpoints, identity=other) as bob:
+    with patient_client(cluster.endpoints, identity=other) as bob:
         state = bob.rotate_authorities(RotateMode.NOW, deadline_s=WAIT_S)
     assert cluster.leader(deadline_s=WAIT_S) in cluster.nodes
     assert cluster.identity.authority.hex() == state.id
@@ -62,7 +63,7 @@ def test_clients_and_join_lines_go_on_through_a_replacement(
     with operator(cluster) as boss:
         line = JoinLine.parse(boss.join_line(AccessRole.PUBLISHER, uses=9))
         ann, bob = (join_cluster(line, tmp_path / name, name) for name in ("ann", "bob"))
-        with TrackerClient(cluster.endpoints, identity=ann) as client:
+        with patient_client(cluster.endpoints, identity=ann) as client:
             client.list()
             before = boss.authorities()
             state = boss.rotate_authorities(deadline_s=WAIT_S)
@@ -70,7 +71,7 @@ def test_clients_and_join_lines_go_on_through_a_replacement(
             with pytest.raises(Conflict, match="--finish"):
                 boss.rotate_authorities()
             client.list()
-            with TrackerClient(cluster.endpoints, identity=bob) as again:
+            with patient_client(cluster.endpoints, identity=bob) as again:
                 again.list()
             assert bob.authority.hex() == state.id  # renewed as soon as it connects
             late = join_cluster(line, tmp_path / "late", "late")  # which names the old authority
@@ -107,7 +108,7 @@ def test_signatures_hold_through_a_replacement(cluster: Cluster, tmp_path: Path)
         line = JoinLine.parse(boss.join_line(AccessRole.PUBLISHER))
         ann = join_cluster(line, tmp_path / "ann", "ann")
         early = Verification(ann, None)
-        with TrackerClient(cluster.endpoints, identity=ann) as client:
+        with patient_client(cluster.endpoints, identity=ann) as client:
             client.publish("a", content=bytes(32), **numbers)
             early.check(client.lookup("a"), "a")
             boss.rotate_authorities(deadline_s=WAIT_S)
@@ -184,14 +185,14 @@ def test_a_removed_tracker_is_left_with_nothing(cluster: Cluster, tmp_path: Path
             )
         ]
         endpoints = [place.endpoint for place in cluster.layout.nodes if place.node != removed]
-        with TrackerClient(endpoints, identity=forged[1]) as client:
+        with patient_client(endpoints, identity=forged[1]) as client:
             client.status()  # as long as the old authorities count
             cluster.remove_node(removed)
             boss.rotate_authorities(RotateMode.NOW, deadline_s=WAIT_S)
             with pytest.raises(P2PError):
                 client.status()
         for one in (own, *forged):
-            with TrackerClient(endpoints, identity=one) as client:
+            with patient_client(endpoints, identity=one) as client:
                 assert "refused this certificate" in refusal(client.list)
         with pytest.raises(P2PError):
             join_cluster(line, tmp_path / "joined", "eve")
@@ -200,11 +201,11 @@ def test_a_removed_tracker_is_left_with_nothing(cluster: Cluster, tmp_path: Path
             with forged[0].client(Trust.TRACKERS).wrap_socket(connection) as link:
                 assert "UNKNOWN_CA" in refusal(partial(link.recv, 1))
 
-        with TrackerClient(endpoints, identity=ann) as client:
+        with patient_client(endpoints, identity=ann) as client:
             client.list()  # which renews its certificate
         with (
             FakeTracker(tls=forged[0].server(Trust.CLIENTS)) as impostor,
-            TrackerClient([impostor.address], identity=ann) as client,
+            patient_client([impostor.address], identity=ann) as client,
         ):
             assert "another cluster" in refusal(client.list)
             assert not impostor.requests

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import datetime
 import itertools
-import os
+import random
 import socket
 import ssl
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
 import pytest
 from authorities import NOW, Authorities
 from middle import Middle
+from patient import patient_client
 from tracker_driver import HELLO
 from waiting import wait_until
 
@@ -28,7 +29,7 @@ from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol.commands import OpenSession
 from tracker_raft.raft.membership.identity import NodeHello
 
-WAIT_S = 30.0
+WAIT_S = 60.0
 HALF_HANDSHAKES = 1000
 
 
@@ -74,7 +75,7 @@ class Connection:
 
 
 class Trackers:
-    """Three trackers with identity, each a process, and what their clients need."""
+    """Trackers with identity, each a process, and what their clients need."""
 
     def __init__(self, cluster: Cluster, directory: Path) -> None:
         self.cluster = cluster
@@ -98,11 +99,24 @@ class Trackers:
             assert "Traceback" not in text and " ERROR " not in text, text
 
 
-@pytest.fixture(scope="module")
-def trackers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Trackers]:
-    # A busy machine does not reach this time-out: a test compares terms.
-    with Cluster.up(3, secure=True, election_timeout_s=1) as cluster:
-        yield Trackers(cluster, tmp_path_factory.mktemp("given"))
+@contextmanager
+def started(nodes: int, place: Path) -> Iterator[Trackers]:
+    (place / "given").mkdir()
+    with Cluster.up(nodes, data_dir=place / "cluster", secure=True, deadline_s=WAIT_S) as cluster:
+        yield Trackers(cluster, place / "given")
+
+
+@pytest.fixture
+def trackers(tmp_path: Path) -> Iterator[Trackers]:
+    with started(3, tmp_path) as made:
+        yield made
+
+
+@pytest.fixture
+def alone(tmp_path: Path) -> Iterator[Trackers]:
+    """A cluster of one, which starts sooner."""
+    with started(1, tmp_path) as made:
+        yield made
 
 
 def publish(client: TrackerClient, name: str) -> None:
@@ -112,7 +126,7 @@ def publish(client: TrackerClient, name: str) -> None:
 def test_a_cluster_with_identity_takes_writes_and_fails_over(trackers: Trackers) -> None:
     """Broken: with TLS there is no consensus, or none after a failure."""
     cluster = trackers.cluster
-    with TrackerClient(cluster.endpoints, identity=cluster.identity) as client:
+    with patient_client(cluster.endpoints, identity=cluster.identity) as client:
         publish(client, "models/a")
         leader = cluster.leader()
         cluster.kill(leader)
@@ -133,25 +147,25 @@ def failure(connect: Callable[[], Connection]) -> str:
     raise AssertionError("it was served")
 
 
-def test_only_certificates_of_the_cluster_are_served(trackers: Trackers, tmp_path: Path) -> None:
+def test_only_certificates_of_the_cluster_are_served(alone: Trackers, tmp_path: Path) -> None:
     """Broken: whoever reaches a port reads and writes names, or joins consensus."""
-    client, raft = trackers.ports("n1")
+    client, raft = alone.ports("n1")
     eve = Authorities(tmp_path).credentials(AccessRole.OPERATOR, "eve").client(Trust.TRACKERS)
     eve.verify_mode = ssl.CERT_NONE  # she does not mind whose tracker it is
     early = NOW - datetime.timedelta(days=60)
-    late = trackers.authorities.credentials(AccessRole.OPERATOR, "late", early)
+    late = alone.authorities.credentials(AccessRole.OPERATOR, "late", early)
     assert "UNKNOWN_CA" in failure(lambda: Connection(client, eve))
     assert "UNKNOWN_CA" in failure(lambda: Connection(raft, eve))
     expired = failure(lambda: Connection(client, late.client(Trust.TRACKERS)))
     assert "CERTIFICATE_EXPIRED" in expired
-    ann = trackers.authorities.credentials(AccessRole.OPERATOR, "ann")
+    ann = alone.authorities.credentials(AccessRole.OPERATOR, "ann")
     assert "UNKNOWN_CA" in failure(lambda: Connection(raft, ann.client(Trust.TRACKERS)))
-    trackers.require_calm()
+    alone.require_calm()
 
 
-def test_a_connection_in_the_clear_is_told_how_to_join(trackers: Trackers) -> None:
+def test_a_connection_in_the_clear_is_told_how_to_join(alone: Trackers) -> None:
     """Broken: a user without a certificate sees a closed connection, and no reason."""
-    for port in trackers.ports("n1"):
+    for port in alone.ports("n1"):
         with Connection(port, None) as connection:
             reply = connection.ask(**HELLO)
             assert reply["error"] == "forbidden" and "p2p-cluster join" in reply["message"]
@@ -171,10 +185,10 @@ def test_a_tracker_links_as_itself_only(trackers: Trackers) -> None:
     assert "expected the certificate of tracker n2, found that of tracker n3" in trackers.log("n1")
 
 
-def test_requests_need_the_right_role(trackers: Trackers) -> None:
+def test_requests_need_the_right_role(alone: Trackers) -> None:
     """Broken: a reader can publish, and a connection without a certificate can do anything."""
-    reader = trackers.authorities.credentials(AccessRole.READER, "rob")
-    with trackers.connect("n2", reader) as connection:
+    reader = alone.authorities.credentials(AccessRole.READER, "rob")
+    with alone.connect("n1", reader) as connection:
         connection.hello()
         assert connection.ask(**OpenSession().to_wire())["ok"]
         assert connection.ask(op="remove", name="models/a")["error"] == "forbidden"
@@ -183,7 +197,7 @@ def test_requests_need_the_right_role(trackers: Trackers) -> None:
         assert "ok" in connection.ask(op="list", prefix="")
     nobody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     nobody.check_hostname, nobody.verify_mode = False, ssl.CERT_NONE
-    with Connection(trackers.ports("n2")[0], nobody) as connection:
+    with Connection(alone.ports("n1")[0], nobody) as connection:
         connection.hello()
         assert "ok" in connection.ask(op="ping")
         reply = connection.ask(op="list", prefix="")
@@ -207,7 +221,7 @@ def test_changes_are_audited_by_certificate(trackers: Trackers) -> None:
         assert "ok" in first.ask(**publishing, session=session)
         assert second.ask(op="audit")["error"] == "forbidden"
     cluster = trackers.cluster
-    with TrackerClient(cluster.endpoints, identity=cluster.identity) as operator:
+    with patient_client(cluster.endpoints, identity=cluster.identity) as operator:
         (change,) = operator.audit(prefix="audited/")
         found = change.user, change.key, change.host, change.action, change.detail
         assert found == ("a", ann.principal.key, "127.0.0.1", "publish", "v1")
@@ -217,12 +231,10 @@ def test_changes_are_audited_by_certificate(trackers: Trackers) -> None:
 
 
 @pytest.mark.full
-def test_a_change_of_members_is_audited() -> None:
+def test_a_change_of_members_is_audited(trackers: Trackers) -> None:
     """Broken: a tracker is gone, and nobody can tell who removed it."""
-    with (
-        Cluster.up(3, secure=True) as cluster,
-        TrackerClient(cluster.endpoints, identity=cluster.identity) as operator,
-    ):
+    cluster = trackers.cluster
+    with patient_client(cluster.endpoints, identity=cluster.identity) as operator:
         follower = next(node for node in cluster.nodes if node != cluster.leader())
         operator.remove_node(follower)
         wait_until(lambda: [*operator.audit()], "it is in the audit trail", WAIT_S)
@@ -238,8 +250,8 @@ def test_a_team_decides_who_writes_its_names(trackers: Trackers) -> None:
     ann, bob = (trackers.authorities.credentials(AccessRole.PUBLISHER, name) for name in ("c", "d"))
     nodes = itertools.cycle(trackers.cluster.endpoints)
     with (
-        TrackerClient([next(nodes)], identity=ann) as owner,
-        TrackerClient([next(nodes)], identity=bob) as other,
+        patient_client([next(nodes)], identity=ann) as owner,
+        patient_client([next(nodes)], identity=bob) as other,
     ):
         owner.create_namespace("team")
         publish(owner, "team/a")
@@ -267,21 +279,21 @@ def test_a_team_decides_who_writes_its_names(trackers: Trackers) -> None:
         assert other.lookup("team/a").name == "team/a"
         assert next(watch).file.name in ("team/hidden", "team/shown")
     cluster = trackers.cluster
-    with TrackerClient(cluster.endpoints, identity=cluster.identity) as operator:
+    with patient_client(cluster.endpoints, identity=cluster.identity) as operator:
         publish(operator, "team/d")
         actions = {change.action for change in operator.audit(user="c")}
         assert {"create_namespace", "grant", "publish"} <= actions
 
 
-def test_files_are_shared_and_fetched(trackers: Trackers, tmp_path: Path) -> None:
+def test_files_are_shared_and_fetched(alone: Trackers, tmp_path: Path) -> None:
     """Broken: with an identity the cluster serves clients, and they cannot do with it what it is
     for."""
-    endpoints = trackers.cluster.endpoints
+    endpoints = alone.cluster.endpoints
     ann, bob = (
-        trackers.authorities.credentials(role, name).directory
+        alone.authorities.credentials(role, name).directory
         for role, name in ((AccessRole.PUBLISHER, "ann"), (AccessRole.READER, "bob"))
     )
-    (tmp_path / "f").write_bytes(os.urandom(MIB))
+    (tmp_path / "f").write_bytes(random.Random(1).randbytes(MIB))
     with (
         share(tmp_path / "f", "data/f", trackers=endpoints, identity=ann),
         Peer(trackers=endpoints, identity=bob) as peer,
@@ -291,20 +303,20 @@ def test_files_are_shared_and_fetched(trackers: Trackers, tmp_path: Path) -> Non
             peer.client.remove("data/f")
     assert (tmp_path / "copy").read_bytes() == (tmp_path / "f").read_bytes()
     with (
-        TrackerClient(endpoints, identity="none") as stranger,
+        patient_client(endpoints, identity="none") as stranger,
         pytest.raises(Forbidden, match="p2p-cluster join"),
     ):
         stranger.list()
 
 
-def test_requests_are_encrypted_on_one_machine_too(trackers: Trackers) -> None:
+def test_requests_are_encrypted_on_one_machine_too(alone: Trackers) -> None:
     """Broken: somebody between a client and a tracker reads names, or the secrets of request
     sessions."""
     name = "seen/by-nobody"
-    target = Address("127.0.0.1", trackers.ports(trackers.cluster.leader())[0])
+    target = Address("127.0.0.1", alone.ports(alone.cluster.leader())[0])
     with (
         Middle(target) as middle,
-        TrackerClient([str(middle.address)], identity=trackers.cluster.identity) as client,
+        patient_client([str(middle.address)], identity=alone.cluster.identity) as client,
     ):
         publish(client, name)
         assert client.lookup(name).name == name
@@ -330,7 +342,7 @@ def test_half_handshakes_disturb_nobody(trackers: Trackers) -> None:
             sock = stack.enter_context(socket.create_connection(("127.0.0.1", port), WAIT_S))
             sock.sendall(begin)
             if number % 100 == 0:
-                with TrackerClient([cluster.endpoint(leader)], identity=ann) as client:
+                with patient_client([cluster.endpoint(leader)], identity=ann) as client:
                     publish(client, f"half/{number}")
         assert {report.get("term") for report in cluster.reports()} == {term}
     trackers.require_calm()

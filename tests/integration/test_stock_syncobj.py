@@ -7,12 +7,13 @@ from contextlib import ExitStack
 
 import pytest
 from engine_driver import Member
+from patient import patient_client
 from ports import free_port
 from pysyncobj import SyncObj, SyncObjConf, replicated
 from pysyncobj.dns_resolver import globalDnsResolver
 from waiting import wait_until
 
-from tracker_raft import Cluster, TrackerClient
+from tracker_raft import Cluster
 
 WAIT_S = 60.0
 
@@ -97,7 +98,7 @@ def test_a_stock_pair_replicates_beside_our_engines_and_our_client(tmp_path):
         for shelf in shelves:
             stack.callback(shelf.destroy_synchronous)
         cluster = stack.enter_context(Cluster.up(1, data_dir=tmp_path / "trackers"))
-        client = stack.enter_context(TrackerClient(cluster.endpoints))
+        client = stack.enter_context(patient_client(cluster.endpoints))
         client.publish("a", content=bytes(32), size=1, manifest_bytes=100, piece_bytes=1 << 18)
 
         thing = frozenset({1 + 2j})  # only pickle carries this
