@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 import urllib3
 from agent_world import socket_directory
 from machine_client import MachineClient
-from patience import be_patient
+from peer_limits import be_patient
 from peer_world import QUICK
 
 from bench.harness.hub import FakeHub

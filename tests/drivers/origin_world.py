@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from machine_client import MachineClient
 from origin_server import OriginServer
-from patience import be_patient
+from peer_limits import be_patient
 from peer_world import QUICK
 from waiting import LIMIT_S
 

@@ -19,7 +19,7 @@ import http_client
 import pytest
 from agent_world import LABELS, FakeAgentTrackers, running_agent, socket_directory
 from click.testing import CliRunner
-from patience import be_patient, impatient
+from peer_limits import be_patient, impatient
 from peer_world import QUICK, Gate, small_pieces
 from waiting import wait_until
 

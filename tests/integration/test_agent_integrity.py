@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from content_store_driver import rot, stored_files
-from patience import be_patient, impatient
+from peer_limits import be_patient, impatient
 from peer_world import QUICK, small_pieces
 from waiting import wait_until
 

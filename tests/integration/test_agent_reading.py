@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from origin_world import NAME, quick_world
-from patience import be_patient
+from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
 from waiting import wait_until
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from certified_client import CertifiedPeers
-from patience import be_patient
+from peer_limits import be_patient
 from peer_world import QUICK
 from test_seeder import Asker
 from waiting import wait_until

@@ -16,7 +16,7 @@ from types import SimpleNamespace
 
 import pytest
 from agent_world import running_agent, socket_directory
-from patience import be_patient
+from peer_limits import be_patient
 from waiting import wait_until
 
 from peer import Peer

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from content_store_driver import put, rot, stored_files
-from patience import be_patient
+from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
 from store_driver import PIECE
 from waiting import wait_until

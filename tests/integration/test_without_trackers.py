@@ -15,7 +15,7 @@ import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from authorities import NOW, Authorities
 from content_store_driver import put, random_file, rot, stored_files
-from patience import be_patient
+from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
 from waiting import wait_until
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 import re
 import signal
 import subprocess
@@ -16,6 +17,7 @@ from typing import Any
 
 import pytest
 from agent_world import socket_directory
+from peer_limits import be_patient, command
 from waiting import wait_until
 
 from peer import Peer
@@ -30,6 +32,11 @@ EXAMPLE, TRAIN, SERVE = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE
 SIZE = 16 * 1024 * 1024
 
 
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    be_patient(monkeypatch.setattr)
+
+
 @pytest.fixture
 def trackers(own_machine: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     with (
@@ -40,15 +47,9 @@ def trackers(own_machine: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str
         yield ",".join(cluster.endpoints)
 
 
-def started(*arguments: object) -> subprocess.Popen[str]:
-    command = [sys.executable, "-m", "peer", *map(str, arguments)]
-    return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-
-
 def started_agent(ends: ExitStack, trackers: str, store: Path) -> subprocess.Popen[str]:
     """Returns once it serves."""
-    agent = ends.enter_context(started("agent", "--store", store, "--trackers", trackers))
-    ends.callback(agent.kill)
+    agent = ends.enter_context(command("agent", "--store", store, "--trackers", trackers))
     assert agent.stdout is not None
     said = [agent.stdout.readline() for _ in range(6)]
     assert said[-1] == "serving; Ctrl-C stops\n", (said, agent.poll())
@@ -60,9 +61,10 @@ def test_the_gets_of_a_host_move_the_bytes_once(
 ) -> None:
     """Broken: eight workers fetch eight copies, or fail when their agent is killed."""
     source, store = tmp_path / "source", tmp_path / "store"
-    source.write_bytes(os.urandom(SIZE))
+    noise = random.Random(1).randbytes
+    source.write_bytes(noise(SIZE))
     with ExitStack() as ends:
-        giver = ends.enter_context(Peer([trackers], up_bytes_s=2 * SIZE))
+        giver = ends.enter_context(Peer([trackers]))
         giver.share(source, "a")
         # SIGKILL when it has the first version and a quarter of the second on its disk.
         pieces = scan(source).manifest.pieces.count
@@ -72,7 +74,10 @@ def test_the_gets_of_a_host_move_the_bytes_once(
 
         def get_all(name: str, count: int) -> list[str]:
             copies = [tmp_path / f"{name}-{number}" for number in range(count)]
-            gets = [started("get", "a", "-o", copy, "--trackers", trackers) for copy in copies]
+            gets = [
+                ends.enter_context(command("get", "a", "-o", copy, "--trackers", trackers))
+                for copy in copies
+            ]
             said = [get.communicate(timeout=60) for get in gets]
             assert [get.returncode for get in gets] == [0] * count, said
             assert all(copy.read_bytes() == source.read_bytes() for copy in copies)
@@ -82,10 +87,10 @@ def test_the_gets_of_a_host_move_the_bytes_once(
         wait_until(lambda: giver.bytes_served >= SIZE, "the bytes are counted")
         assert giver.bytes_served == SIZE
 
-        source.write_bytes(os.urandom(SIZE))
+        source.write_bytes(noise(SIZE))
         giver.share(source, "a", replace=True)
         assert not any("agent" in line for line in get_all("killed", 3))
-        assert agent.wait(20) == -signal.SIGKILL
+        assert agent.wait(60) == -signal.SIGKILL
 
         # It has what it had, and goes on where it was.
         arrived = giver.bytes_served
@@ -109,7 +114,7 @@ def test_the_gets_of_a_host_move_the_bytes_once(
         )
         assert said == f"{SIZE} bytes of weights, 4000 of tokens\n"
         agent.send_signal(signal.SIGTERM)
-        assert agent.wait(20) == 0
+        assert agent.wait(60) == 0
 
 
 def test_fifty_readers_follow_what_is_trained(

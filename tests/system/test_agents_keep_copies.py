@@ -1,13 +1,12 @@
 """Agents as processes: a drain, ``store gc``, clones, and what ends an agent."""
 
-import os
+import random
 import shutil
-import subprocess
-import sys
 from contextlib import ExitStack
 
 import pytest
 from agent_world import socket_directory
+from peer_limits import command
 from waiting import wait_until
 
 from peer import Peer
@@ -27,12 +26,8 @@ class Site:
         self.client = ends.enter_context(TrackerClient([self.trackers]))
 
     def start(self, *arguments, agent="none"):
-        command = [sys.executable, "-m", "peer", *map(str, arguments), "--trackers", self.trackers]
-        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
-        process = subprocess.Popen(command, env={**os.environ, "P2P_AGENT": str(agent)}, **pipes)
-        self.ends.enter_context(process)
-        self.ends.callback(process.kill)
-        return process
+        process = command(*arguments, "--trackers", self.trackers, P2P_AGENT=str(agent))
+        return self.ends.enter_context(process)
 
     def run(self, *arguments):
         process = self.start(*arguments)
@@ -59,7 +54,7 @@ def site(own_machine):
 
 def test_a_drain_moves_the_last_copy_of_a_tagged_version(site, tmp_path):
     _, old = site.agent("old")
-    (tmp_path / "m").write_bytes(os.urandom(100_000))
+    (tmp_path / "m").write_bytes(random.Random(1).randbytes(100_000))
     with Peer([site.trackers], agent=False) as publisher:
         publisher.share(tmp_path / "m", "m")
         site.client.keep("m", 1)
@@ -70,9 +65,11 @@ def test_a_drain_moves_the_last_copy_of_a_tagged_version(site, tmp_path):
     status, said = site.run(*gc)
     assert (status, "copies that the cluster needs" in said) == (1, True), said
     status, said = site.run("drain", old, "--wait", "--timeout", "1s")
-    assert (status, "still needed for m@v1" in said, "no agent" in said) == (1, True, True), said
+    assert (status, "still needed for m@v1" in said) == (1, True), said
+    waiting = site.start("drain", old, "--wait")
+    assert "no agent" in waiting.stderr.readline()
     _, new = site.agent("new")
-    assert site.run("drain", old, "--wait")[0] == 0
+    assert waiting.wait(60) == 0
     assert site.run(*gc)[0] == 0
     assert site.client.copies("m").holders == (new,)
     assert site.run("drain", old, "--undo")[0] == 0

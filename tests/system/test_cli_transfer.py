@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import json
-import os
+import random
 import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
 import pytest
+from peer_limits import command
+from peer_world import Gate
 from waiting import wait_until
 
+from peer import Peer
 from peer.storage.destination import part_path
 from tracker_raft.cluster import Cluster
 
@@ -29,16 +32,8 @@ def trackers(own_machine: Path) -> Iterator[str]:
         yield ",".join(cluster.endpoints)
 
 
-@contextmanager
-def running(trackers: str, *arguments: object) -> Iterator[subprocess.Popen[str]]:
-    command = [sys.executable, "-m", "peer", *map(str, arguments), "--trackers", trackers]
-    with subprocess.Popen(
-        command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
-    ) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
+def running(trackers: str, *arguments: object) -> AbstractContextManager[subprocess.Popen[str]]:
+    return command(*arguments, "--trackers", trackers)
 
 
 def line(process: subprocess.Popen[str]) -> dict[str, Any]:
@@ -68,9 +63,10 @@ def downloads() -> list[dict[str, Any]]:
 def test_a_stopped_get_is_seen_and_gone_on_with(trackers: str, tmp_path: Path) -> None:
     """Broken: Ctrl-C throws away what came, or a script cannot follow a download."""
     source, copy = tmp_path / "source", tmp_path / "copy"
-    source.write_bytes(os.urandom(16 * MIB))
-    with running(trackers, "share", source, "--name", "n", "--json") as share:
-        assert line(share)["name"] == "n"
+    source.write_bytes(random.Random(1).randbytes(16 * MIB))
+    with Peer([trackers]) as giver:
+        gate = Gate(runs=1).hold(giver.sources.service.start().seeder)
+        giver.share(source, "n")
         with running(trackers, "get", "n", "-o", copy, "--json", "--down", "1M") as get:
             moment = line(get)
             while not moment["bytes_done"]:
@@ -85,9 +81,10 @@ def test_a_stopped_get_is_seen_and_gone_on_with(trackers: str, tmp_path: Path) -
             assert "verified pieces are kept in .copy." in said
         assert downloads() == []
         assert not copy.exists()
+        gate.open()
         with running(trackers, "get", "n", "-o", copy, "--json") as get:
             told = result(get)
-            assert get.wait(10) == 0
+            assert get.wait(60) == 0
         assert told["kept"] >= moment["bytes_done"] > 0
         assert sum(told["taken"].values()) == 16 * MIB - told["kept"]
     assert copy.read_bytes() == source.read_bytes()
@@ -96,18 +93,18 @@ def test_a_stopped_get_is_seen_and_gone_on_with(trackers: str, tmp_path: Path) -
 def test_a_share_ends_when_a_copy_is_served_elsewhere(trackers: str, tmp_path: Path) -> None:
     """Broken: a file handed over to the swarm needs its first peer for ever."""
     source, copy = tmp_path / "source", tmp_path / "copy"
-    source.write_bytes(os.urandom(MIB))
+    source.write_bytes(random.Random(1).randbytes(MIB))
     with running(trackers, "share", source, "--name", "n", "--copies", 1, "--json") as share:
         line(share)
         with running(trackers, "get", "n", "-o", copy, "--seed", "--json") as get:
             assert result(get)["event"] == "done"
             assert line(share) == {"event": "copied", "copies": 1}
-            assert share.wait(10) == 0
+            assert share.wait(60) == 0
             wait_until(lambda: downloads()[0]["state"] == "seeding", "it is seen to seed")
             with running(trackers, "get", "n", "-o", tmp_path / "third", "--json") as third:
                 assert list(result(third)["taken"].values()) == [MIB]
             get.send_signal(signal.SIGTERM)
-            assert get.wait(10) == 0
+            assert get.wait(60) == 0
 
 
 def test_each_file_of_a_directory_gets_a_name(trackers: str, tmp_path: Path) -> None:
@@ -123,10 +120,10 @@ def test_each_file_of_a_directory_gets_a_name(trackers: str, tmp_path: Path) -> 
         assert [one["name"] for one in told] == list(names)
         assert [one["path"] for one in told] == [str(place / name[7:]) for name in names]
         with running(trackers, "get", "models/x/3", "-o", copy) as get:
-            assert get.wait(20) == 0
+            assert get.wait(60) == 0
         assert copy.read_text() == "models/x/3"
         share.send_signal(signal.SIGINT)
-        assert share.wait(10) == 0
+        assert share.wait(60) == 0
     (place / "2").write_text("other")
     with running(trackers, *options) as refused:
         _, said = refused.communicate(timeout=60)

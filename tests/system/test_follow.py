@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import json
-import os
+import random
 import signal
 import subprocess
-import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
 import pytest
+from peer_limits import command
 
 from peer import Peer
 from peer.storage.destination import part_path
@@ -22,19 +21,8 @@ from tracker_raft.cluster import Cluster
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 
 
-@contextmanager
-def following(trackers: str, *arguments: object) -> Iterator[subprocess.Popen[str]]:
-    command = [sys.executable, "-m", "peer", "follow", *map(str, arguments), "--json"]
-    with subprocess.Popen(
-        [*command, "--trackers", trackers],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-    ) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
+def following(trackers: str, *arguments: object) -> AbstractContextManager[subprocess.Popen[str]]:
+    return command("follow", *arguments, "--json", "--trackers", trackers)
 
 
 def told(process: subprocess.Popen[str], event: str) -> dict[str, Any]:
@@ -60,7 +48,7 @@ def test_each_new_version_arrives_also_when_the_leader_is_killed(own_machine: Pa
                 if version == 3:
                     cluster.kill(cluster.leader())
                 source = own_machine / f"source-{version}"
-                source.write_bytes(os.urandom(300_000))
+                source.write_bytes(random.Random(version).randbytes(300_000))
                 peer.share(source, "models/ab", replace=True)  # concerns nobody
                 peer.share(source, "models/a", replace=True)
                 assert told(follow, "version")["version"] == version
@@ -81,7 +69,7 @@ def test_each_new_version_arrives_also_when_the_leader_is_killed(own_machine: Pa
 def test_a_version_that_nobody_serves_is_tried_again(own_machine: Path) -> None:
     """Broken: one fetch that fails ends a follower, or leaves it behind until the next version."""
     copy, source = own_machine / "copy", own_machine / "source"
-    source.write_bytes(os.urandom(300_000))
+    source.write_bytes(random.Random(1).randbytes(300_000))
     with Cluster.up(1, data_dir=own_machine / "trackers") as cluster:
         trackers = ",".join(cluster.endpoints)
         with Peer(cluster.endpoints) as peer:

@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 from origin_server import OriginServer
+from peer_limits import be_patient
 from waiting import wait_until
 
 from peer import Peer, following
@@ -16,6 +17,11 @@ from tracker_raft.cluster import Cluster
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 
 DATA = b"weights" * 1000
+
+
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch):
+    be_patient(monkeypatch.setattr)
 
 
 @pytest.mark.parametrize("seed", [True, False])

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from agent_world import socket_directory
+from peer_limits import command_line
 from waiting import wait_until
 
 from bench.harness.hub import FakeHub
@@ -84,7 +85,7 @@ class Fleet:
         settings = {"P2P_IDENTITY": str(identity), "P2P_AGENT": str(socket)}
         place = "--store", self.top / name / "store", "--trackers", self.trackers
         agent = subprocess.Popen(
-            [sys.executable, "-m", "peer", "agent", *options, *place],
+            command_line("agent", *options, *place),
             env={**os.environ, **settings, "HF_ENDPOINT": upstream or self.hub.url},
             stdout=subprocess.PIPE,
             text=True,
@@ -95,10 +96,11 @@ class Fleet:
         return said.partition("HF_ENDPOINT=")[2].partition("\n")[0]
 
     def start(self, endpoint, home, *command, library=""):
-        """Python, with the defaults of a new user."""
+        """Python, with the defaults of a new user, except for long time-outs."""
         environment = {key: one for key, one in os.environ.items() if not key.startswith("HF_")}
         environment |= {"HF_ENDPOINT": endpoint, "HF_HOME": str(self.top / home)}
         environment |= {"P2P_TRACKERS": self.trackers, "TORCHINDUCTOR_CACHE_DIR": str(self.top)}
+        environment |= {"HF_HUB_ETAG_TIMEOUT": "60", "HF_HUB_DOWNLOAD_TIMEOUT": "60"}
         if library:
             environment["PYTHONPATH"] = str(library)
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
-import os
+import random
 import re
 import threading
 
 import pytest
 from click.testing import CliRunner
+from peer_limits import be_patient
+from peer_world import Gate
 from waiting import wait_until
 
 import peer
@@ -24,8 +26,13 @@ from tracker_raft.testing.agents import STORE_BYTES
 pytestmark = pytest.mark.usefixtures("own_machine")
 
 
-@pytest.fixture(scope="module")
-def cluster():
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch):
+    be_patient(monkeypatch.setattr)
+
+
+@pytest.fixture
+def cluster(own_machine):
     with ChaosCluster.up(1, agents=3, secure=False) as cluster:
         yield cluster
 
@@ -38,7 +45,7 @@ def client(cluster):
 
 @pytest.fixture
 def source(tmp_path):
-    (tmp_path / "model.bin").write_bytes(os.urandom(600_000))
+    (tmp_path / "model.bin").write_bytes(random.Random(1).randbytes(600_000))
     return tmp_path / "model.bin"
 
 
@@ -74,10 +81,10 @@ def test_the_agent_of_this_machine_is_enough_and_is_named(cluster, source):
 def test_an_interrupted_push_moves_no_tag_and_is_repeated(cluster, client, source):
     own, cancel = {"trackers": cluster.endpoints, "agent": False}, threading.Event()
     peer.push(source, "c", tag="stable", **own)
-    source.write_bytes(os.urandom(3_000_000))
-    with pytest.raises(peer.Cancelled):
-        peer.push(source, "c", tag="stable", progress=lambda _: cancel.set(), cancel=cancel,
-                  up_bytes_s=50_000, **own)  # fmt: skip
+    source.write_bytes(random.Random(2).randbytes(3_000_000))
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(peer.Cancelled):
+        Gate().hold_all(patch)
+        peer.push(source, "c", tag="stable", progress=lambda _: cancel.set(), cancel=cancel, **own)
     assert (client.lookup("c").version, client.lookup("c@stable").version) == (2, 1)
     assert "no copy, 0 of 2 copies" in run(cluster, "ls", "c").stdout
     wait_until(lambda: "lack" in client.stats()["verdict"]["text"], "the headline says so")
@@ -90,7 +97,7 @@ def test_an_interrupted_push_moves_no_tag_and_is_repeated(cluster, client, sourc
 
 @pytest.mark.full
 def test_hosts_without_room_are_named(cluster, client, source):
-    source.write_bytes(os.urandom(STORE_BYTES + 1_000_000))
+    source.write_bytes(random.Random(3).randbytes(STORE_BYTES + 1_000_000))
     failed = run(cluster, "push", source, "--name", "d", "--tag", "stable", "--timeout", "60s")
     assert failed.exit_code == 1
     assert len(re.findall(r"a\d: no room for 33.0 MB", failed.stderr)) >= 2, failed.stderr

@@ -7,14 +7,20 @@ import random
 import shutil
 
 import pytest
+from peer_limits import be_patient
 from test_push import run
 
 import peer
 from tracker_raft.testing import ChaosCluster
 
 
-@pytest.fixture(scope="module")
-def cluster():
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch):
+    be_patient(monkeypatch.setattr)
+
+
+@pytest.fixture
+def cluster(own_machine):
     with ChaosCluster.up(1, agents=1, secure=False) as cluster:
         yield cluster
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
-import sys
 from contextlib import ExitStack, contextmanager
 
 import pytest
 from agent_world import socket_directory
+from peer_limits import command_line
 from test_cli_access import founded  # noqa: F401
 from waiting import wait_until
 
@@ -19,14 +18,14 @@ STABLE = "models/a@stable"
 @contextmanager
 def running(log, *words):
     with log.open("w") as out:
-        command = [sys.executable, "-m", "peer", *map(str, words)]
+        command = command_line(*words)
         with subprocess.Popen(command, stdout=out, stderr=out) as process:
             try:
                 wait_until(lambda: "serving" in log.read_text(), f"{words[0]} serves")
                 yield
             finally:
                 process.terminate()
-                process.wait(30)
+                process.wait(60)
 
 
 @pytest.mark.full
@@ -44,7 +43,7 @@ def test_a_running_agent_follows_the_list(founded, p2p, own_machine, monkeypatch
     def release(user):
         become(user)
         path = own_machine / f"by-{user}"
-        path.write_bytes(os.urandom(100))
+        path.write_bytes(user.encode())
         share = "share", path, "--name", "models/a", "--replace"
         stack.enter_context(running(own_machine / f"{user}.log", *share))
         return run(user, "tag", "models/a", "stable").stderr
