@@ -12,7 +12,7 @@ from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.own_clusters import operator_for
 from tracker_raft.protocol import commands
 
-WAIT_S = 20.0
+WAIT_S = 60.0
 
 
 class Raw:

@@ -38,7 +38,7 @@ def spoil(path: Path) -> None:
     with path.open("r+b") as file:
         for offset in range(0, before.st_size, 256 * 1024):
             file.seek(offset)
-            file.write(os.urandom(16))
+            file.write(b"spoiled by a liar")
     os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
+import random
 import subprocess
 import sys
 
@@ -20,7 +20,8 @@ pytestmark = pytest.mark.full
 @pytest.mark.seconds(240)
 @pytest.mark.tracker_cluster(nodes=1, agents=2)
 def test_copies_come_back_after_each_fault(tracker_cluster, tmp_path):
-    cluster, agents, data = tracker_cluster, tracker_cluster.agents, os.urandom(1_000_000)
+    cluster, agents = tracker_cluster, tracker_cluster.agents
+    data = random.Random(1).randbytes(1_000_000)
     (tmp_path / "m").write_bytes(data)
     content = peer.push(tmp_path / "m", trackers=cluster.endpoints, agent=False).record.content
 

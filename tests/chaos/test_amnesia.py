@@ -6,12 +6,16 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import pytest
-from waiting import wait_until
+from ports import free_port
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Cluster, OutcomeUnknown, TrackerClient, Unavailable
+from tracker_raft.cluster.status import ask_status
+from tracker_raft.config import Address
 from tracker_raft.testing import ChaosCluster, Workload, flip_bit, lose_disk, placeholder
 
 pytestmark = pytest.mark.full
@@ -20,12 +24,11 @@ NODE = (sys.executable, "-m", "tracker_raft", "node")
 
 
 def said(cluster: Cluster, node: str) -> dict[str, Any]:
-    """The node's own status; empty while it does not answer."""
-    with TrackerClient(cluster.endpoints) as client:
-        try:
-            return client.status(cluster.endpoint(node), deadline_s=2)
-        except Unavailable:
-            return {}
+    """The node's own status; empty while it does not listen."""
+    try:
+        return ask_status(Address.parse(cluster.endpoint(node)), LIMIT_S, cluster.identity)
+    except Unavailable:
+        return {}
 
 
 def refusal(cluster: Cluster, node: str, of: str) -> str:
@@ -53,7 +56,7 @@ def options(of: Cluster, node: str, **other: str) -> list[str]:
 def refused_to_start(command: list[str]) -> str:
     """Run a node that must not start; what it said. It ends by itself, with exit status 1."""
     run = subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=30
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=LIMIT_S
     )
     assert run.returncode == 1, run.stderr
     assert "Traceback" not in run.stderr
@@ -61,10 +64,11 @@ def refused_to_start(command: list[str]) -> str:
 
 
 @contextmanager
-def running(command: list[str]) -> Iterator[None]:
-    process = subprocess.Popen(
-        command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
-    )
+def running(cluster: Cluster, node: str, **other: str) -> Iterator[None]:
+    with cluster.log_path(node).open("ab") as log:
+        process = subprocess.Popen(
+            options(cluster, node, **other), stdin=subprocess.DEVNULL, stdout=log, stderr=log
+        )
     try:
         yield
     finally:
@@ -72,10 +76,13 @@ def running(command: list[str]) -> Iterator[None]:
         process.wait()
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    """One for the tests that leave it as they found it."""
-    with Cluster.up(3) as cluster:
+def nobody() -> str:
+    return f"127.0.0.1:{free_port()}"
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    with Cluster.up(3, data_dir=tmp_path / "trackers") as cluster:
         yield cluster
 
 
@@ -135,9 +142,7 @@ def test_a_damaged_journal_keeps_its_node_out_and_the_others_go_on(
 
 def test_two_processes_in_one_directory_are_refused(cluster: Cluster) -> None:
     """If this fails, two processes write one log and both vote."""
-    words = refused_to_start(
-        options(cluster, "n1", listen="127.0.0.1:1", raft_listen="127.0.0.1:1")
-    )
+    words = refused_to_start(options(cluster, "n1", listen=nobody(), raft_listen=nobody()))
     assert "is in use by another process; nothing was started" in words
     assert cluster.wait_ready() in cluster.nodes
 
@@ -160,11 +165,12 @@ def test_a_directory_of_another_node_or_cluster_is_refused(cluster: Cluster) -> 
 
 def test_who_was_started_with_other_members_is_not_linked(cluster: Cluster) -> None:
     """If this fails, two majorities of different lists decide two different things."""
+    wait_until(lambda: said(cluster, "n3")["log_entries"] > 1, "it has something to keep")
     cluster.kill("n3")
     (cluster.data_dir / "n3" / "members").unlink()  # as if it had met nobody yet
     raft = {place.node: place.raft for place in cluster.layout.nodes}
-    members = f"n1={raft['n1']} n2={raft['n2']} n3={raft['n3']} n4=127.0.0.1:1 n5=127.0.0.1:1"
-    with running(options(cluster, "n3", members=members)):
+    members = f"n1={raft['n1']} n2={raft['n2']} n3={raft['n3']} n4={nobody()} n5={nobody()}"
+    with running(cluster, "n3", members=members):
         for node in ("n1", "n2"):
             wait_until(
                 lambda node=node: "n1, n2, n3, n4, n5" in refusal(cluster, node, "n3"),
@@ -183,10 +189,11 @@ def test_who_was_started_with_other_members_is_not_linked(cluster: Cluster) -> N
 
 def test_a_list_of_members_that_is_changed_later_changes_nothing(cluster: Cluster) -> None:
     """If this fails, an edited start script makes the node count another majority."""
+    wait_until(lambda: said(cluster, "n3")["log_entries"] > 1, "it has met the others")
     cluster.kill("n3")
     raft = {place.node: place.raft for place in cluster.layout.nodes}
-    members = f"n3={raft['n3']} n4=127.0.0.1:1 n5=127.0.0.1:1 n1={raft['n1']}"
-    with running(options(cluster, "n3", members=members)):
+    members = f"n3={raft['n3']} n4={nobody()} n5={nobody()} n1={raft['n1']}"
+    with running(cluster, "n3", members=members):
         wait_until(lambda: said(cluster, "n3").get("leader") in ("n1", "n2"), "it follows")
         seen = [member["node"] for member in said(cluster, "n3")["members"]]
         assert seen == ["n1", "n2", "n3"]

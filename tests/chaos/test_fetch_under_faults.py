@@ -15,6 +15,8 @@ from tracker_raft.testing.transfers import Transfers
 SIZE = 8 * 1024 * 1024
 FAULTS = 4
 
+pytestmark = pytest.mark.tracker_cluster(election_timeout_s=0.25)  # so that faults outlast it
+
 
 @pytest.mark.full
 @pytest.mark.seconds(20)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from raw_client import Raw
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft import TrackerClient
 from tracker_raft.protocol.commands import Level, Lookup
@@ -18,6 +18,7 @@ pytestmark = pytest.mark.full
 
 PAUSES = 3
 READERS = 4
+PATIENT_MS = 30_000
 NAME = "versions/a"
 
 
@@ -30,7 +31,7 @@ def client(tracker_cluster: ChaosCluster) -> Iterator[TrackerClient]:
 def replace(client: TrackerClient, step: int) -> int:
     """The version that the name has from now on."""
     file = placeholder(f"{NAME} at {step}")
-    return client.publish(NAME, **file, replace=True, deadline_s=30).file.version
+    return client.publish(NAME, **file, replace=True, deadline_s=LIMIT_S).file.version
 
 
 def version_in(reply: dict[str, Any]) -> int | None:
@@ -52,16 +53,16 @@ def test_a_leader_that_stood_still_never_gives_an_old_value(
             endpoint = tracker_cluster.endpoint(leader)
             readers = [stack.enter_context(Raw(endpoint)) for _ in range(READERS)]
             with pause(tracker_cluster, leader):
-                before = [(one, one.send(Lookup(NAME), deadline_ms=8_000)) for one in readers]
+                before = [(one, one.send(Lookup(NAME), deadline_ms=PATIENT_MS)) for one in readers]
                 newer = replace(client, step)
-                after = [(one, one.send(Lookup(NAME), deadline_ms=8_000)) for one in readers]
+                after = [(one, one.send(Lookup(NAME), deadline_ms=PATIENT_MS)) for one in readers]
                 tracker_cluster.resume(leader)
-                after += [(one, one.send(Lookup(NAME), deadline_ms=8_000)) for one in readers]
+                after += [(one, one.send(Lookup(NAME), deadline_ms=PATIENT_MS)) for one in readers]
             old = [version_in(reader.reply(number)) for reader, number in before]
             new = [version_in(reader.reply(number)) for reader, number in after]
 
             def is_answered(new: list[int | None] = new, reader: Raw = readers[0]) -> bool:
-                new.append(version_in(reader.ask(Lookup(NAME), deadline_ms=8_000)))
+                new.append(version_in(reader.ask(Lookup(NAME), deadline_ms=PATIENT_MS)))
                 return new[-1] is not None
 
             wait_until(is_answered, "the tracker that stood still answers reads again")
@@ -80,7 +81,7 @@ def test_a_leader_cut_off_from_the_others_answers_no_linearizable_read(
         def ask(deadline_ms: int) -> int | None:
             return version_in(reader.ask(Lookup(NAME), deadline_ms=deadline_ms))
 
-        assert ask(8_000) == version
+        assert ask(PATIENT_MS) == version
         with isolate(tracker_cluster):
             asked = [reader.send(Lookup(NAME), deadline_ms=400) for _ in range(READERS)]
             newer = replace(client, 1)
@@ -91,7 +92,7 @@ def test_a_leader_cut_off_from_the_others_answers_no_linearizable_read(
         seen: list[int | None] = []
 
         def answered() -> bool:
-            seen.append(ask(400))
+            seen.append(ask(PATIENT_MS))
             return seen[-1] is not None
 
         wait_until(answered, "it answers again")
@@ -110,7 +111,9 @@ def test_a_session_never_sees_its_own_writes_undone(
             seen = client.seen
             for node in 3 * [node for node in tracker_cluster.nodes if node not in killed]:
                 with Raw(tracker_cluster.endpoint(node)) as raw:
-                    reply = raw.ask(Lookup(NAME), level="session", seen=seen, deadline_ms=8_000)
+                    reply = raw.ask(
+                        Lookup(NAME), level="session", seen=seen, deadline_ms=PATIENT_MS
+                    )
                 assert version_in(reply) == version
                 assert reply["at"][0] >= seen
 

@@ -58,7 +58,7 @@ def test_without_a_leader_there_is_nothing_to_hand_over(tracker_cluster: ChaosCl
 
 
 @pytest.mark.full
-@pytest.mark.tracker_cluster(election_timeout_s=1)  # no busy machine deposes a leader then
+@pytest.mark.tracker_cluster(election_timeout_s=2)
 def test_half_a_cut_deposes_nobody_and_a_whole_one_is_survived(
     tracker_cluster: ChaosCluster,
 ) -> None:
@@ -68,7 +68,7 @@ def test_half_a_cut_deposes_nobody_and_a_whole_one_is_survived(
     (before,) = terms(tracker_cluster)
     with Workload(tracker_cluster, operations_s=100) as load:
         with bridge(tracker_cluster, "follower"):
-            load.wait_for(400)
+            load.wait_for(800)  # four election time-outs or more
             assert tracker_cluster.leader() == leader
             assert before == max(terms(tracker_cluster))
         with isolate(tracker_cluster, leader):

@@ -69,7 +69,7 @@ def test_members_change_although_the_leader_dies_meanwhile(tracker_cluster: Chao
 
 def test_who_was_removed_while_it_was_down_learns_it_and_stops() -> None:
     """Broken: a removed node waits for ever, or disturbs those that are left."""
-    with Cluster.up(3, election_timeout_s=1) as cluster, TrackerClient(cluster.endpoints) as client:
+    with Cluster.up(3) as cluster, TrackerClient(cluster.endpoints) as client:
         leader = cluster.wait_ready()
         one, other = (node for node in cluster.nodes if node != leader)
         gone = next(place for place in cluster.layout.nodes if place.node == one)

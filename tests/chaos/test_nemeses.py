@@ -110,7 +110,7 @@ def test_a_defect_is_found() -> None:
 
 @pytest.mark.full
 @pytest.mark.seconds(150)
-@pytest.mark.tracker_cluster(fresh=True)
+@pytest.mark.tracker_cluster(election_timeout_s=0.25)  # so that faults outlast it
 def test_all_promises_hold_under_every_nemesis(
     tracker_cluster: ChaosCluster, chaos_seed: int
 ) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
+import random
 import shutil
 import signal
 import subprocess
@@ -86,8 +86,8 @@ def swarm_under_fire(
     """
     source = tmp_path / "source"
     with source.open("wb") as file:
-        for _ in range(mib):
-            file.write(os.urandom(MIB))
+        for seed in range(mib):
+            file.write(random.Random(seed).randbytes(MIB))
     spoiled = tmp_path / "spoiled"
     shutil.copy2(source, spoiled)
     expected = hashlib.sha256(source.read_bytes()).hexdigest()

@@ -8,8 +8,10 @@ import subprocess
 import sys
 import threading
 from itertools import pairwise
+from pathlib import Path
 
 import pytest
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Change, TrackerClient
 from tracker_raft.protocol.changes import PUBLISHED, REPLACED
@@ -27,7 +29,7 @@ class Watcher(threading.Thread):
     def __init__(self, endpoints: list[str], last: str) -> None:
         super().__init__(name="watcher")
         self.client = TrackerClient(endpoints)
-        self.watch = self.client.watch(from_index=1, deadline_s=30)
+        self.watch = self.client.watch(from_index=1, deadline_s=LIMIT_S)
         self.last = last
         self.seen: list[Change] = []
         self.error: Exception | None = None
@@ -45,18 +47,20 @@ class Watcher(threading.Thread):
 @pytest.mark.tracker_cluster(fresh=True)
 @pytest.mark.seconds(20)
 def test_watchers_see_each_change_once_while_leaders_are_killed(
-    tracker_cluster: ChaosCluster,
+    tracker_cluster: ChaosCluster, tmp_path: Path
 ) -> None:
     """Broken: a watcher misses or repeats a change when the tracker it talks to dies."""
     endpoints = tracker_cluster.endpoints
     watchers = [Watcher(endpoints[n:] + endpoints, "end") for n in range(WATCHERS)]
     command = [sys.executable, "-m", "tracker_raft", "watch", "--from", "1", "--json"]
-    shown = subprocess.Popen(
-        [*command, "--trackers", ",".join(endpoints)],
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-    )
+    output, errors = tmp_path / "watch.out", tmp_path / "watch.err"
+    with output.open("wb") as out, errors.open("wb") as err:
+        shown = subprocess.Popen(
+            [*command, "--trackers", ",".join(endpoints)],
+            stdin=subprocess.DEVNULL,
+            stdout=out,
+            stderr=err,
+        )
     for watcher in watchers:
         watcher.start()
     try:
@@ -68,19 +72,24 @@ def test_watchers_see_each_change_once_while_leaders_are_killed(
         with TrackerClient(endpoints) as client:
             end = client.publish("end", **placeholder("end"))
         for watcher in watchers:
-            watcher.join(30)
+            watcher.join(LIMIT_S)
+        wait_until(lambda: '"name": "end"' in output.read_text(), "the command has shown all")
     finally:
         for watcher in watchers:
             watcher.client.close()
             watcher.watch.close()
-            watcher.join(10)
+            watcher.join(LIMIT_S)
         shown.send_signal(signal.SIGTERM)
-    output, errors = shown.communicate(timeout=60)
+    shown.wait(LIMIT_S)
     with (
         TrackerClient(endpoints) as client,
-        client.watch(from_index=1, idle_s=0.5) as again,
+        client.watch(from_index=1, idle_s=LIMIT_S) as again,
     ):
-        whole = list(again)
+        whole = []
+        for change in again:
+            whole.append(change)
+            if change.file.name == "end":
+                break
         every = list(client.files())
     load.check()
 
@@ -94,14 +103,13 @@ def test_watchers_see_each_change_once_while_leaders_are_killed(
     assert len(told) == len(made)
     assert {(file.versioned, file.content) for file in every} <= told
     assert shown.returncode == 0
-    assert errors == b""
-    lines = output.decode().splitlines()
+    assert errors.read_text() == ""
+    lines = output.read_text().splitlines()
     assert lines[0] == '{"event": "watching", "index": 1, "position": 0}'
-    # It may be stopped before it has told the last ones.
     *shown_places, end_place = [
         (line["index"], line["position"]) for line in map(json.loads, lines[1:])
     ]
     assert json.loads(lines[-1])["event"] == "stopped"
     assert shown_places
     assert shown_places[-1] < end_place
-    assert shown_places == [change.place for change in whole[: len(shown_places)]]
+    assert shown_places == [change.place for change in whole]

@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft import wire
 from tracker_raft.config import Address
@@ -30,7 +30,7 @@ def network(tmp_path: Path) -> Iterator[ProxyNetwork]:
 def target() -> Iterator[socket.socket]:
     """Where the node ``b`` listens."""
     with socket.create_server(("127.0.0.1", 0)) as server:
-        server.settimeout(20)
+        server.settimeout(LIMIT_S)
         yield server
 
 
@@ -52,7 +52,7 @@ def dial(address: tuple[str, int], first: bytes = HELLO) -> socket.socket:
 
     def connected() -> bool:
         with suppress(ConnectionRefusedError):
-            links.append(socket.create_connection(address, timeout=20))
+            links.append(socket.create_connection(address, timeout=LIMIT_S))
         return bool(links)
 
     wait_until(connected, "the address of a node that listens accepts connections")
@@ -67,7 +67,7 @@ def linked(
     near = dial(front(network, target), first)
     while True:  # the proxy looks whether somebody listens, by connecting
         far, _ = target.accept()
-        far.settimeout(20)
+        far.settimeout(LIMIT_S)
         if received := far.recv(1000):
             assert received == first
             return near, far
@@ -82,7 +82,7 @@ def silent(link: socket.socket) -> bool:
     except TimeoutError:
         return True
     finally:
-        link.settimeout(20)
+        link.settimeout(LIMIT_S)
 
 
 def test_a_one_way_cut_holds_what_is_sent_until_it_is_healed(
@@ -150,4 +150,4 @@ def test_the_address_of_a_dead_node_refuses_before_its_links_end(
         target.close()
         far.close()
         assert near.recv(10) == b""
-        assert refused(lambda: socket.create_connection(address, timeout=20))
+        assert refused(lambda: socket.create_connection(address, timeout=LIMIT_S))

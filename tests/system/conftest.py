@@ -14,6 +14,7 @@ import pytest
 from click.testing import CliRunner
 from deploy_page import PageReader
 from machines import install_stand_in, network
+from patient_status import patient_status  # noqa: F401 a fixture
 from processes import processes_naming
 
 from tracker_raft.cli.group import main

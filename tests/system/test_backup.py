@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Cluster, Compacted, NotFound, TrackerClient, Unavailable
 from tracker_raft.backup.restore import read_backup, restore_cluster
@@ -59,7 +59,7 @@ def writer(endpoints: list[str]) -> Iterator[list[str]]:
         yield acknowledged
     finally:
         stop.set()
-        thread.join(20)
+        thread.join(LIMIT_S)
     assert not thread.is_alive()
 
 
@@ -160,7 +160,7 @@ def test_the_story_of_a_restore(p2p: Command, tmp_path: Path) -> None:
             client.lookup("after")
         assert client.peers(content("m/1")).total == 0, "it joins again by itself"
         publish(client, "after", label="another")
-        with client.watch(from_index=place, idle_s=5) as watch, pytest.raises(Compacted):
+        with client.watch(from_index=place, idle_s=LIMIT_S) as watch, pytest.raises(Compacted):
             next(watch)
         cluster.wait_ready()
         index = client.list(limit=1).index

@@ -12,11 +12,14 @@ from processes import python
 
 @pytest.mark.full
 @pytest.mark.seconds(30)
-def test_five_trackers_keep_every_promise(own_machine: Path) -> None:
+def test_five_trackers_keep_every_promise(
+    own_machine: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken: a promise, on five trackers that a fault splits; or the report lacks the timeline; or
     the command leaves a process or a file behind."""
+    monkeypatch.delenv("P2P_NODE_ELECTION_TIMEOUT")  # so that faults outlast it
     (here := own_machine / "here").mkdir()
-    words = "chaos --nodes 5 --minutes 0.05 --nemesis bridge --json --report report.html"
+    words = "chaos --nodes 5 --minutes 0.05 --seed 1 --nemesis bridge --json --report report.html"
     told = json.loads(python("-m", "p2p_cluster", *words.split(), cwd=here, limit_s=280))
     found = "\n".join(one["found"] for one in told["findings"])
     assert len(re.findall(r"n[1-5]: \w+ at ", found)) == 5, "each tracker was compared"

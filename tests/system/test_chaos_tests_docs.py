@@ -38,7 +38,9 @@ def test_the_suite_passes(tmp_path: Path) -> None:
     (suite,) = [block for block in blocks("python") if "import pytest" in block]
     assert len([line for line in suite.splitlines() if line]) <= 40
     (tmp_path / "test_board.py").write_text(suite, encoding="utf-8")
-    said = python("-m", "pytest", "-p", "tracker_raft.testing.plugin", cwd=tmp_path)
+    said = python(
+        "-m", "pytest", "-p", "tracker_raft.testing.plugin", "--chaos-seed=1", cwd=tmp_path
+    )
     assert "2 passed" in said
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Busy, LimitReached, TrackerClient
 from tracker_raft.cluster import ports
@@ -29,13 +29,16 @@ def founded(own_machine: Path, p2p: Command) -> Iterator[list[str]]:
     command = [sys.executable, "-m", "tracker_raft", "node", "--data-dir", str(directory)]
     command += ["--listen", str(place.endpoint), "--raft-listen", str(place.raft), "--secure"]
     options = ["--data-dir", str(directory)]
-    with subprocess.Popen(command, stderr=subprocess.PIPE) as process:
+    with (
+        (own_machine / "n1.log").open("ab") as log,
+        subprocess.Popen(command, stderr=log) as process,
+    ):
         try:
             wait_until(lambda: p2p("invite", *options).returncode == 0, "it invites")
             yield options
         finally:
             process.terminate()
-            process.wait(20)
+            process.wait(LIMIT_S)
 
 
 def test_invite_join_list_and_revoke(

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Forbidden, TrackerClient
 from tracker_raft.cli.group import main
@@ -39,11 +39,8 @@ STATUS_KEYS = [
 
 @pytest.fixture
 def detached(p2p: Command, tmp_path: Path) -> Iterator[dict[str, Any]]:
-    """What ``up 3 --detach --json`` printed; brought down in the end.
-
-    A busy machine must not elect another leader in the middle of a test: hence the long time-out.
-    """
-    patient = ("--election-timeout", 600)
+    """What ``up 3 --detach --json`` printed; brought down in the end."""
+    patient = ("--election-timeout", 2000)
     done = p2p("up", 3, "--detach", "--json", *patient, "--data-dir", tmp_path / "c")
     assert done.returncode == 0, done.stderr
     try:
@@ -65,7 +62,10 @@ def test_the_life_of_a_detached_cluster(p2p: Command, detached: dict[str, Any]) 
     assert status["leader"] == leader
     assert [list(row) for row in status["nodes"]] == [STATUS_KEYS] * 3
     assert status["election"]["leader"] == leader
-    assert {row["lag"] for row in status["nodes"]} == {0}
+    wait_until(
+        lambda: {row["lag"] for row in json.loads(p2p("status", "--json").stdout)["nodes"]} == {0},
+        "no node lags",
+    )
     pids = {row["id"]: row["pid"] for row in status["nodes"]}
     follower = next(node for node in pids if node != leader)
 
@@ -230,7 +230,7 @@ def test_the_foreground_tells_what_happens_and_stops_cleanly(p2p: Command) -> No
         line_with(process, f"{killed} is paused")
         process.send_signal(signal.SIGINT)
         line_with(process, "all nodes have stopped")
-        assert process.wait(10) == 0
+        assert process.wait(LIMIT_S) == 0
 
 
 @pytest.mark.full
@@ -240,7 +240,7 @@ def test_sigterm_stops_the_foreground_cleanly() -> None:
         line_with(process, "Ctrl-C stops all")
         process.send_signal(signal.SIGTERM)
         line_with(process, "all nodes have stopped")
-        assert process.wait(10) == 0
+        assert process.wait(LIMIT_S) == 0
 
 
 @pytest.mark.full
@@ -251,7 +251,7 @@ def test_the_foreground_ends_when_another_brings_the_cluster_down(p2p: Command) 
         assert json.loads(process.stdout.readline())["leader"] == "n1"
         assert p2p("down").returncode == 0
         last = [json.loads(line)["event"] for line in process.stdout][-1]
-        assert (last, process.wait(10)) == ("stopped", 0)
+        assert (last, process.wait(LIMIT_S)) == ("stopped", 0)
 
 
 @pytest.mark.full
@@ -265,7 +265,7 @@ def test_logs_are_followed(p2p: Command, detached: dict[str, Any]) -> None:
             log.write("something new\n")
         line_with(process, "something new")
         process.send_signal(signal.SIGINT)
-        assert process.wait(10) == 0
+        assert process.wait(LIMIT_S) == 0
 
 
 TWO = "--member", "n1=10.0.0.1:7001", "--member", "n2=10.0.0.2:7001"

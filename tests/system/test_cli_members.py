@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from waiting import wait_until
+from ports import free_port
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Cluster, TrackerClient
 from tracker_raft.cli.group import main
@@ -32,7 +33,10 @@ def joining(directory: Path, tracker: str) -> Iterator[str]:
     command = [sys.executable, "-m", "tracker_raft", "node", "--id", "far", "--join", tracker]
     command += ["--data-dir", str(directory), "--listen", str(place.endpoint)]
     command += ["--raft-listen", str(place.raft)]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+    with (
+        directory.with_suffix(".log").open("ab") as log,
+        subprocess.Popen(command, stderr=log) as process,
+    ):
 
         def answers() -> bool:
             try:
@@ -45,7 +49,7 @@ def joining(directory: Path, tracker: str) -> Iterator[str]:
             yield str(place.endpoint)
         finally:
             process.terminate()
-            process.wait(20)
+            process.wait(LIMIT_S)
 
 
 def test_a_cluster_of_this_machine_moves_command_by_command(p2p: Command, tmp_path: Path) -> None:
@@ -107,10 +111,10 @@ def test_an_unknown_node_is_a_usage_error_everywhere(tmp_path: Path) -> None:
 @pytest.mark.parametrize("node", ["", "no such"])
 def test_an_impossible_node_id_is_a_usage_error_although_nobody_answers(node: str) -> None:
     """Broken: the mistake is found only once the trackers are back."""
-    nowhere = ["--trackers", "127.0.0.1:1"]
+    nowhere = ["--trackers", f"127.0.0.1:{free_port()}"]
     for words in (
         ["remove-node", node],
-        ["replace-node", node, "127.0.0.1:2"],
+        ["replace-node", node, f"127.0.0.1:{free_port()}"],
         ["snapshot", node],
         ["transfer-leadership", "--to", node],
     ):
@@ -127,9 +131,10 @@ def test_a_node_of_another_machine_joins_and_is_removed(p2p: Command, tmp_path: 
             assert founder.returncode == 0 and "n1 votes" in founder.stdout, founder.stderr
             nowhere = p2p("add-node", "--trackers", trackers)
             assert nowhere.returncode == 2 and "HOST:PORT of the new node" in nowhere.stderr
-            nobody = p2p("add-node", "127.0.0.1:1", "--trackers", trackers)
+            unused = f"127.0.0.1:{free_port()}"
+            nobody = p2p("add-node", unused, "--trackers", trackers)
             assert nobody.returncode == 1, nobody.stderr
-            assert "the new node does not answer at 127.0.0.1:1" in nobody.stderr
+            assert f"the new node does not answer at {unused}" in nobody.stderr
             added = p2p("add-node", endpoint, "--trackers", trackers)
             assert added.returncode == 0 and "far votes" in added.stdout, added.stderr
             with TrackerClient(cluster.endpoints) as client:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
+from ports import free_port
 
 from peer import Peer
 from peer.cli.group import main
@@ -21,7 +22,7 @@ from tracker_raft.identity import own_clusters
 pytestmark = pytest.mark.full
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster() -> Iterator[Cluster]:
     with Cluster.up(1) as cluster:
         yield cluster
@@ -48,11 +49,12 @@ def started(*words: str) -> subprocess.Popen[str]:
 
 def test_trackers_elsewhere_are_asked_for_their_status(cluster: Cluster, trackers: str) -> None:
     """Broken: the state of a cluster is to be seen on the machine alone that it runs on."""
-    result = run("status", "--trackers", f"{trackers},127.0.0.1:1")
+    nobody = f"127.0.0.1:{free_port()}"
+    result = run("status", "--trackers", f"{trackers},{nobody}")
     assert result.exit_code == 0, result.output
     assert "leader: n1, elected " in result.stdout
     assert str(cluster.pid("n1")) in result.stdout
-    assert "no reply from 127.0.0.1:1: it refused the connection\n" in result.stdout
+    assert f"no reply from {nobody}: it refused the connection\n" in result.stdout
 
 
 def test_trackers_of_the_settings_are_asked_as_well(trackers: str, tmp_path: Path) -> None:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-import os
+import random
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
+from ports import free_port
 from test_follow import following, told
 
 from peer import Peer
@@ -35,7 +36,7 @@ def test_who_follows_a_tag_gets_what_it_means_and_nothing_else(own_machine: Path
     with Cluster.up(1, data_dir=own_machine / "trackers") as cluster:
         run = commands(cluster)
         with Peer(cluster.endpoints) as peer, TrackerClient(cluster.endpoints) as client:
-            sources = [os.urandom(30_000) for _ in range(3)]
+            sources = [random.Random(seed).randbytes(30_000) for seed in range(3)]
             for number, data in enumerate(sources):
                 (own_machine / f"source-{number}").write_bytes(data)
                 peer.share(own_machine / f"source-{number}", "models/a", replace=True)
@@ -112,6 +113,8 @@ def test_a_version_is_nothing_to_follow() -> None:
 
 def test_a_tag_left_out_is_named() -> None:
     """Broken: who forgets the tag is told about a name of no bytes."""
-    shown = CliRunner().invoke(group.main, ["untag", "models/a", "--trackers", "127.0.0.1:1"])
+    shown = CliRunner().invoke(
+        group.main, ["untag", "models/a", "--trackers", f"127.0.0.1:{free_port()}"]
+    )
     assert shown.exit_code == 2
     assert "'models/a' has no tag, expected NAME@TAG" in shown.output

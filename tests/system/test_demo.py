@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
+import random
 import shutil
 import signal
 import subprocess
@@ -53,7 +53,7 @@ def check(report: dict[str, Any]) -> None:
 def test_a_file_reaches_every_peer_while_the_leader_is_killed(tmp_path: Path) -> None:
     """Broken: the first thing that a stranger runs."""
     file = tmp_path / "große Datei.bin"
-    file.write_bytes(os.urandom(64 * MIB))
+    file.write_bytes(random.Random(1).randbytes(64 * MIB))
     done = run_demo("--file", file, "--json")
     assert done.returncode == 0, done.stderr + done.stdout
     report = json.loads(done.stdout)
@@ -108,7 +108,7 @@ def test_a_copy_that_differs_is_a_failure(tmp_path: Path, monkeypatch: pytest.Mo
 def test_nothing_stays_when_it_is_stopped(tmp_path: Path, number: signal.Signals) -> None:
     """Broken: Ctrl-C leaves trackers, peers or a gigabyte of copies behind."""
     file = tmp_path / "file"
-    file.write_bytes(os.urandom(64 * MIB))
+    file.write_bytes(random.Random(1).randbytes(64 * MIB))
     command = [sys.executable, "-m", "peer", "demo", "--file", str(file)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None

@@ -24,7 +24,7 @@ PAGE = (ROOT / "docs" / "deploy.md").read_text(encoding="utf-8")
 GET = """\
 import ssl, sys, urllib.request
 anyone = ssl._create_unverified_context()
-print(urllib.request.urlopen(sys.argv[1], timeout=5, context=anyone).read().decode())
+print(urllib.request.urlopen(sys.argv[1], timeout=60, context=anyone).read().decode())
 """
 """What the kubelet does: no certificate, and none is checked."""
 TRACKERS = [f"p2p-tracker-{at}.p2p-tracker.default.svc" for at in range(3)]

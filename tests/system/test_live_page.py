@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import shutil
 import subprocess
 import sys
@@ -84,7 +85,7 @@ def test_the_page_shows_failures_and_outlives_its_tracker(
 ) -> None:
     """Broken: the page is blank, or green while a tracker is down, or ends with the tracker that it
     came from, when one needs it most."""
-    (tmp_path / "f").write_bytes(os.urandom(100_000))
+    (tmp_path / "f").write_bytes(random.Random(1).randbytes(100_000))
     with (
         Cluster.up(3, data_dir=tmp_path / "cluster") as cluster,
         share(tmp_path / "f", "models/a", trackers=cluster.endpoints),

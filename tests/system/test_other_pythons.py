@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import shutil
 import subprocess
 import sys
@@ -62,7 +63,7 @@ def test_it_works_on_another_python(release: str, tests: str | None, tmp_path: P
     run(python, "-m", "venv", "--without-pip", place)  # our pip does it, which saves its set-up
     pip = (sys.executable, "-m", "pip", "--python", place / "bin/python")
     run(*pip, "install", "-q", ".", *(TOOLS if tests else ()))
-    (tmp_path / "file").write_bytes(os.urandom(16 << 20))
+    (tmp_path / "file").write_bytes(random.Random(1).randbytes(16 << 20))
     report = json.loads(
         run(place / "bin/p2p-cluster", "demo", "--json", "--file", tmp_path / "file")
     )

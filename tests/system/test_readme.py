@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 import re
 import shlex
 import signal
@@ -13,7 +14,7 @@ from pathlib import Path
 import pytest
 from agent_world import socket_directory
 from processes import python
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 README = (ROOT / "README.md").read_text(encoding="utf-8")
@@ -62,7 +63,7 @@ def test_the_console_lines_run_as_written(own_machine: Path, agent_socket: Path)
     """Broken: someone who types the first commands of the README ends without a copy."""
     (console,) = blocks("console")
     typed = [line.removeprefix("$ ") for line in console.splitlines() if line.startswith("$ ")]
-    content = os.urandom(3_000_000)
+    content = random.Random(1).randbytes(3_000_000)
     (own_machine / "model.bin").write_bytes(content)
     environment = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
     environment["P2P_AGENT"] = str(agent_socket)
@@ -92,6 +93,6 @@ def test_the_console_lines_run_as_written(own_machine: Path, agent_socket: Path)
     finally:
         for process in background:
             process.send_signal(signal.SIGINT)
-            process.wait(30)
+            process.wait(LIMIT_S)
         run("p2p-cluster down")
     assert (own_machine / "copy.bin").read_bytes() == content

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Cluster, Damaged, LocalError, TrackerClient
 from tracker_raft.backup import regular
@@ -67,14 +67,16 @@ def test_it_goes_on_while_the_cluster_is_away(
         taken.append(done)
         if len(taken) == 3:
             cluster.kill("n1")
+            directory._deadline_s = 0.1  # only while nobody can answer
 
     def failed(error: Exception, pause_s: float) -> None:
         failures.append((str(error), pause_s))
         assert names(place) == [".lock", *(one.path.name for one in taken[1:])]
         if len(failures) == 2:
             cluster.restart("n1")
+            directory._deadline_s = LIMIT_S
 
-    directory = BackupDirectory(place, keep=2, deadline_s=1.0, clock=days.read)
+    directory = BackupDirectory(place, keep=2, deadline_s=LIMIT_S, clock=days.read)
     with TrackerClient(cluster.endpoints) as client, pytest.raises(Enough), directory.owned():
         take_regularly(client, directory, HOUR_S, taken=took, failed=failed, sleep=days.sleep)
     assert [pause_s for _, pause_s in failures] == [60.0, 60.0]
@@ -151,7 +153,7 @@ def test_the_command_runs_until_it_is_stopped(
             assert "last backup: " in p2p("status", "--data-dir", cluster.data_dir).stdout
         finally:
             process.terminate()
-            process.communicate(timeout=20)
+            process.communicate(timeout=LIMIT_S)
         assert process.returncode == 0
         assert len(names(tmp_path / "b")) == 2
     for words in (("--keep", 3), ("--every", "1h", "--force")):

@@ -15,9 +15,9 @@ from tracker_raft import BadRequest, Cluster, FileRecord, PeerPage, TrackerClien
 FILE = {"content": bytes(32), "size": 1, "manifest_bytes": 100, "piece_bytes": 1 << 19}
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    with Cluster.up(1, data_dir=tmp_path_factory.mktemp("released") / "trackers") as running:
+@pytest.fixture
+def cluster(own_machine):
+    with Cluster.up(1, data_dir=own_machine / "trackers") as running:
         yield running
 
 

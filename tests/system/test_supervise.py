@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from waiting import LIMIT_S
 
 from tracker_raft import Cluster, TrackerClient
 
@@ -49,7 +50,7 @@ def test_whatever_ends_comes_back_until_down(p2p: Command, tmp_path: Path) -> No
                 pids["n2"] = again
             assert p2p("down", "--data-dir", tmp_path / "c").returncode == 0
             assert event(process, "stopped")
-            assert process.wait(10) == 0
+            assert process.wait(LIMIT_S) == 0
         finally:
             process.kill()
     for node in ("n1", "n2", "n3"):

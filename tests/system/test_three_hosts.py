@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 import re
 import shlex
 import signal
@@ -108,7 +109,7 @@ def test_three_hosts_as_written(hosts: dict[str, tuple[str, ...]], tmp_path: Pat
     secret is in a log."""
     for host in hosts:
         (tmp_path / host / "home").mkdir(parents=True)
-    content = os.urandom(3_000_000)
+    content = random.Random(1).randbytes(3_000_000)
     (tmp_path / "host1" / "model.bin").write_bytes(content)
     people, written = People(hosts, tmp_path), commands()
     assert len(written) == 11

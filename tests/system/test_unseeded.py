@@ -6,6 +6,7 @@ import time
 from pathlib import Path
 
 import pytest
+from waiting import LIMIT_S
 
 from peer import Peer
 from tracker_raft import TrackerClient
@@ -14,13 +15,10 @@ from tracker_raft.protocol.commands import FileRecord
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 
-WAIT_S = 30.0
-"""Limit of each wait; the settings of the test are a tenth of it."""
-
 
 def shown_unseeded(client: TrackerClient, names: set[str]) -> list[FileRecord]:
     """Wait until all of ``names`` are listed as unseeded, by reads alone."""
-    end_s = time.monotonic() + WAIT_S
+    end_s = time.monotonic() + LIMIT_S
     while True:
         records = client.list().files
         found = [record for record in records if record.unseeded_ms and record.name in names]
@@ -44,7 +42,7 @@ def test_idle_trackers_show_and_remove_what_nobody_serves(own_machine: Path, tra
             shown = shown_unseeded(reader, {"dead", "released"})
             assert all(record.unseeded_ms >= 1_000 for record in shown)
 
-            with reader.watch(idle_s=WAIT_S) as changes:
+            with reader.watch(idle_s=LIMIT_S) as changes:
                 with TrackerClient(cluster.endpoints) as writer:
                     writer.set_retention(remove_unseeded_after_s=3)
                 change = next(changes)
