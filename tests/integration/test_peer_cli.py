@@ -38,6 +38,8 @@ def trackers(monkeypatch: pytest.MonkeyPatch) -> FakeClient:
 def run(trackers: FakeClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("P2P_STATE_DIR", str(tmp_path / "state"))
+    for name in ("LINE_INTERVAL_S", "JSON_INTERVAL_S"):  # no progress lines, however long it takes
+        monkeypatch.setattr(display, name, 3600.0)
 
     def invoke(*words: str) -> Result:
         return CliRunner().invoke(group.main, [*words, *TRACKERS])

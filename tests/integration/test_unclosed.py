@@ -27,9 +27,9 @@ PROGRAMS = {
 }
 
 
-@pytest.fixture(scope="module")
-def swarm(tmp_path_factory):
-    place = tmp_path_factory.mktemp("unclosed")
+@pytest.fixture
+def swarm(tmp_path):
+    place = tmp_path
     (place / "a").write_bytes(DATA)
     with (
         Cluster.up(1, secure=False) as cluster,
