@@ -17,7 +17,8 @@ from typing import Any
 import http_client
 import pytest
 from authorities import Authorities
-from patient import patient_client
+from patient import patient_client, reports
+from patient_status import patient_status  # noqa: F401 a fixture
 from prometheus_client.parser import text_string_to_metric_families
 from waiting import wait_until
 
@@ -36,7 +37,7 @@ WAIT_S = 60.0
 
 def ports(cluster: Cluster) -> dict[str, str]:
     """The HTTP addresses of the nodes that run."""
-    return {one.node: one.get("http") for one in cluster.reports() if one.get("http")}
+    return {one.node: one.get("http") for one in reports(cluster) if one.get("http")}
 
 
 @contextmanager
@@ -234,7 +235,7 @@ def is_alive(address: str) -> bool:
 
 def test_a_flood_at_the_http_ports_disturbs_nobody(cluster: Cluster) -> None:
     """Broken: whoever reaches the HTTP port can hold up consensus, or end a tracker."""
-    stop, term = threading.Event(), cluster.reports()[0].get("term")
+    stop, term = threading.Event(), reports(cluster)[0].get("term")
     pids = [cluster.pid(node) for node in cluster.nodes]
     attackers = [
         threading.Thread(target=attack, args=(one, stop)) for one in ports(cluster).values()
@@ -254,7 +255,7 @@ def test_a_flood_at_the_http_ports_disturbs_nobody(cluster: Cluster) -> None:
         for attacker in attackers:
             attacker.join()
     assert [cluster.pid(node) for node in cluster.nodes] == pids
-    assert {report.get("term") for report in cluster.reports()} == {term}
+    assert {report.get("term") for report in reports(cluster)} == {term}
 
 
 def test_certificates_decide_who_sees_what(alone: Cluster, tmp_path: Path) -> None:

@@ -15,6 +15,7 @@ import pytest
 from authorities import Authorities
 from fake_tracker import FakeTracker
 from patient import patient_client
+from patient_status import patient_status  # noqa: F401 a fixture
 from waiting import wait_until
 
 from peer.protocol.channel import Channel

@@ -15,7 +15,8 @@ from typing import Any, Self
 import pytest
 from authorities import NOW, Authorities
 from middle import Middle
-from patient import patient_client
+from patient import patient_client, reports
+from patient_status import patient_status  # noqa: F401 a fixture
 from tracker_driver import HELLO
 from waiting import wait_until
 
@@ -329,7 +330,7 @@ def test_half_handshakes_disturb_nobody(trackers: Trackers) -> None:
     """Broken: a stranger who begins handshakes stops consensus, or keeps clients out."""
     cluster = trackers.cluster
     leader = cluster.leader()
-    (term,) = {report.get("term") for report in cluster.reports()}
+    (term,) = {report.get("term") for report in reports(cluster)}
     ann = trackers.authorities.credentials(AccessRole.PUBLISHER, "ann")
     first = ssl.MemoryBIO()
     half = ann.client(Trust.TRACKERS).wrap_bio(ssl.MemoryBIO(), first)
@@ -344,5 +345,5 @@ def test_half_handshakes_disturb_nobody(trackers: Trackers) -> None:
             if number % 100 == 0:
                 with patient_client([cluster.endpoint(leader)], identity=ann) as client:
                     publish(client, f"half/{number}")
-        assert {report.get("term") for report in cluster.reports()} == {term}
+        assert {report.get("term") for report in reports(cluster)} == {term}
     trackers.require_calm()
