@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 
 from tracker_raft.config import MachineLimits
@@ -9,7 +10,7 @@ from tracker_raft.machine import TrackerMachine
 from tracker_raft.testing.node import run
 
 if __name__ == "__main__":
-    limits = MachineLimits(sessions_max=3, session_ttl_ms=3_000)
+    limits = MachineLimits(sessions_max=3, session_ttl_ms=int(os.environ["SESSION_TTL_MS"]))
     for method in ("__init__", "loader", "restore"):
         function = getattr(TrackerMachine, method)
         getattr(function, "__func__", function).__defaults__ = (limits,)

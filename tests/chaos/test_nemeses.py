@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from waiting import wait_until
 
 from tracker_raft import TrackerClient
 from tracker_raft.testing import (
@@ -103,6 +104,10 @@ def test_a_defect_is_found() -> None:
                 load.wait_for(200)
                 if not check([*load.history], KeyValue()):
                     break
+        wait_until(  # the judge reads from these trackers too
+            lambda: len({node["applied"] for node in cluster.status()["nodes"]}) == 1,
+            "no tracker is behind",
+        )
         broken = [one.promise for one in judge(load.history, load.evidence()) if not one.kept]
     assert [promise.partition(" ")[0] for promise in broken] == ["Clients", "Every"]
     assert "linearizable" in broken[0] and "real time" in broken[1]

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from raw_client import Raw
-from waiting import wait_until
+from waiting import succeeding, wait_until
 
 from tracker_raft import Cluster, TrackerClient
 from tracker_raft.protocol.commands import NewFile, OpenSession, Operation, Publish
@@ -115,19 +115,17 @@ def test_the_replies_are_in_the_snapshot(tracker_cluster: ChaosCluster) -> None:
 
 
 class ForgetfulCluster(ChaosCluster):
-    """It has room for 3 sessions and forgets them after 3 seconds."""
+    """It has room for 3 sessions and forgets them after ``$SESSION_TTL_MS``."""
 
     program = (str(Path(__file__).with_name("forgetful_node.py")),)
 
 
-def test_windows_and_tables_are_bounded_and_sessions_end() -> None:
-    """Broken: clients fill the trackers' memory with replies, or a client idle for long fails."""
+def test_windows_and_tables_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Broken: clients fill the trackers' memory with replies."""
+    monkeypatch.setenv("SESSION_TTL_MS", "3600000")
     with ForgetfulCluster.up(1) as cluster, TrackerClient(cluster.endpoints) as client:
         (endpoint,) = cluster.endpoints
-        for text in ("one", "two"):
-            if text == "two":
-                wait_until(lambda: client.status()["sessions"] == 0, "the session is forgotten")
-            client.publish(text, **placeholder(text))
+        client.publish("one", **placeholder("one"))
         writers = [Writer(endpoint), Writer(endpoint)]
         with Raw(endpoint) as refused:
             answer = refused.ask(OpenSession())
@@ -136,7 +134,23 @@ def test_windows_and_tables_are_bounded_and_sessions_end() -> None:
         assert beyond["error"] == "limit_reached" and "at most 256" in beyond["message"]
         first = writers[1].at(endpoint, replacement("one"), 1)
         assert first["ok"]["created"], "a full table does not push out who is in it"
+
+
+def test_sessions_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Broken: sessions stay for ever, or a client idle for long fails."""
+    monkeypatch.setenv("SESSION_TTL_MS", "3000")
+    with ForgetfulCluster.up(1) as cluster, TrackerClient(cluster.endpoints) as client:
+        (endpoint,) = cluster.endpoints
+
+        def writer_that_wrote() -> Writer:
+            writer = Writer(endpoint)
+            assert "ok" in writer.at(endpoint, replacement("one"), 1), "it has ended already"
+            return writer
+
+        client.publish("one", **placeholder("one"))
+        writer = succeeding(writer_that_wrote)
         wait_until(lambda: client.status()["sessions"] == 0, "all are forgotten")
-        late = writers[1].at(endpoint, replacement("one"), 1)
+        client.publish("two", **placeholder("two"))
+        late = writer.at(endpoint, replacement("one"), 1)
         assert late["error"] == "session_expired"
         assert version(cluster) == 1, "and it was not run again"

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from waiting import LIMIT_S, wait_until
 
-from tracker_raft import Busy, LimitReached, TrackerClient
+from tracker_raft import Busy, LimitReached, TrackerClient, Unavailable
 from tracker_raft.cluster import ports
 
 ASK = ("tag", "models/a", "stable")
@@ -170,8 +170,16 @@ def test_an_operator_limits_what_a_user_uses(founded: list[str], p2p: Command) -
     with TrackerClient() as ann, pytest.raises(LimitReached, match="exceed your quota of 1500"):
         ann.publish("a", content=bytes(32), size=1501, manifest_bytes=1, piece_bytes=1 << 16)
     with TrackerClient() as ann, pytest.raises(Busy, match="1 requests per second"):
-        for _ in range(50):
-            ann.list(deadline_s=0.5)
+
+        def ask() -> None:
+            try:
+                ann.list(deadline_s=0.5)  # shorter than the wait for the next request
+            except Busy:
+                raise
+            except Unavailable:
+                pass  # the tracker was slow
+
+        wait_until(ask, "a request is refused")
     done = p2p("user", "quota", "--all", "--names", "7", "--json", *founded).stdout
     assert json.loads(done)["quotas"][0]["common"]["names"] == 7
     for wrong in (("--names", "7"), ("ann", "--all"), ("nobody",), ("ann", "--bytes", "0")):

@@ -40,7 +40,8 @@ STATUS_KEYS = [
 @pytest.fixture
 def detached(p2p: Command, tmp_path: Path) -> Iterator[dict[str, Any]]:
     """What ``up 3 --detach --json`` printed; brought down in the end."""
-    patient = ("--election-timeout", 2000)
+    # A transfer is given up after four of these, which must be well within the deadline of 10 s.
+    patient = ("--election-timeout", 1250)
     done = p2p("up", 3, "--detach", "--json", *patient, "--data-dir", tmp_path / "c")
     assert done.returncode == 0, done.stderr
     try:

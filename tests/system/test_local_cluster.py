@@ -200,7 +200,10 @@ def test_a_port_taken_in_the_last_moment_is_no_reason_to_fail(
             return chosen
 
         monkeypatch.setattr(cluster_ports.LOOPBACK, "places", places_then_theft)
-        with Cluster.up(1) as cluster:
+        with monkeypatch.context() as patch:  # the thief is silent; a start asks again and again
+            patch.setattr("tracker_raft.cluster.status.ASK_TIMEOUT_S", 1.0)
+            cluster = Cluster.up(1)
+        with cluster:
             assert cluster.leader() == "n1"
             assert cluster.layout.nodes[0].endpoint.port not in taken
 
