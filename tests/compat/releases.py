@@ -46,6 +46,7 @@ class Release:
 
     def _start(self, arguments, **streams) -> subprocess.Popen:
         own = {key: value for key, value in os.environ.items() if not key.startswith("P2P_")}
+        own["P2P_NODE_ELECTION_TIMEOUT"] = "2000"  # old releases take no unit
         for kind in ("DATA_HOME", "CONFIG_HOME", "CACHE_HOME", "STATE_HOME", "RUNTIME_DIR"):
             place = self.home / kind.lower()[:3]  # short: the path of a socket is limited
             place.mkdir(mode=0o700, exist_ok=True)
