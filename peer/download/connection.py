@@ -129,6 +129,8 @@ class DownloadConnection:
         self.wrong_pieces = 0
         self.rested = False
         """Whether it ended because the peer had nothing to give."""
+        self.missed_work = False
+        """Whether pieces were wanted after it last asked what to do."""
         self.bytes_payload = 0
         """Received bytes of manifest and pieces, right or wrong: the peer is alive."""
 
@@ -219,6 +221,7 @@ class DownloadConnection:
                     self._take_early_bitmap(self._task.store)
                 if self._is_base_new:
                     self._begin_deltas()
+                self.missed_work = False
                 decision = self._ask_ahead(0 if self._retired else depth)
                 if self._pending:
                     self._receive_run()

@@ -238,7 +238,7 @@ class DownloadConnections:
         if trouble:
             peers.broke(entry, trouble, now_s, fruitless=fruitless)
             entry.retry_at_s = max(entry.retry_at_s, now_s + outcome.retry_s)
-        elif connection.rested:
+        elif connection.rested and not connection.missed_work:
             peers.rest(entry, now_s)
         self._decide(entry, connection, outcome)
 

@@ -134,6 +134,9 @@ class PeerTable(KnownPeers[DownloadConnection]):
 
     def end_rests(self) -> None:
         """There is work again. If all peers were left for lack of it, dial them at once."""
+        for entry in self:
+            for connection in entry.connections:  # it may be ending for lack of work right now
+                connection.missed_work = True
         if not self.connected:
             for entry in self:
                 if not entry.trouble:

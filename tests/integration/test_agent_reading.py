@@ -14,10 +14,13 @@ from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from origin_world import NAME, quick_world
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from peer import Peer
 from peer.agent import grace, lookups, pieces
+from peer.download import connections
+from peer.download.connection import DownloadConnection
+from peer.download.downloader import Download
 from peer.storage.store import Store
 from peer.swarm import brain, reach
 from tracker_raft.errors import Forbidden, NoTracker
@@ -134,6 +137,31 @@ def test_a_file_on_demand_may_rest_between_reads(host, monkeypatch):
     ):
         assert file.read(10) == DATA[:10]
         wait_until(lambda: not host.giver.sources.service.connections, "the idle peer is left")
+        file.seek(-10, 2)
+        assert file.read() == DATA[-10:]
+
+
+def test_a_read_that_comes_while_the_idle_peer_is_left_dials_it_again(host, monkeypatch):
+    monkeypatch.setattr(brain, "IDLE_CLOSE_S", 0.3)
+    monkeypatch.setattr(reach, "RETRY_MAX_S", 3600)
+    monkeypatch.setattr(connections, "CONNECTIONS_PER_PEER", 1)
+    leaving, wanted = threading.Event(), threading.Event()
+    trade, request = DownloadConnection.transfer, Download.request
+
+    def trade_and_hold(connection, *arguments):
+        trade(connection, *arguments)
+        if connection.rested:
+            leaving.set()
+            assert wanted.wait(LIMIT_S)
+
+    monkeypatch.setattr(DownloadConnection, "transfer", trade_and_hold)
+    with (
+        Peer(client=host.trackers, limits=QUICK, agent=False) as peer,
+        peer.open("f", on_demand=True) as file,
+    ):
+        assert file.read(10) == DATA[:10]
+        assert leaving.wait(LIMIT_S)
+        monkeypatch.setattr(Download, "request", lambda *given: (request(*given), wanted.set()))
         file.seek(-10, 2)
         assert file.read() == DATA[-10:]
 
