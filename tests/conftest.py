@@ -8,6 +8,8 @@ import os
 import signal
 from collections.abc import Iterator
 from pathlib import Path
+from types import ModuleType
+from unittest import mock
 
 import kept_logs
 import pauses
@@ -22,7 +24,7 @@ os.environ[ENVIRONMENT] = "off"  # for the processes that tests start as well
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
 # Trackers that tests start inherit this. A killed leader is replaced at once all the same.
-os.environ["P2P_NODE_ELECTION_TIMEOUT"] = "2s"
+os.environ["P2P_NODE_ELECTION_TIMEOUT"] = "2000"  # ms: old releases take no unit
 
 CHAOS_SEED = 1
 WORKERS_MAX = port_range.SHARES
@@ -89,6 +91,23 @@ def pytest_collection_finish() -> None:
     """What was imported and collected stays: no later collection of garbage has to walk it."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(autouse=True)
+def _constants_come_back():
+    """A test and its driver may patch the same constant, and undo that in the wrong order. The
+    next test gets the value that this one found."""
+    found, change = {}, pytest.MonkeyPatch.setattr
+
+    def remembering(patch, target, name, *value, **options):
+        if isinstance(target, ModuleType) and name.isupper() and hasattr(target, name):
+            found.setdefault((target, name), getattr(target, name))
+        change(patch, target, name, *value, **options)
+
+    with mock.patch.object(pytest.MonkeyPatch, "setattr", remembering):
+        yield
+    for (module, name), value in found.items():
+        setattr(module, name, value)
 
 
 @pytest.fixture(scope="session", autouse=True)

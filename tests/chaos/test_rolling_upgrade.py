@@ -38,11 +38,6 @@ TOO_EARLY = "at version 1, 'publish_many' needs 2|'publish_many' is not known"
 """What a tracker of this release says to it, or one of the release before."""
 
 
-@pytest.fixture(autouse=True)
-def _election_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("P2P_NODE_ELECTION_TIMEOUT", "2000")  # the old release takes no unit
-
-
 class Machines:
     """Three machines, each with a release installed: the old one at first."""
 

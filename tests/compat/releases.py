@@ -17,6 +17,7 @@ from waiting import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 LIMIT_S = 120
+INHERITED = "P2P_NODE_ELECTION_TIMEOUT", "P2P_PORTS"
 
 PROGRAMS_OF = ("b588d32f", "4a7ea541", "4ce05f42")
 """Programs that were written against these commits keep working."""
@@ -46,7 +47,7 @@ class Release:
 
     def _start(self, arguments, **streams) -> subprocess.Popen:
         own = {key: value for key, value in os.environ.items() if not key.startswith("P2P_")}
-        own["P2P_NODE_ELECTION_TIMEOUT"] = "2000"  # old releases take no unit
+        own |= {key: os.environ[key] for key in INHERITED if key in os.environ}
         for kind in ("DATA_HOME", "CONFIG_HOME", "CACHE_HOME", "STATE_HOME", "RUNTIME_DIR"):
             place = self.home / kind.lower()[:3]  # short: the path of a socket is limited
             place.mkdir(mode=0o700, exist_ok=True)

@@ -21,6 +21,7 @@ def conflicts(earlier, later):
     return {line for line, (function, _) in moved.items() if function in reordered}
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("commit", PROGRAMS_OF)
 def test_nothing_that_was_released_is_gone(commit, tmp_path):
     def surface(release, *names):

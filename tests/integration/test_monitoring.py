@@ -61,6 +61,7 @@ def alone(tmp_path: Path) -> Iterator[Cluster]:
         yield made
 
 
+@pytest.mark.full
 def test_every_tracker_shows_all_of_them(cluster: Cluster) -> None:
     """Broken: one has to ask each tracker to see the whole cluster."""
     leader = cluster.leader()
@@ -80,6 +81,7 @@ def test_every_tracker_shows_all_of_them(cluster: Cluster) -> None:
         assert all(one["free_bytes"] > 0 and one["linked"] for one in shown["members"])
 
 
+@pytest.mark.full
 def test_an_action_grows_old_in_a_quiet_cluster(cluster: Cluster) -> None:
     """Broken: the page shows yesterday's publish as a new one, if nothing happened since."""
     with patient_client(cluster.endpoints) as client:
@@ -95,6 +97,7 @@ def test_an_action_grows_old_in_a_quiet_cluster(cluster: Cluster) -> None:
         client.remove("old")
 
 
+@pytest.mark.full
 def test_a_killed_leader_is_an_event(cluster: Cluster) -> None:
     """Broken: the live page shows a leader that is dead, or does not say why another one leads."""
     old = cluster.leader()
@@ -112,6 +115,7 @@ def test_a_killed_leader_is_an_event(cluster: Cluster) -> None:
     assert (dead["role"], dead["linked"]) == ("follower", False)
 
 
+@pytest.mark.full
 def test_a_tracker_without_a_majority_lives_and_is_not_ready(cluster: Cluster) -> None:
     """Broken: Kubernetes restarts healthy trackers in an outage, or sends them clients."""
     last, *others = cluster.nodes
@@ -161,6 +165,7 @@ def families(text: str) -> dict[str, dict[str, float]]:
     return found
 
 
+@pytest.mark.full
 def test_the_metrics_are_those_of_the_table(cluster: Cluster, tmp_path: Path) -> None:
     """Broken: a metric of the documentation is never there, or one is there that nobody knows."""
     with patient_client(cluster.endpoints) as client:
@@ -181,6 +186,7 @@ def test_the_metrics_are_those_of_the_table(cluster: Cluster, tmp_path: Path) ->
     assert {name for name in found if not name.startswith("process_")} == documented
 
 
+@pytest.mark.full
 def test_metrics_tell_the_truth_after_a_leader_was_killed(cluster: Cluster) -> None:
     """Broken: nobody is woken by a dead tracker, or by a cluster without a leader."""
     old = cluster.leader()
@@ -233,6 +239,7 @@ def is_alive(address: str) -> bool:
     return False
 
 
+@pytest.mark.full
 def test_a_flood_at_the_http_ports_disturbs_nobody(cluster: Cluster) -> None:
     """Broken: whoever reaches the HTTP port can hold up consensus, or end a tracker."""
     stop, term = threading.Event(), reports(cluster)[0].get("term")
@@ -288,6 +295,7 @@ def test_a_revoked_operator_follows_no_longer(alone: Cluster, tmp_path: Path) ->
         assert next(own)["node"] == "n1"
 
 
+@pytest.mark.full
 def test_a_page_that_is_opened_at_once_may_ask_the_other_trackers(cluster: Cluster) -> None:
     """Broken: the page that somebody opens right after ``up`` ends with its tracker."""
     cluster.kill("n1")
@@ -321,6 +329,7 @@ def test_a_page_of_a_stranger_gets_nothing(alone: Cluster) -> None:
     assert http_client.get(address, "/../secrets")[0] == 404
 
 
+@pytest.mark.full
 def test_an_error_leads_to_the_log_of_the_tracker(cluster: Cluster) -> None:
     """Broken: somebody reports a failed publish, and nobody finds it in the logs."""
     last, *others = cluster.nodes

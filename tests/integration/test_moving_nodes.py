@@ -116,6 +116,7 @@ async def test_a_new_address_is_written_down_without_another_change(tmp_path: Pa
         assert leader.replica.membership.index == index, "once is enough"
 
 
+@pytest.mark.full
 @story
 async def test_who_was_away_and_has_moved_finds_a_leader_that_has_moved(tmp_path: Path) -> None:
     """Broken: of two that moved at different times neither knows where the other is, and the one
@@ -132,6 +133,7 @@ async def test_who_was_away_and_has_moved_finds_a_leader_that_has_moved(tmp_path
         await it.all_know(moved)
 
 
+@pytest.mark.full
 @story
 async def test_two_that_move_at_once_find_each_other(tmp_path: Path) -> None:
     """Broken: a follower is told of a move only by the log of a leader that it does not reach."""

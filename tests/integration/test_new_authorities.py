@@ -45,6 +45,7 @@ def operator(cluster: Cluster) -> TrackerClient:
     return patient_client(cluster.endpoints, identity=cluster.identity)
 
 
+@pytest.mark.full
 def test_a_local_cluster_is_reached_after_another_operator_replaced_its_authorities(
     cluster, tmp_path
 ):
@@ -56,6 +57,7 @@ def test_a_local_cluster_is_reached_after_another_operator_replaced_its_authorit
     assert cluster.identity.authority.hex() == state.id
 
 
+@pytest.mark.full
 def test_clients_and_join_lines_go_on_through_a_replacement(
     cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -101,6 +103,7 @@ def test_a_host_that_was_off_joins_with_a_line_of_the_new_authority(tmp_path: Pa
             ensure_joined(line, stranger.directory, "eve")
 
 
+@pytest.mark.full
 def test_signatures_hold_through_a_replacement(cluster: Cluster, tmp_path: Path) -> None:
     """Broken: after 'rotate-ca' publishers look like strangers, or what they published before can
     no longer be fetched."""
@@ -125,6 +128,7 @@ def test_signatures_hold_through_a_replacement(cluster: Cluster, tmp_path: Path)
         assert len({*signed}) == 2
 
 
+@pytest.mark.full
 def test_two_replacements_at_the_same_time_are_one(cluster: Cluster) -> None:
     """Broken: of two operators who replace the authorities, one waits in vain."""
 
@@ -162,6 +166,7 @@ def why_refused(honest: PeerTls, forged: PeerTls, *, accepts: bool) -> str:
             return refusal(lambda: honest.open(Channel(ends[0]), WAIT_S, accepted=accepts))
 
 
+@pytest.mark.full
 def test_a_removed_tracker_is_left_with_nothing(cluster: Cluster, tmp_path: Path) -> None:
     """Broken: whoever took over a tracker once admits itself for ever, as anybody."""
     removed, member = "n3", "n1"

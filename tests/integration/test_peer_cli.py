@@ -100,6 +100,7 @@ def test_a_slash_at_the_end_is_a_directory(run: Run, shared: Peer, tmp_path: Pat
         assert (result.exit_code, reason in result.stderr) == (1, True), result.output
 
 
+@pytest.mark.full
 def test_failures_are_one_line_and_status_1(run: Run, shared: Peer, tmp_path: Path) -> None:
     """Broken if a user's mistake shows a traceback, or passes for success."""
     (tmp_path / "a").touch()

@@ -48,6 +48,7 @@ def used_bytes(directory: Path) -> int:
     return (status.f_blocks - status.f_bfree) * status.f_frsize
 
 
+@pytest.mark.full
 def test_a_copy_takes_no_space_and_is_independent(shared_blocks: Path, tmp_path: Path) -> None:
     """Broken if twenty virtual environments on a host take their weights twenty times."""
     source, copy = tmp_path / "source", shared_blocks / "copy"

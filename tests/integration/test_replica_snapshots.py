@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 from machine_driver import publish
 from replica_driver import Node, cluster, leader_of, story, until
 
@@ -63,6 +64,7 @@ async def test_a_node_comes_back_from_its_snapshot_and_the_log_behind_it(tmp_pat
         await client.write(1)
 
 
+@pytest.mark.full
 @story
 async def test_a_node_that_lags_behind_the_log_catches_up_by_snapshot(tmp_path: Path) -> None:
     """Broken: a tracker that was down for a while never comes back, or with another state."""

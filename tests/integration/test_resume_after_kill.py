@@ -116,6 +116,7 @@ STAGES += [f"{name}:{time}" for name in piece_kills.NAMES for time in (1, 9)]
 STAGES += ["file.made:1", "file.made:12", "piece.told:50"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("stage", STAGES)
 def test_a_killed_fetch_is_gone_on_with(world: World, stage: str) -> None:
     """Broken if verified pieces are fetched again, or a kill leaves a wrong destination."""

@@ -35,6 +35,7 @@ def bytes_read() -> int:
     return int(Path("/proc/self/io").read_text().split()[1])
 
 
+@pytest.mark.full
 def test_ten_thousand_small_files(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if each small file costs a round trip, or a sync."""
     requests, syncs = [], []

@@ -174,6 +174,7 @@ def test_a_connection_in_the_clear_is_told_how_to_join(alone: Trackers) -> None:
                 connection.reply()
 
 
+@pytest.mark.full
 def test_a_tracker_links_as_itself_only(trackers: Trackers) -> None:
     """Broken: one tracker can cast the votes of all."""
     n3 = trackers.authorities.credentials(AccessRole.TRACKER, "n3")
@@ -205,6 +206,7 @@ def test_requests_need_the_right_role(alone: Trackers) -> None:
         assert reply["error"] == "forbidden" and "p2p-cluster join" in reply["message"]
 
 
+@pytest.mark.full
 def test_changes_are_audited_by_certificate(trackers: Trackers) -> None:
     """Broken: nobody can tell who changed a name, or one client writes as another."""
     ann, bob = (trackers.authorities.credentials(AccessRole.PUBLISHER, name) for name in ("a", "b"))
@@ -245,6 +247,7 @@ def test_a_change_of_members_is_audited(trackers: Trackers) -> None:
         assert found == (cluster.identity.principal.key, "remove_node", follower)
 
 
+@pytest.mark.full
 def test_a_team_decides_who_writes_its_names(trackers: Trackers) -> None:
     """Broken: a publisher replaces the names of a team, or a tracker refuses a member because it is
     behind."""

@@ -236,6 +236,7 @@ async def tell_all(tracker: Serving, message: dict[str, Any], client: Client) ->
     return client
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("word", sorted(commands.BY_NAME))
 def test_every_field_of_every_operation_is_checked(
     tmp_path: Path, word: str, caplog: pytest.LogCaptureFixture

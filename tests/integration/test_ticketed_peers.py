@@ -166,6 +166,7 @@ def test_what_has_no_name_is_for_ones_own_peers(cluster: CertifiedPeers, tmp_pat
         assert fetching.fetch("n", tmp_path / "copy").bytes == MIB
 
 
+@pytest.mark.full
 def test_a_fetch_outlives_its_tickets_and_an_outage(
     cluster: CertifiedPeers, tmp_path: Path
 ) -> None:

@@ -267,6 +267,7 @@ def test_an_abort_before_the_socket_is_ready_ends_the_connection(authorities: Au
     run(authorities, story)
 
 
+@pytest.mark.full
 def test_a_connection_that_was_reset_before_its_handshake_is_closed() -> None:
     """Broken: each tracker that dies while a client connects leaves it with an open descriptor."""
     with socket.create_server(("127.0.0.1", 0)) as listener:

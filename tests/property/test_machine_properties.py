@@ -6,6 +6,7 @@ from hashlib import sha256
 from typing import Any
 
 import msgpack
+import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 from machine_logs import (
@@ -121,6 +122,7 @@ def test_replicas_stay_equal_also_through_a_snapshot(log: list[Logged], data: An
     assert restored.state_hash == one.state_hash
 
 
+@pytest.mark.full
 @given(logs(), logs())
 def test_the_state_hash_is_equal_exactly_when_the_state_is(
     log: list[Logged], other_log: list[Logged]

@@ -108,6 +108,7 @@ def run(machine: TrackerMachine, log: list[list[Any]]) -> list[Any]:
     return applied
 
 
+@pytest.mark.full
 @settings(max_examples=200)
 @given(entries)
 def test_together_or_one_after_the_other_is_the_same(log: list[list[Any]]) -> None:

@@ -142,6 +142,7 @@ def read_all(machine: TrackerMachine, prefix: str, place: Place, limit: int) -> 
         place = found[-1].next
 
 
+@pytest.mark.full
 @settings(deadline=None)
 @given(logs(), prefixes, st.tuples(st.integers(0, 15), st.integers(0, 4)), st.integers(1, 3))
 def test_a_watch_tells_what_the_state_shows(

@@ -281,6 +281,7 @@ TOLD: dict[str, Story] = {
 }
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", STORIES)
 def test_a_rare_story_holds_and_its_canary_does_not(name: str) -> None:
     """Broken: the defect that the story is about; or the story does not get to the point."""

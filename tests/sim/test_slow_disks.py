@@ -33,6 +33,7 @@ def leading(cluster: SimCluster) -> list[SimNode]:
     return [node for node in nodes if node.replica is not None and node.replica.engine.leads]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("which", ["leader", "all"])
 def test_a_disk_that_becomes_slow_holds_the_loop_once(seed: int, which: str) -> None:

@@ -155,6 +155,7 @@ def test_a_lost_machine_may_have_let_in_others(
     assert "the join line has ended" in ended and "revoked reader third" in ended
 
 
+@pytest.mark.full
 def test_an_operator_limits_what_a_user_uses(founded: list[str], p2p: Command) -> None:
     """Broken: one user fills the cluster, and the operator cannot see or stop it."""
     line = p2p("invite", "--as", "publisher", *founded).stdout

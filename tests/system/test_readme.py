@@ -45,6 +45,7 @@ def test_the_ten_lines_of_python_run_as_written(tmp_path: Path) -> None:
     assert (tmp_path / "copy.txt").read_bytes() == (tmp_path / "hello.txt").read_bytes()
 
 
+@pytest.mark.full
 def test_the_chaos_test_passes_as_written(tmp_path: Path) -> None:
     """Broken: the first test that a newcomer writes after the README fails."""
     _, program = blocks("python")
@@ -59,6 +60,7 @@ def agent_socket():
         yield directory / "agent.sock"
 
 
+@pytest.mark.full
 def test_the_console_lines_run_as_written(own_machine: Path, agent_socket: Path) -> None:
     """Broken: someone who types the first commands of the README ends without a copy."""
     (console,) = blocks("console")

@@ -66,6 +66,7 @@ def flip(path: Path, place: int) -> None:
     path.write_bytes(data)
 
 
+@pytest.mark.full
 def test_a_cluster_that_served_is_good_node_by_node(p2p: Command, tmp_path: Path) -> None:
     """Broken: good data is called bad, or only some of a cluster is looked at."""
     directory = tmp_path / "trackers"

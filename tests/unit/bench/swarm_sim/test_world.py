@@ -25,6 +25,7 @@ def essence(outcome: Outcome) -> tuple[object, ...]:
     return outcome.ends_s, outcome.events, outcome.seeder_copies, outcome.tracker.by_second()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", RUNS)
 @pytest.mark.parametrize(("choice", "seed"), [("rate", 5), ("learning", 3)])
 def test_everybody_gets_everything(name: str, choice: str, seed: int) -> None:
