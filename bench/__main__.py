@@ -34,7 +34,7 @@ from bench.tracker.reads import reads
 from bench.tracker.scale import scale
 from bench.tracker.snapshot import snapshot
 from bench.tracker.steady import steady
-from peer.storage.hash_cache import ENVIRONMENT
+from peer.files.hash_cache import ENVIRONMENT
 from tracker_raft.cli.common import Guarded
 
 

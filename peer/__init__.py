@@ -11,15 +11,13 @@ once.
 
 The packages, in the order to read them. The docstring of each one lists its modules.
 
-* :mod:`peer.swarm`: decides what a download requests from which peer. Pure.
 * :mod:`peer.content`: manifests, pieces and ranges. Pure.
-* :mod:`peer.protocol`: the messages between peers, and a connection that carries them.
-* :mod:`peer.storage`: files on disk, shared or being written.
-* :mod:`peer.download`: runs a download that :mod:`peer.swarm` decides.
-* :mod:`peer.upload`: serves pieces.
-* :mod:`peer.announce`: makes this peer and its contents known to the trackers.
-* :mod:`peer.local`: what the store of a host gives its programs without trackers, and its paths.
-* :mod:`peer.fetcher`: takes one request from its name to its destination.
+* :mod:`peer.tasks`: scopes, loops and shared jobs, which own the threads.
+* :mod:`peer.files`: the user's files, shared or being written by a download.
+* :mod:`peer.transfer`: moves pieces between peers, and from origins.
+* :mod:`peer.store`: the content-addressed store of a host, with its bindings and paths.
+* :mod:`peer.agent`: keeps in the store what the trackers assign to the host.
+* :mod:`peer.gateways`: HTTP, the Hugging Face mirror and fsspec.
 * :mod:`peer.node`: the composition root, :class:`Peer`. :mod:`peer.api` and :mod:`peer.following`
   have the functions :func:`share`, :func:`fetch`, :func:`open`, :func:`path`, :func:`list_files`
   and :func:`follow`; :mod:`peer.pushing` has :func:`push`.
@@ -29,10 +27,10 @@ The packages, in the order to read them. The docstring of each one lists its mod
 import logging
 from typing import TYPE_CHECKING
 
+from peer import former_modules
 from tracker_raft import exports
 
 if TYPE_CHECKING:
-    from peer.announce.publishing import Shared as Shared
     from peer.api import fetch as fetch
     from peer.api import follow as follow
     from peer.api import list_files as list_files
@@ -44,9 +42,7 @@ if TYPE_CHECKING:
     from peer.content.manifest import Manifest as Manifest
     from peer.content.manifest import Symlink as Link  # noqa: F401 deprecated
     from peer.content.manifest import Symlink as Symlink
-    from peer.download.downloader import Cancelled as Cancelled
-    from peer.download.downloader import Download as Download
-    from peer.download.downloader import NoSource as NoSource
+    from peer.files.partial import BeingFetched as BeingFetched
     from peer.limits import PeerLimits as PeerLimits
     from peer.node import Peer as Peer
     from peer.progress import Fetched as Fetched
@@ -54,7 +50,10 @@ if TYPE_CHECKING:
     from peer.pushing import NotPushed as NotPushed
     from peer.pushing import Pushed as Pushed
     from peer.pushing import push as push
-    from peer.storage.partial import BeingFetched as BeingFetched
+    from peer.transfer.announce.publishing import Shared as Shared
+    from peer.transfer.download.downloader import Cancelled as Cancelled
+    from peer.transfer.download.downloader import Download as Download
+    from peer.transfer.download.downloader import NoSource as NoSource
     from tracker_raft.settings import Settings as Settings
 
 
@@ -62,18 +61,20 @@ else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
         {
-            "announce.publishing": "Shared",
+            "transfer.announce.publishing": "Shared",
             "api": "fetch follow list_files open path share",
             "content.manifest": "FileEntry Kind Manifest Symlink",
-            "download.downloader": "Cancelled Download NoSource",
+            "transfer.download.downloader": "Cancelled Download NoSource",
             "limits": "PeerLimits",
             "node": "Peer Settings",
             "progress": "Fetched Progress",
             "pushing": "NotPushed Pushed push",
-            "storage.partial": "BeingFetched",
+            "files.partial": "BeingFetched",
         },
         renamed={"Link": "Symlink"},
     )
+
+former_modules.install()
 
 # The program that uses the package configures logging.
 logging.getLogger(__name__).addHandler(logging.NullHandler())

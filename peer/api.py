@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import BinaryIO, TypedDict, Unpack
 
 from peer import following
-from peer.announce.publishing import Shared
 from peer.content.manifest import Manifest
 from peer.node import Peer
 from peer.progress import Fetched, Progress
+from peer.transfer.announce.publishing import Shared
 from tracker_raft.settings import Settings
 
 

@@ -11,11 +11,11 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from peer.download.latest_version import RETRY_S, Follow
+from peer.files.destination import partials_of_others
+from peer.files.partial import remove_left
 from peer.node import Peer
 from peer.progress import Fetched, Progress
-from peer.storage.destination import partials_of_others
-from peer.storage.partial import remove_left
+from peer.transfer.download.latest_version import RETRY_S, Follow
 from tracker_raft.backoff import backoff_s
 from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
@@ -212,7 +212,7 @@ class _Binding:
 
 def _is_of_origin(error: P2PError) -> bool:
     """Whether the origin has failed, and not this machine."""
-    from peer.origin.files import OriginError  # only followers of an origin load it
+    from peer.transfer.origin.files import OriginError  # only followers of an origin load it
 
     return isinstance(error, OriginError)
 

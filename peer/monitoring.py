@@ -9,10 +9,10 @@ import ssl
 from dataclasses import dataclass
 from typing import Final
 
-from peer.announce.service import SharingService, parse_bind
 from peer.boundary import BOUNDARY
 from peer.counters import DownloadCounts, FetchCounters
-from peer.storage.hash_cache import LOOKUPS
+from peer.files.hash_cache import LOOKUPS
+from peer.transfer.announce.service import SharingService, parse_bind
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import BadRequest
 from tracker_raft.http import exposition

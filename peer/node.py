@@ -19,29 +19,36 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Self
 
-from peer.announce.copies import COPIES_POLL_S, wait_for_copies
-from peer.announce.file_monitor import INTERVAL_S
-from peer.announce.lease import LEASE_S
-from peer.announce.publishing import Shared, hashed, publish_each, publish_one, version_meant
-from peer.announce.service import SharingService
-from peer.announce.tracker_location import TrackerLocation
-from peer.announce.trackers import Trackers
 from peer.collector import close_outside_collector
 from peer.content.manifest import Manifest
-from peer.content_store import ContentStore
 from peer.counters import FetchCounters
-from peer.download.downloader import Download, DownloadOptions
-from peer.download.request import FetchRequest
-from peer.fetcher.fetcher import Fetcher
-from peer.fetcher.host import Host
-from peer.fetcher.resolver import Resolved, Resolver
-from peer.fetcher.sources import Sources
+from peer.files import scan
+from peer.files.resume import LocalPieces
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
-from peer.protocol.replies import asked_text
-from peer.protocol.tls import PeerTls
-from peer.storage import scan
-from peer.storage.resume import LocalPieces
+from peer.store import ContentStore
+from peer.tasks import Scope
+from peer.transfer.announce.copies import COPIES_POLL_S, wait_for_copies
+from peer.transfer.announce.file_monitor import INTERVAL_S
+from peer.transfer.announce.lease import LEASE_S
+from peer.transfer.announce.publishing import (
+    Shared,
+    hashed,
+    publish_each,
+    publish_one,
+    version_meant,
+)
+from peer.transfer.announce.service import SharingService
+from peer.transfer.announce.tracker_location import TrackerLocation
+from peer.transfer.announce.trackers import Trackers
+from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.request import FetchRequest
+from peer.transfer.fetcher.fetcher import Fetcher
+from peer.transfer.fetcher.host import Host
+from peer.transfer.fetcher.resolver import Resolved, Resolver
+from peer.transfer.fetcher.sources import Sources
+from peer.transfer.protocol.replies import asked_text
+from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
@@ -59,8 +66,8 @@ from tracker_raft.system.this_machine import host_name
 
 if TYPE_CHECKING:
     from peer.monitoring import PeerMonitoring
-    from peer.origin.fetching import Read
-    from peer.origin.lingering import Lingering
+    from peer.transfer.origin.fetching import Read
+    from peer.transfer.origin.lingering import Lingering
     from tracker_raft.http.port import Handler
 
 
@@ -88,10 +95,10 @@ class Peer:
       not, and ``auto`` encrypts those between machines. Of two peers, the stricter one decides.
     * ``http``: where to serve metrics and health, ``host:port``; None: nowhere. Port 0 picks a free
       one, which :attr:`http` has.
-    * ``agent``: False: fetch without the agent of this machine (:mod:`peer.agent_client`); a text:
+    * ``agent``: False: fetch without the agent of this machine (:mod:`peer.agent.client`); a text:
       the path of its socket. Default: the user's agent, if one runs.
     * ``origins``: beginnings of URLs that it may read with the rights of this user, to fetch names
-      that are bound to them (:mod:`peer.origin.opening`).
+      that are bound to them (:mod:`peer.transfer.origin.opening`).
     * ``signed_by``: as for :meth:`fetch`, for all names that are looked up without it.
     * ``client``: an object to use instead of ``trackers``. The caller closes it.
 
@@ -140,6 +147,8 @@ class Peer:
             origins=None if origins is None else tuple(origins),
         )
         self.zone = meant.zone
+        self.scope = Scope()
+        """Internal: it owns the threads of this peer."""
         limits, self._fetches = _with_rates(limits or PeerLimits(), meant), FetchCounters()
         self._owns_trackers, self._process = client is None, os.getpid()
         self._trackers: Trackers = TrackerClient(settings=meant) if client is None else client
@@ -200,11 +209,11 @@ class Peer:
         ``name`` defaults to the last segment of the path. With ``@vN`` or ``@tag`` an existing
         version is served again, if the path holds the same content. ``replace``: publish a new
         version if the name is bound to other content. ``rehash``: ignore the hash cache
-        (:mod:`peer.storage.hash_cache`). ``progress`` gets the hashed and the total bytes.
+        (:mod:`peer.files.hash_cache`). ``progress`` gets the hashed and the total bytes.
         ``on_withdrawn`` is called in another thread, with the reason, when a shared file has
         changed and this peer has left the swarm.
 
-        Raises :class:`BadRequest`, :class:`LocalError` (see :func:`peer.storage.scan.scan`),
+        Raises :class:`BadRequest`, :class:`LocalError` (see :func:`peer.files.scan.scan`),
         :class:`~tracker_raft.errors.Conflict`, and what the trackers raise. After an error the
         content is neither served nor published, unless the outcome is unknown.
         """
@@ -503,8 +512,9 @@ class Peer:
     ) -> Read | None:
         """Read a name that is bound to an origin, together with other peers, for an agent.
 
-        ``place`` gets the id of the draft (:mod:`peer.origin`) and returns the destination. Serve
-        the result by :meth:`publish_read`. None: the name has no origin, or is published by now.
+        ``place`` gets the id of the draft (:mod:`peer.transfer.origin`) and returns the
+        destination. Serve the result by :meth:`publish_read`. None: the name has no origin, or is
+        published by now.
         """
         options = DownloadOptions(on_manifest=on_manifest)
         request = FetchRequest(name, options, seed=True, cancel=cancel, on_start=on_start)
@@ -519,8 +529,8 @@ class Peer:
     ) -> None:
         """Serve and publish what was read at an origin, wherever it is now. Raises what trackers
         raise."""
-        from peer.origin.lingering import Lingering
-        from peer.origin.publishing import publish_read
+        from peer.transfer.origin.lingering import Lingering
+        from peer.transfer.origin.publishing import publish_read
 
         if self._lingering is None:
             self._lingering = Lingering(self._service, self._trackers)
@@ -563,6 +573,7 @@ class Peer:
         if self._lingering is not None:
             self._lingering.close()
         self._service.close()
+        self.scope.close()
         self._close_trackers()
 
     def _close_trackers(self) -> None:

@@ -54,7 +54,7 @@ class Fetched:
     holes: int = 0
     """Bytes of pieces that are all zeros. They are created locally and not fetched."""
     bytes_read: int = 0
-    """Bytes that this machine read at the origin of the name (:mod:`peer.origin`)."""
+    """Bytes that this machine read at the origin of the name (:mod:`peer.transfer.origin`)."""
     already_there: bool = False
     """The destination already held this content; nothing was fetched or written."""
     by_agent: bool = False
@@ -64,7 +64,8 @@ class Fetched:
     """For links, which read nothing: when the store last verified their bytes, in Unix time. None:
     this fetch hashed them."""
     bytes_saved: int = 0
-    """Bytes of changed pieces that did not travel, thanks to deltas (:mod:`peer.delta`)."""
+    """Bytes of changed pieces that did not travel, thanks to deltas
+    (:mod:`peer.transfer.delta`)."""
     binding_age_s: float | None = None
     """If no tracker said what the name means: the time since this host last verified that."""
 

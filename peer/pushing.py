@@ -14,14 +14,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, Unpack
 
-from peer.agent_client.connection import AgentFailed, LocalAgent
-from peer.agent_client.location import sockets_of
+from peer.agent.client.connection import AgentFailed, LocalAgent
+from peer.agent.client.location import sockets_of
 from peer.api import PeerSettings
-from peer.delta import pushed_files
-from peer.download.downloader import Cancelled
+from peer.files.scan import HashProgress, share_name
+from peer.files.shared_files import SharedFiles
 from peer.node import Peer
-from peer.storage.scan import HashProgress, share_name
-from peer.storage.shared_files import SharedFiles
+from peer.transfer.delta import pushed_files
+from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import AgentRecord, RolloutHost, TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.omitted import OMITTED

@@ -16,7 +16,7 @@ import pauses
 import pytest
 from hypothesis import HealthCheck, settings
 
-from peer.storage.hash_cache import ENVIRONMENT
+from peer.files.hash_cache import ENVIRONMENT
 from tracker_raft.system import port_range
 
 os.environ[ENVIRONMENT] = "off"  # for the processes that tests start as well

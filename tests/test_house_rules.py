@@ -82,7 +82,10 @@ EDGES = {
 """The modules of Raft that own files, sockets or the loop."""
 
 EXCEPTIONS = {
-    ("peer/upload/access.py", "time.monotonic"),  # the default of a clock that is handed in
+    (
+        "peer/transfer/upload/access.py",
+        "time.monotonic",
+    ),  # the default of a handed-in clock
     ("tracker_raft/client/transport/call.py", "random.getrandbits"),  # numbers a call for logs
 }
 
@@ -260,11 +263,11 @@ def test_pure_modules_use_no_clock_socket_task_or_file() -> None:
 WALL_CLOCK = {
     "peer/cli/store.py": "how long ago, for people",
     "peer/agent/guard.py": "the age of a file, also after a restart",
-    "peer/local/bindings.py": "the age of a binding, also after a reboot",
+    "peer/store/local/bindings.py": "the age of a binding, also after a reboot",
     "peer/cli/display.py": "how long ago, for people",
-    "peer/content_store/upkeep.py": "the age of verifications, also after a restart",
-    "peer/storage/hash_cache.py": "stamps of files are compared with it",
-    "peer/storage/store.py": "so are those of a file that was fetched",
+    "peer/store/upkeep.py": "the age of verifications, also after a restart",
+    "peer/files/hash_cache.py": "stamps of files are compared with it",
+    "peer/files/store.py": "so are those of a file that was fetched",
     "tracker_raft/identity/issuer.py": "from when on a certificate is valid",
     "tracker_raft/identity/credentials.py": "certificates end by it",
     "tracker_raft/client/trust/signed_writes.py": "signatures have their time, which orders them",

@@ -74,7 +74,7 @@ class Settings:
     """Whether pieces are encrypted, if this peer has an identity."""
     origins: tuple[str, ...] = ()
     """Beginnings of URLs that this machine may read with its own rights, to fetch names that are
-    bound to them (:mod:`peer.origin.opening`)."""
+    bound to them (:mod:`peer.transfer.origin.opening`)."""
     identity: str | None = None
     """The directory of this client's credentials; ``none``: without. None: those of the cluster
     that this user has joined or started, if these are its trackers."""

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from typing import Final
 
-SOFTWARE: Final = "0.3.0"
+SOFTWARE: Final = "0.4.0"
 """This release."""
 OLDEST: Final = 1
 NEWEST: Final = 4

@@ -1,10 +1,10 @@
 """``choice``: which peer to ask, settled by evidence.
 
-The choices of :mod:`peer.swarm.peer_selection` compete for the same swarms: simulated ones, paired
-by seed, and real processes on this machine whose sources send at different rates, one of which gets
-slower. The figure to look at is the 99th percentile of completion, over all peers of all seeds: who
-chose badly waits longest. Beside each choice stands the one that was the default before, in the
-same seeds or the same round.
+The choices of :mod:`peer.transfer.swarm.peer_selection` compete for the same swarms: simulated
+ones, paired by seed, and real processes on this machine whose sources send at different rates, one
+of which gets slower. The figure to look at is the 99th percentile of completion, over all peers of
+all seeds: who chose badly waits longest. Beside each choice stands the one that was the default
+before, in the same seeds or the same round.
 """
 
 from __future__ import annotations

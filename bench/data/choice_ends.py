@@ -23,11 +23,11 @@ from pathlib import Path
 import peer
 from bench.harness.ends import HOST, say
 from bench.swarm_sim.selections import CHOICES
-from peer.announce.trackers import PeerFinder
-from peer.download.downloader import Download
-from peer.download.interfaces import TrackerView
 from peer.limits import PeerLimits
 from peer.throttle import TokenBucket
+from peer.transfer.announce.trackers import PeerFinder
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.interfaces import TrackerView
 from tracker_raft.client import TrackerClient
 from tracker_raft.protocol.commands import PeerRecord
 

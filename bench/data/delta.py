@@ -30,7 +30,7 @@ from bench.harness import measure
 from bench.harness.fleets import OurFleet
 from bench.harness.hosts import PROGRAM
 from peer import Peer
-from peer.upload import connection
+from peer.transfer.upload import connection
 from tracker_raft.testing.namespaces import why_unavailable
 
 NOTE = "step2000"

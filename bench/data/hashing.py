@@ -34,8 +34,8 @@ import click
 from bench.harness import measure
 from bench.harness.measure import MIB
 from peer.content.manifest import piece_bytes_for
-from peer.storage.hash_cache import HashCache
-from peer.storage.scan import scan
+from peer.files.hash_cache import HashCache
+from peer.files.scan import scan
 
 FILES_PER_DIRECTORY = 100
 SHARED_MEMORY = Path("/dev/shm")

@@ -24,7 +24,7 @@ from bench.harness import measure
 from bench.harness.children import End
 from bench.harness.hosts import FRAME_OVERHEAD, Host, hosts, wait_until
 from bench.rivals.commands import RIVALS
-from peer.hub.options import DEFAULT_BIND
+from peer.gateways.hub.options import DEFAULT_BIND
 
 ENDS = "bench.data.mirror_ends"
 MIRROR = f"http://{DEFAULT_BIND}"

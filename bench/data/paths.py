@@ -19,10 +19,10 @@ from bench.harness import measure
 from bench.harness.measure import MIB
 from peer import Peer
 from peer.content.manifest import content_id
-from peer.content_store import ContentStore
-from peer.local.location import advertised
-from peer.storage.removal import remove
-from peer.storage.scan import scan
+from peer.files.removal import remove
+from peer.files.scan import scan
+from peer.store import ContentStore
+from peer.store.local.location import advertised
 from tracker_raft.protocol.commands import FileRecord
 
 CALLS = 200

@@ -18,8 +18,8 @@ from bench.harness.measure import MIB
 from peer.content.manifest import FileEntry, Kind, Manifest, decode, piece_bytes_for
 from peer.content.pieces import PieceMap
 from peer.content.ranges import Ranges
-from peer.swarm.brain import Swarm
-from peer.swarm.decisions import RequestRun
+from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.decisions import RequestRun
 
 GIB = 1024 * MIB
 STEP_S = 0.001

@@ -182,7 +182,7 @@ def agent(store: str, trackers: str) -> None:
     from peer import Peer
     from peer.agent.agent import HostAgent
     from peer.agent.ownership import listening, owned
-    from peer.content_store import ContentStore
+    from peer.store import ContentStore
 
     contents = ContentStore(Path(store))
     with (

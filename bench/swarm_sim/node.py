@@ -1,10 +1,10 @@
 """One peer of a simulated swarm: the real brain, contacts, choice and slots, and lines to others.
 
-What the shells of the product do (:mod:`peer.download.connections`,
-:mod:`peer.download.connection`, :mod:`peer.upload.connection`, :mod:`peer.upload.announcements`) is
-done here on a virtual clock, as far as it decides what happens when. Left out: the manifest
-(everybody has it from the start), hashing, disks and the processor, the size of requests and news,
-wrong bytes.
+What the shells of the product do (:mod:`peer.transfer.download.connections`,
+:mod:`peer.transfer.download.connection`, :mod:`peer.transfer.upload.connection`,
+:mod:`peer.transfer.upload.announcements`) is done here on a virtual clock, as far as it decides
+what happens when. Left out: the manifest (everybody has it from the start), hashing, disks and the
+processor, the size of requests and news, wrong bytes.
 """
 
 from __future__ import annotations
@@ -17,21 +17,21 @@ from bench.swarm_sim.links import Flow, Link
 from bench.swarm_sim.pipe import LOOK_AT_LEAST_S, LOOK_EARLY_S, LOOK_S, Line, Pipe, Sending
 from bench.swarm_sim.scenario import Scenario
 from bench.swarm_sim.tracker import Tracker
-from peer.announce.trackers import PeerFinder
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
-from peer.download.peer_search import ASK_INTERVAL_MIN_S
 from peer.limits import PeerLimits
-from peer.protocol.messages import EXCHANGED_MAX
-from peer.swarm.brain import Swarm
-from peer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
-from peer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
-from peer.swarm.peer_selection import Candidate, NearFirst, PeerSelection
-from peer.swarm.picker import block_pieces
-from peer.upload.announcements import ANNOUNCE_INTERVAL_S
-from peer.upload.first_copies import FirstCopies
-from peer.upload.seeder import CONNECT_AGAIN_S
-from peer.upload.slots import Slots
+from peer.transfer.announce.trackers import PeerFinder
+from peer.transfer.download.peer_search import ASK_INTERVAL_MIN_S
+from peer.transfer.protocol.messages import EXCHANGED_MAX
+from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
+from peer.transfer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
+from peer.transfer.swarm.peer_selection import Candidate, NearFirst, PeerSelection
+from peer.transfer.swarm.picker import block_pieces
+from peer.transfer.upload.announcements import ANNOUNCE_INTERVAL_S
+from peer.transfer.upload.first_copies import FirstCopies
+from peer.transfer.upload.seeder import CONNECT_AGAIN_S
+from peer.transfer.upload.slots import Slots
 from tracker_raft.protocol.commands import PeerRecord
 
 TICK_S = 0.25
@@ -148,7 +148,7 @@ class Node:
 
     def connect(self) -> None:
         """Fill the places, and make room at times: as
-        :meth:`peer.download.connections.DownloadConnections.connect`."""
+        :meth:`peer.transfer.download.connections.DownloadConnections.connect`."""
         brain, now_s, limits = self.brain, self.world.now_s, self.world.limits
         if brain is None or not self.alive:
             return
@@ -213,7 +213,7 @@ class Node:
 
     def _introduce(self, source: Node) -> None:
         """Those who fetch from one peer hear of each other, as by
-        :class:`peer.upload.announcements.Announcements`."""
+        :class:`peer.transfer.upload.announcements.Announcements`."""
         world = self.world
         others = [one.node for one in source.followers if one.node is not self]
         for other in others[-EXCHANGED_MAX:]:
@@ -223,7 +223,7 @@ class Node:
 
     def look(self, pipe: Pipe[Node]) -> None:
         """Ask for what the brain decides; as
-        :meth:`peer.download.connection.DownloadConnection.transfer`."""
+        :meth:`peer.transfer.download.connection.DownloadConnection.transfer`."""
         brain, now_s = self.brain, self.world.now_s
         if brain is None or pipe.closed or not pipe.open:
             return
@@ -393,7 +393,7 @@ class Node:
         retry_s: float = 0.0,
     ) -> None:
         """A connection is over; as the end of
-        :meth:`peer.download.connections.DownloadConnections._use`."""
+        :meth:`peer.transfer.download.connections.DownloadConnections._use`."""
         brain, world = self.brain, self.world
         if pipe.closed or brain is None:
             return
@@ -449,7 +449,7 @@ class Node:
 
     def _tell_all(self, _: None) -> None:
         """News of pieces to all that lack them, as
-        :class:`peer.upload.announcements.Announcements`."""
+        :class:`peer.transfer.upload.announcements.Announcements`."""
         news = Ranges(*((piece, piece + 1) for piece in self.gained))
         self.gained.clear()
         if self.alive:

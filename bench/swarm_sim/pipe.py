@@ -8,7 +8,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from bench.swarm_sim.links import Flow
 from peer.content.pieces import Run
-from peer.upload.send_queue import SendQueue
+from peer.transfer.upload.send_queue import SendQueue
 
 LOOK_S = 0.25
 """How often a connection without work looks whether something is to be taken over when nothing is

@@ -1,12 +1,12 @@
-"""Peer selections that the default, :class:`peer.swarm.peer_selection.UcbSelection`, is measured
-against. Pure; the random source is handed in."""
+"""Peer selections that the default, :class:`peer.transfer.swarm.peer_selection.UcbSelection`, is
+measured against. Pure; the random source is handed in."""
 
 from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
 
-from peer.swarm.peer_selection import Candidate, PeerSelection, UcbSelection
+from peer.transfer.swarm.peer_selection import Candidate, PeerSelection, UcbSelection
 
 EXPLORE = 0.25
 """Share of the free places for peers without a known rate, as long as there are any."""

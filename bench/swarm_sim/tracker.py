@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from peer.announce.lease import LEASE_S, RENEWALS_PER_LEASE
+from peer.transfer.announce.lease import LEASE_S, RENEWALS_PER_LEASE
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.swarm.swarm_table import SwarmTable

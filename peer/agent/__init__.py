@@ -24,5 +24,5 @@ In the order to read it:
   their paths
 * :mod:`ownership`: one agent for each store, and one socket
 
-Other programs find it by :mod:`peer.agent_client`.
+Other programs find it by :mod:`peer.agent.client`.
 """

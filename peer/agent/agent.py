@@ -27,26 +27,26 @@ from peer.agent.bound import BoundNames
 from peer.agent.fetches import Fetches
 from peer.agent.guard import FORMER_S, TrackerGuard, forget_former, note_holder
 from peer.agent.heartbeat import Cloned
-from peer.agent.interface import Interface
 from peer.agent.ownership import forget_peer_id
 from peer.agent.paths import PlacedPaths
 from peer.agent.placements import Placements
 from peer.agent.serving import StoreServing
 from peer.agent.trackers import AgentTrackers
 from peer.agent.watchdog import Watchdog
-from peer.announce.trackers import FileRegistry
 from peer.boundary import BOUNDARY
-from peer.content_store import ContentStore, Upkeep
-from peer.hub.options import MirrorOptions
-from peer.local.directory import Readers
-from peer.local.location import advertised
+from peer.gateways.http.interface import Interface
+from peer.gateways.hub.options import MirrorOptions
 from peer.node import Peer
+from peer.store import ContentStore, Upkeep
+from peer.store.local.directory import Readers
+from peer.store.local.location import advertised
+from peer.transfer.announce.trackers import FileRegistry
 from tracker_raft.errors import LocalError
 from tracker_raft.http.port import DATA
 from tracker_raft.http.thread import HttpThread
 
 if TYPE_CHECKING:
-    from peer.hub.mirror import Mirror
+    from peer.gateways.hub.mirror import Mirror
 
 WATCH_S: Final = 1.0
 """Between two looks at what the agent needs."""
@@ -110,7 +110,7 @@ class HostAgent:
             peer.add_pages(interface.answer_web)
             if mirror is not None:
                 # Imported here: it loads urllib3, which other agents may never need.
-                from peer.hub.mirror import Mirror
+                from peer.gateways.hub.mirror import Mirror
 
                 parts = peer, store, self._serving, fetches, self.files, self.responder
                 self.mirror = Mirror(mirror, *parts, on_event)

@@ -1,4 +1,4 @@
-"""Reads into the store what is still at its origin (:mod:`peer.origin`).
+"""Reads into the store what is still at its origin (:mod:`peer.transfer.origin`).
 
 A name is read while it is placed on this host, or a program waits for it. One thread for each name
 reads it together with the other agents. Then the name is published, and fetched like any other.
@@ -15,10 +15,10 @@ from contextlib import suppress
 from typing import Final
 
 from peer.boundary import BOUNDARY
-from peer.content_store import ContentStore
-from peer.download.downloader import Cancelled, Download
 from peer.node import Peer
-from peer.origin.fetching import Read
+from peer.store import ContentStore
+from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.origin.fetching import Read
 from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import Busy, LocalError, P2PError
 from tracker_raft.output.units import size

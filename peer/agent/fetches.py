@@ -12,13 +12,13 @@ from typing import Final
 
 from peer.agent.previous import previous_version
 from peer.agent.serving import StoreServing
-from peer.announce.trackers import FileRegistry
 from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest
-from peer.content_store import ContentStore
-from peer.download.downloader import Cancelled, Download
 from peer.node import Peer
 from peer.progress import Fetched, Progress
+from peer.store import ContentStore
+from peer.transfer.announce.trackers import FileRegistry
+from peer.transfer.download.downloader import Cancelled, Download
 from tracker_raft.errors import Busy, LocalError, NotFound, P2PError
 from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import ContentId

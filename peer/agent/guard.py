@@ -8,9 +8,9 @@ from typing import Final
 
 from peer.agent.heartbeat import CALL_S, LEASE_S
 from peer.agent.trackers import AgentTrackers
-from peer.announce.copies import PEERS_ASKED
-from peer.content_store.layout import read, write
-from peer.storage.destination import explained
+from peer.files.destination import explained
+from peer.store.layout import read, write
+from peer.transfer.announce.copies import PEERS_ASKED
 from tracker_raft.errors import LocalError, NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol.commands import AgentState, FileRecord
 
@@ -45,7 +45,7 @@ def holders_of(store: Path) -> list[str]:
 
 
 class TrackerGuard:
-    """A :class:`~peer.content_store.eviction.CopyGuard` for the store in ``directory``."""
+    """A :class:`~peer.store.eviction.CopyGuard` for the store in ``directory``."""
 
     def __init__(self, directory: Path, trackers: AgentTrackers) -> None:
         self._directory, self._trackers = directory, trackers

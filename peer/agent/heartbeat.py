@@ -15,7 +15,7 @@ from typing import Final
 
 from peer.agent.trackers import AgentTrackers
 from peer.boundary import BOUNDARY
-from peer.content_store import ContentStore
+from peer.store import ContentStore
 from tracker_raft.errors import (
     Forbidden,
     LocalError,

@@ -16,7 +16,7 @@ from peer.agent.heartbeat import CALL_S, RETRY_S
 from peer.agent.placed import has_grown, ready_marks, to_report
 from peer.agent.trackers import AgentTrackers
 from peer.boundary import BOUNDARY
-from peer.content_store import ContentStore
+from peer.store import ContentStore
 from tracker_raft.errors import Conflict, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, ready_mark
 

@@ -11,8 +11,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from peer.agent_client.location import connect, sockets_of
-from peer.storage.destination import explained
+from peer.agent.client.location import connect, sockets_of
+from peer.files.destination import explained
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import check_peer
 from tracker_raft.settings import NO_AGENT

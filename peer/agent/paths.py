@@ -1,4 +1,4 @@
-"""Keeps a path for each name that is placed on this host (:mod:`peer.local.directory`).
+"""Keeps a path for each name that is placed on this host (:mod:`peer.store.local.directory`).
 
 A link switches once its new version is here, and goes when the trackers no longer place its name.
 Without trackers, and while no agent runs, all links stay.
@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import Final
 
 from peer.boundary import BOUNDARY
-from peer.content_store import ContentStore
-from peer.local.bindings import Bindings
-from peer.local.directory import Readers, is_prepared, prepare
-from peer.local.links import link_of, links_for, read_links, write_links
-from peer.local.versions import VersionPaths
+from peer.files.destination import explained
 from peer.node import Peer
-from peer.storage.destination import explained
+from peer.store import ContentStore
+from peer.store.local.bindings import Bindings
+from peer.store.local.directory import Readers, is_prepared, prepare
+from peer.store.local.links import link_of, links_for, read_links, write_links
+from peer.store.local.versions import VersionPaths
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord
 

@@ -42,7 +42,7 @@ SLOW_MAX: Final = 28
 
 
 class StoredName(Protocol):
-    """A content in the store. :class:`peer.content_store.StoredContent` implements it."""
+    """A content in the store. :class:`peer.store.StoredContent` implements it."""
 
     @property
     def content(self) -> bytes: ...

@@ -20,8 +20,8 @@ from peer.agent.holding import CopyReports
 from peer.agent.placed import Attempts, has_grown, is_slow, to_keep, with_zone
 from peer.agent.trackers import AgentTrackers
 from peer.boundary import BOUNDARY
-from peer.content_store import ContentStore, StoredContent
 from peer.node import Peer
+from peer.store import ContentStore, StoredContent
 from tracker_raft.client import Assignment, Assignments
 from tracker_raft.errors import Busy, NotFound, P2PError, Unavailable
 from tracker_raft.protocol.commands import REPORTS_MAX, AgentReport, FileRecord

@@ -1,9 +1,10 @@
-"""Chooses the stored version from which a new one is fetched by deltas (:mod:`peer.delta`)."""
+"""Chooses the stored version from which a new one is fetched by deltas
+(:mod:`peer.transfer.delta`)."""
 
 from __future__ import annotations
 
-from peer.content_store import ContentStore
-from peer.storage.scan import Scanned
+from peer.files.scan import Scanned
+from peer.store import ContentStore
 
 
 def previous_version(store: ContentStore, name: str) -> Scanned | None:

@@ -9,9 +9,9 @@ from functools import partial
 from typing import Final
 
 from peer.boundary import BOUNDARY
-from peer.content_store import ContentStore
+from peer.files.scan import Scanned
 from peer.node import Peer
-from peer.storage.scan import Scanned
+from peer.store import ContentStore
 from tracker_raft.errors import NotFound, P2PError
 
 RETRY_S: Final = 2.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Protocol
 
-from peer.announce.trackers import PeerLookup
+from peer.transfer.announce.trackers import PeerLookup
 from tracker_raft.client import AgentRecord, Assignments, Placement
 from tracker_raft.client.calls.copies import HeldCopies
 from tracker_raft.protocol.commands import AgentReport, FileRecord

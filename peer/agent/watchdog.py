@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.agent.ownership import OWNER_NAME
-from peer.storage.destination import explained
+from peer.files.destination import explained
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.identity.credentials import Credentials
 

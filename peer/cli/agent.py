@@ -15,7 +15,7 @@ from peer.cli.options import (
     signed_by_option,
     store_option,
 )
-from peer.local.directory import Readers
+from peer.store.local.directory import Readers
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import SIZE
@@ -140,7 +140,7 @@ def _run(
     # Imported here: they load libraries that other commands do not need.
     from peer.agent.agent import HostAgent
     from peer.agent.ownership import listening, owned
-    from peer.content_store import ContentStore
+    from peer.store import ContentStore
 
     meant = cluster_meant(trackers)  # before anything is created
     mirror = mirror_meant(hf, hf_names)

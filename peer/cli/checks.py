@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from peer.storage.scan import share_name
+from peer.files.scan import share_name
 from tracker_raft.cli.common import check_no_path
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import check_new_name, parse_content_hex, split_reference

@@ -15,7 +15,7 @@ from typing import Self
 
 import psutil
 
-from peer.storage import hash_cache
+from peer.files import hash_cache
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.command_process import CommandProcess
 from tracker_raft.errors import P2PError

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from peer.agent_client import events
+from peer.agent.client import events
 from peer.progress import Fetched, Progress
 from tracker_raft.cli.common import emit_json
 from tracker_raft.output.escape import shown

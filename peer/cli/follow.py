@@ -18,7 +18,7 @@ from peer.cli.options import (
     signed_by_option,
     timeout_option,
 )
-from peer.download.latest_version import check_followed
+from peer.transfer.download.latest_version import check_followed
 from tracker_raft.cli.common import check_no_path, emit_json, error_text, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient

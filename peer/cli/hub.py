@@ -9,8 +9,8 @@ from typing import Any, TypeVar
 
 import click
 
-from peer.announce.service import parse_bind
-from peer.hub.options import DEFAULT_BIND, MirrorOptions
+from peer.gateways.hub.options import DEFAULT_BIND, MirrorOptions
+from peer.transfer.announce.service import parse_bind
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo
@@ -105,9 +105,9 @@ def hf_cache(
     hf: Address | None,
 ) -> None:
     # Imported here: they load libraries that other commands do not need.
-    from peer.hub.cache import default_cache, link_snapshot
-    from peer.origin.credentials import hub_credentials
-    from peer.origin.hub import HubPath
+    from peer.gateways.hub.cache import default_cache, link_snapshot
+    from peer.transfer.origin.credentials import hub_credentials
+    from peer.transfer.origin.hub import HubPath
 
     text = from_browser(as_text(repository))
     if text.startswith("models/") and text.partition("@")[0].count("/") == 1:

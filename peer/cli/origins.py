@@ -25,7 +25,7 @@ from tracker_raft.system.streams import as_text
 
 
 def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
-    from peer.origin.urls import encoded_url
+    from peer.transfer.origin.urls import encoded_url
 
     url = encoded_url(as_text(typed))
     checked(check_new_url)(context, parameter, url)

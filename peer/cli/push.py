@@ -14,8 +14,8 @@ import click
 from peer.cli.checks import check_path_names_it, check_shared_name, checked
 from peer.cli.display import JSON_INTERVAL_S, Update, progress
 from peer.cli.options import make_peer, peer_options
+from peer.files.scan import share_name
 from peer.pushing import COPIES, COPIES_MAX, Push, Pushed, PushRequest, described
-from peer.storage.scan import share_name
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.placements import on_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option

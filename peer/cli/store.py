@@ -12,14 +12,14 @@ from typing import Any
 
 import click
 
-from peer.agent_client.connection import AgentFailed, LocalAgent
-from peer.agent_client.location import find_socket
+from peer.agent.client.connection import AgentFailed, LocalAgent
+from peer.agent.client.location import find_socket
 from peer.cli.display import progress
 from peer.cli.options import default_store, store_option
-from peer.content_store import ContentStore, StoredContent
-from peer.content_store.layout import StoreLayout
-from peer.local.bindings import Bindings
-from peer.local.location import find_store
+from peer.store import ContentStore, StoredContent
+from peer.store.layout import StoreLayout
+from peer.store.local.bindings import Bindings
+from peer.store.local.location import find_store
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
 from tracker_raft.cli.value_types import Parsed

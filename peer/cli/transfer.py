@@ -10,7 +10,6 @@ from typing import Any
 
 import click
 
-from peer.announce.publishing import Shared
 from peer.cli import status_files
 from peer.cli.checks import (
     check_name_or_id,
@@ -31,11 +30,12 @@ from peer.cli.options import (
 from peer.cli.served import ServedContents
 from peer.cli.status_files import StatusFile
 from peer.content.file_filter import PATTERNS_MAX, compile_patterns
-from peer.download.downloader import Download
+from peer.files.destination import partials_of_others, place_in
+from peer.files.partial import is_held
 from peer.node import Peer
 from peer.progress import Progress
-from peer.storage.destination import partials_of_others, place_in
-from peer.storage.partial import is_held
+from peer.transfer.announce.publishing import Shared
+from peer.transfer.download.downloader import Download
 from tracker_raft.cli.common import (
     downloads_dir,
     emit_json,

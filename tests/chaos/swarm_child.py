@@ -15,9 +15,9 @@ from pathlib import Path
 from unittest.mock import patch
 
 from peer import Peer, PeerLimits, Progress
-from peer.download import downloader
-from peer.storage.scan import SourceFile
-from peer.swarm.brain import Swarm
+from peer.files.scan import SourceFile
+from peer.transfer.download import downloader
+from peer.transfer.swarm.brain import Swarm
 from tracker_raft.errors import P2PError
 
 NAME = "chaos/swarm"

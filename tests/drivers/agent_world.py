@@ -16,7 +16,7 @@ from peer_world import QUICK
 from peer import Peer
 from peer.agent.agent import HostAgent
 from peer.agent.ownership import listening, owned
-from peer.content_store import ContentStore
+from peer.store import ContentStore
 from tracker_raft.client import Assignments
 from tracker_raft.client.results import Assignment
 from tracker_raft.errors import NotFound, Unsupported

@@ -9,8 +9,8 @@ from pathlib import Path
 from store_driver import PIECE, fill, store_for
 
 from peer.content.manifest import content_id
-from peer.content_store import ContentStore
-from peer.storage.scan import Scanned, scan
+from peer.files.scan import Scanned, scan
+from peer.store import ContentStore
 
 
 def put(store: ContentStore, scanned: Scanned, name: str = "") -> bytes:

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 
 from waiting import LIMIT_S
 
-from peer.protocol.channel import Channel
+from peer.transfer.protocol.channel import Channel
 from tracker_raft.config import Address
 
 Change = Callable[[int, bytes], bytes]

@@ -13,10 +13,10 @@ from bench.harness.hub import FakeHub
 from peer import Peer
 from peer.agent.agent import HostAgent
 from peer.agent.ownership import listening, owned
-from peer.content_store import ContentStore
-from peer.hub import files as hub_files
-from peer.hub.options import MirrorOptions
-from peer.origin import files, work
+from peer.gateways.hub import files as hub_files
+from peer.gateways.hub.options import MirrorOptions
+from peer.store import ContentStore
+from peer.transfer.origin import files, work
 from tracker_raft.config import Address, MachineLimits
 from tracker_raft.errors import NoTracker
 

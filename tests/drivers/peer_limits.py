@@ -19,21 +19,21 @@ from waiting import LIMIT_S
 from peer import Peer
 
 LIMITS = {
-    "peer.agent.grace": {"GRACE_S": LIMIT_S},
+    "peer.gateways.http.grace": {"GRACE_S": LIMIT_S},
     "peer.agent.paths": {"ASK_S": LIMIT_S},
-    "peer.agent_client.fetching": {"SILENT_S": LIMIT_S},
-    "peer.agent_client.location": {"ANSWER_S": LIMIT_S},
-    "peer.delta.host_store": {"WAIT_S": LIMIT_S},
-    "peer.delta.receiving": {"PROBE_WAIT_S": LIMIT_S},
-    "peer.download.neighbours": {"ANSWER_S": LIMIT_S},
+    "peer.agent.client.fetching": {"SILENT_S": LIMIT_S},
+    "peer.agent.client.location": {"ANSWER_S": LIMIT_S},
+    "peer.transfer.delta.host_store": {"WAIT_S": LIMIT_S},
+    "peer.transfer.delta.receiving": {"PROBE_WAIT_S": LIMIT_S},
+    "peer.transfer.download.neighbours": {"ANSWER_S": LIMIT_S},
     # Less than the others: a look-up with no more time than this counts as hurried.
-    "peer.fetcher.resolver": {"PATIENCE_S": LIMIT_S / 2, "OUTAGE_PATIENCE_S": LIMIT_S / 4},
-    "peer.hub.bodies": {"FIRST_S": LIMIT_S, "LEAD_S": LIMIT_S},
-    "peer.hub.fetch": {"TRACKERS_S": LIMIT_S, "SILENT_S": LIMIT_S},
-    "peer.hub.files": {"CLOSE_S": LIMIT_S},
-    "peer.hub.names": {"TRACKERS_S": LIMIT_S},
-    "peer.hub.upstream": {"PATIENCE_S": LIMIT_S},
-    "peer.origin.work": dict.fromkeys(
+    "peer.transfer.fetcher.resolver": {"PATIENCE_S": LIMIT_S / 2, "OUTAGE_PATIENCE_S": LIMIT_S / 4},
+    "peer.gateways.hub.bodies": {"FIRST_S": LIMIT_S, "LEAD_S": LIMIT_S},
+    "peer.gateways.hub.fetch": {"TRACKERS_S": LIMIT_S, "SILENT_S": LIMIT_S},
+    "peer.gateways.hub.files": {"CLOSE_S": LIMIT_S},
+    "peer.gateways.hub.names": {"TRACKERS_S": LIMIT_S},
+    "peer.gateways.hub.upstream": {"PATIENCE_S": LIMIT_S},
+    "peer.transfer.origin.work": dict.fromkeys(
         ("ALONE_S", "LOST_S", "LOST_ALONE_S", "RESET_S", "JOIN_S"), LIMIT_S
     ),
     "peer.pushing": {"STARTING_S": LIMIT_S},

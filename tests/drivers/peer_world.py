@@ -18,25 +18,25 @@ import pytest
 from fake_client import FakeClient
 from waiting import LIMIT_S, wait_until
 
-from peer.announce import invited
-from peer.announce.trackers import PeerFinder
 from peer.content.pieces import Run
-from peer.download import connections
-from peer.download.downloader import Download, NoSource
-from peer.download.interfaces import TrackerView
+from peer.files import scan as scan_module
+from peer.files.open_files import OpenFiles
+from peer.files.scan import scan
+from peer.files.shared_files import Content, SharedFiles
 from peer.limits import PeerLimits
 from peer.progress import Fetched
-from peer.protocol import connection as peer_connection
-from peer.storage import scan as scan_module
-from peer.storage.open_files import OpenFiles
-from peer.storage.scan import scan
-from peer.storage.shared_files import Content, SharedFiles
-from peer.swarm import rates, reach
-from peer.upload import connection as upload_connection
-from peer.upload import seeder as seeder_module
-from peer.upload.announcements import Announcements
-from peer.upload.connection import UploadConnection
-from peer.upload.seeder import Seeder
+from peer.transfer.announce import invited
+from peer.transfer.announce.trackers import PeerFinder
+from peer.transfer.download import connections
+from peer.transfer.download.downloader import Download, NoSource
+from peer.transfer.download.interfaces import TrackerView
+from peer.transfer.protocol import connection as peer_connection
+from peer.transfer.swarm import rates, reach
+from peer.transfer.upload import connection as upload_connection
+from peer.transfer.upload import seeder as seeder_module
+from peer.transfer.upload.announcements import Announcements
+from peer.transfer.upload.connection import UploadConnection
+from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address
 from tracker_raft.protocol.commands import PeerRecord
 

@@ -1,7 +1,7 @@
 """Kills the process that calls :func:`arm` with SIGKILL while it writes a piece.
 
 ``PIECE_KILL=piece.written:7`` kills it at the seventh piece. The stages between pieces are in
-:mod:`peer.storage.failpoints`.
+:mod:`peer.files.failpoints`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import threading
 from collections.abc import Sequence
 
 from peer.content.pieces import Span
-from peer.storage.store import Store
+from peer.files.store import Store
 
 ENVIRONMENT = "PIECE_KILL"
 NAMES = (

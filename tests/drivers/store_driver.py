@@ -6,8 +6,8 @@ import os
 from pathlib import Path
 
 from peer.content.manifest import Manifest, content_id
-from peer.storage.scan import Scanned, scan
-from peer.storage.store import Store
+from peer.files.scan import Scanned, scan
+from peer.files.store import Store
 
 PIECE = 16 * 1024
 

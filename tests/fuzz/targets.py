@@ -29,9 +29,9 @@ import msgpack
 
 from peer.content import manifest
 from peer.content.pieces import PieceMap
-from peer.delta import matching, outline, parts
-from peer.protocol import messages
-from peer.storage import hash_cache
+from peer.files import hash_cache
+from peer.transfer.delta import matching, outline, parts
+from peer.transfer.protocol import messages
 from tests.drivers.journal_driver import Memory
 from tests.drivers.replica_driver import Node
 from tracker_raft import errors, wire

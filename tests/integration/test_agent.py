@@ -24,18 +24,19 @@ from peer_world import QUICK, Gate, small_pieces
 from waiting import wait_until
 
 from peer import Cancelled, Fetched, NoSource, Peer, Progress
-from peer.agent import fetches, heartbeat, responses
+from peer.agent import fetches, heartbeat
 from peer.agent import placed as placed_module
+from peer.agent.client.connection import LocalAgent
+from peer.agent.client.location import connect, find_socket
 from peer.agent.ownership import listening
-from peer.agent_client.connection import LocalAgent
-from peer.agent_client.location import connect, find_socket
 from peer.boundary import BOUNDARY
 from peer.cli.group import main
-from peer.content_store import ContentStore
-from peer.content_store.layout import STORED_NS
-from peer.download.arriving import AHEAD_PIECES
-from peer.download.downloader import Download
-from peer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
+from peer.gateways.http import responses
+from peer.store import ContentStore
+from peer.store.layout import STORED_NS
+from peer.transfer.download.arriving import AHEAD_PIECES
+from peer.transfer.download.downloader import Download
+from peer.transfer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.http.connection import HttpConnection
 from tracker_raft.http.messages import EVENTS, Request, Response, said

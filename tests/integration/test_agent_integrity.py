@@ -19,10 +19,10 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import NoSource, Peer
+from peer.agent.client import events
+from peer.agent.client.location import connect
 from peer.agent.ownership import listening
-from peer.agent_client import events
-from peer.agent_client.location import connect
-from peer.storage.store import Store
+from peer.files.store import Store
 from tracker_raft.errors import Damaged, LocalError
 
 DATA = random.Random(1).randbytes(1_000_000)

@@ -17,12 +17,12 @@ from peer_world import QUICK, small_pieces
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.agent import grace, lookups, pieces
-from peer.download import connections
-from peer.download.connection import DownloadConnection
-from peer.download.downloader import Download
-from peer.storage.store import Store
-from peer.swarm import brain, reach
+from peer.files.store import Store
+from peer.gateways.http import grace, lookups, pieces
+from peer.transfer.download import connections
+from peer.transfer.download.connection import DownloadConnection
+from peer.transfer.download.downloader import Download
+from peer.transfer.swarm import brain, reach
 from tracker_raft.errors import Forbidden, NoTracker
 
 DATA = random.Random(5).randbytes(3_000_000)
@@ -117,7 +117,9 @@ def test_a_download_that_nobody_reads_is_removed(host, tmp_path, monkeypatch):
 
 def test_a_file_on_demand_needs_room_only_for_what_is_read(host, tmp_path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    monkeypatch.setattr("peer.download.downloader.free_bytes", lambda place: len(DATA) // 2)
+    monkeypatch.setattr(
+        "peer.transfer.download.downloader.free_bytes", lambda place: len(DATA) // 2
+    )
     assert ask(host.agent, "/content/d/large", Range="bytes=0-9").body == DATA[:10]
     used = [one.stat().st_blocks * 512 for one in tmp_path.glob("p2p-open-*/**/large")]
     assert 0 < sum(used) < len(DATA) // 2

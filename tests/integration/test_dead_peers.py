@@ -15,11 +15,11 @@ from typing import Any
 import pytest
 from peer_world import PIECE, QUICK, World, world_in
 
-from peer.download import connections
 from peer.limits import PeerLimits
-from peer.swarm.known_peers import SILENT_TIMES, KnownPeers
-from peer.swarm.peer_selection import AnsweringFirst, Candidate, UcbSelection
-from peer.swarm.reach import RETRY_MIN_S
+from peer.transfer.download import connections
+from peer.transfer.swarm.known_peers import SILENT_TIMES, KnownPeers
+from peer.transfer.swarm.peer_selection import AnsweringFirst, Candidate, UcbSelection
+from peer.transfer.swarm.reach import RETRY_MIN_S
 from tracker_raft.protocol.commands import PeerRecord
 
 LIMITS = PeerLimits()

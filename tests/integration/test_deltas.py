@@ -18,10 +18,10 @@ from test_seeder import Asker
 from waiting import wait_until
 
 from peer import Fetched, Peer
-from peer.delta import parts, receiving, sending
-from peer.delta.matching import AnchorIndex
-from peer.protocol.messages import Answered, GetDelta, GetOutline
-from peer.upload import connection as upload
+from peer.transfer.delta import parts, receiving, sending
+from peer.transfer.delta.matching import AnchorIndex
+from peer.transfer.protocol.messages import Answered, GetDelta, GetOutline
+from peer.transfer.upload import connection as upload
 
 MB = 1_000_000
 Version = bytes | dict[str, bytes]

@@ -20,10 +20,10 @@ from waiting import LIMIT_S
 
 from peer import Peer
 from peer.limits import PEER_PROTOCOL_VERSION
-from peer.protocol.channel import Channel, TlsChannel
-from peer.protocol.connection import Lost, PeerConnection
-from peer.protocol.messages import Hello, encode_request, parse_reply
-from peer.protocol.tls import PeerTls
+from peer.transfer.protocol.channel import Channel, TlsChannel
+from peer.transfer.protocol.connection import Lost, PeerConnection
+from peer.transfer.protocol.messages import Hello, encode_request, parse_reply
+from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden
 from tracker_raft.identity.principal import AccessRole

@@ -9,17 +9,17 @@ from contextlib import ExitStack, suppress
 import pytest
 from test_seeder import Asker
 
-from peer.protocol.messages import Answered, GetPieces
+from peer.transfer.protocol.messages import Answered, GetPieces
 from tracker_raft.config import Address
 
 FILES, PIECE = 200, 16 * 1024
 SEEDER = f"""
 import resource, sys
 from pathlib import Path
-from peer.storage.open_files import OpenFiles
-from peer.storage.scan import scan
-from peer.storage.shared_files import SharedFiles
-from peer.upload.seeder import Seeder
+from peer.files.open_files import OpenFiles
+from peer.files.scan import scan
+from peer.files.shared_files import SharedFiles
+from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address
 
 resource.setrlimit(resource.RLIMIT_NOFILE, (128, 128))

@@ -20,7 +20,7 @@ from peer_limits import be_patient
 from waiting import wait_until
 
 from peer import Peer
-from peer.download.downloader import Download
+from peer.transfer.download.downloader import Download
 from tracker_raft import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import NoTracker

@@ -8,7 +8,7 @@ from machine_client import MachineClient
 from store_driver import PIECE
 
 from peer.agent.guard import TrackerGuard, note_holder
-from peer.content_store import ContentStore
+from peer.store import ContentStore
 from tracker_raft.errors import LocalError, NoTracker, Unsupported
 from tracker_raft.protocol import commands
 

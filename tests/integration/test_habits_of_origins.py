@@ -18,11 +18,11 @@ from origin_world import NAME, quick_world
 from urllib3 import HTTPHeaderDict
 from waiting import wait_until
 
-from peer.origin import claims, connections, fetching, work
-from peer.origin.connections import proxy_for
-from peer.origin.files import OriginError, OriginRefused, describe_all
-from peer.origin.opening import open_origin
-from peer.origin.session import Session, is_same_server, retry_after_s
+from peer.transfer.origin import claims, connections, fetching, work
+from peer.transfer.origin.connections import proxy_for
+from peer.transfer.origin.files import OriginError, OriginRefused, describe_all
+from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.session import Session, is_same_server, retry_after_s
 from tracker_raft.config import MIB
 
 OLD, NEW = (random.Random(seed).randbytes(3 * MIB + 5) for seed in (1, 2))

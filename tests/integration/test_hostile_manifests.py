@@ -14,9 +14,9 @@ from peer_world import LOOPBACK, QUICK, World, world_in
 
 from peer.content.manifest import Kind, Manifest, content_id
 from peer.content.pieces import Span
-from peer.download.connections import CONNECTIONS_PER_PEER
-from peer.storage import destination
-from peer.upload.seeder import Seeder
+from peer.files import destination
+from peer.transfer.download.connections import CONNECTIONS_PER_PEER
+from peer.transfer.upload.seeder import Seeder
 from tracker_raft.errors import BadRequest, LocalError, P2PError
 
 PIECE = 16 * 1024

@@ -14,11 +14,11 @@ from waiting import wait_until
 
 from peer import Peer
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
-from peer.hub import api, bodies, fetch, upstream
-from peer.hub.fetch import draft_for
-from peer.hub.mirror import HUB, upstream_for
-from peer.origin import work
-from peer.origin.lingering import ServedDraft
+from peer.gateways.hub import api, bodies, fetch, upstream
+from peer.gateways.hub.fetch import draft_for
+from peer.gateways.hub.mirror import HUB, upstream_for
+from peer.transfer.origin import work
+from peer.transfer.origin.lingering import ServedDraft
 from tracker_raft.config import MIB, Address
 from tracker_raft.errors import BadRequest
 

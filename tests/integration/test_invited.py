@@ -19,10 +19,10 @@ from test_seeder import Asker, refusal
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.announce.invited import CONNECTING_HOST_MAX
-from peer.download.downloader import LISTEN
 from peer.progress import Progress
-from peer.protocol.messages import Have, Invited
+from peer.transfer.announce.invited import CONNECTING_HOST_MAX
+from peer.transfer.download.downloader import LISTEN
+from peer.transfer.protocol.messages import Have, Invited
 from tracker_raft import wire
 from tracker_raft.client.calls.invitations import Invitation
 from tracker_raft.config import Address

@@ -17,7 +17,7 @@ import pytest
 from ports import free_port
 from waiting import wait_until
 
-from peer.origin.files import (
+from peer.transfer.origin.files import (
     Origin,
     OriginChanged,
     OriginError,
@@ -25,7 +25,7 @@ from peer.origin.files import (
     read_all,
     reason_of,
 )
-from peer.origin.opening import is_listed, open_origin
+from peer.transfer.origin.opening import is_listed, open_origin
 from tracker_raft.config import MIB
 
 DATA = random.Random(1).randbytes(3 * MIB + 5)

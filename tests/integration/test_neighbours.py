@@ -17,8 +17,8 @@ from peer_world import QUICK, Gate, hurry_only
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.download import neighbours
-from peer.download.neighbours import Neighbours
+from peer.transfer.download import neighbours
+from peer.transfer.download.neighbours import Neighbours
 from tracker_raft import ContentId, PeerRecord
 
 SIZE = 8 * 1024 * 1024

@@ -18,8 +18,8 @@ from patient import patient_client
 from patient_status import patient_status  # noqa: F401 a fixture
 from waiting import wait_until
 
-from peer.protocol.channel import Channel
-from peer.protocol.tls import PeerTls
+from peer.transfer.protocol.channel import Channel
+from peer.transfer.protocol.tls import PeerTls
 from tracker_raft import Cluster, Conflict, Forbidden, RotateMode, TrackerClient
 from tracker_raft.client.trust.joining import Joined, ensure_joined, join_cluster
 from tracker_raft.client.trust.verification import Verification

@@ -15,8 +15,8 @@ from fake_client import FakeClient
 from waiting import LIMIT_S
 
 from peer import Peer
-from peer.download.downloader import Cancelled
-from peer.storage.destination import part_path
+from peer.files.destination import part_path
+from peer.transfer.download.downloader import Cancelled
 
 SIZE = 1024 * 1024
 
@@ -60,7 +60,7 @@ def test_one_that_holds_it_is_waited_for(tmp_path: Path, ends: str) -> None:
     trackers, source, copy = FakeClient(), tmp_path / "source", tmp_path / "copy"
     source.write_bytes(os.urandom(SIZE))
     waits, cancel = Waits(), threading.Event()
-    log = logging.getLogger("peer.storage.local_copy")
+    log = logging.getLogger("peer.files.local_copy")
     log.addHandler(waits)
     try:
         with (

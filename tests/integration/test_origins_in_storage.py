@@ -14,10 +14,16 @@ from origin_world import NAME, quick_world
 from storage_server import StorageServer
 from waiting import wait_until
 
-from peer.origin import others, work
-from peer.origin.files import OriginChanged, OriginError, OriginRefused, describe_all, read_all
-from peer.origin.opening import open_origin
-from peer.origin.urls import encoded_url
+from peer.transfer.origin import others, work
+from peer.transfer.origin.files import (
+    OriginChanged,
+    OriginError,
+    OriginRefused,
+    describe_all,
+    read_all,
+)
+from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.urls import encoded_url
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.commands import check_new_url

@@ -9,9 +9,9 @@ from contextlib import closing
 import pytest
 from origin_server import Handler, OriginServer
 
-from peer.origin import connections
-from peer.origin.files import OriginError
-from peer.origin.opening import open_origin
+from peer.transfer.origin import connections
+from peer.transfer.origin.files import OriginError
+from peer.transfer.origin.opening import open_origin
 
 DATA = b"0123456789" * 10
 

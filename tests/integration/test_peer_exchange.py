@@ -20,19 +20,19 @@ from test_seeder import Asker, refusal
 from waiting import LIMIT_S, wait_until
 
 from peer.content.ranges import Ranges
-from peer.download import peer_search
-from peer.download.downloader import Download
-from peer.download.partial_service import PartialService
+from peer.files.open_files import OpenFiles
+from peer.files.scan import scan
+from peer.files.shared_files import SharedFiles
 from peer.limits import PeerLimits
-from peer.protocol import messages
-from peer.protocol.messages import EXCHANGED_MAX, GetManifest, Have
-from peer.storage.open_files import OpenFiles
-from peer.storage.scan import scan
-from peer.storage.shared_files import SharedFiles
-from peer.swarm import brain
-from peer.swarm.known_peers import EXCHANGED_PEERS_MAX, KNOWN_PEERS_MAX, KnownPeers
-from peer.upload.announcements import Announcements
-from peer.upload.seeder import Seeder
+from peer.transfer.download import peer_search
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.partial_service import PartialService
+from peer.transfer.protocol import messages
+from peer.transfer.protocol.messages import EXCHANGED_MAX, GetManifest, Have
+from peer.transfer.swarm import brain
+from peer.transfer.swarm.known_peers import EXCHANGED_PEERS_MAX, KNOWN_PEERS_MAX, KnownPeers
+from peer.transfer.upload.announcements import Announcements
+from peer.transfer.upload.seeder import Seeder
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.commands import PeerRecord
 

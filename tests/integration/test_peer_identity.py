@@ -22,13 +22,13 @@ from waiting import LIMIT_S, wait_until
 
 from peer import Peer
 from peer.limits import PEER_PROTOCOL_VERSION
-from peer.protocol.channel import Channel
-from peer.protocol.connection import PeerConnection
-from peer.protocol.messages import Hello, encode_request
-from peer.protocol.tls import PeerTls
-from peer.upload import bans
-from peer.upload import connection as upload
-from peer.upload.seeder import Seeder
+from peer.transfer.protocol.channel import Channel
+from peer.transfer.protocol.connection import PeerConnection
+from peer.transfer.protocol.messages import Hello, encode_request
+from peer.transfer.protocol.tls import PeerTls
+from peer.transfer.upload import bans
+from peer.transfer.upload import connection as upload
+from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden
 from tracker_raft.identity import authority, credentials

@@ -12,8 +12,8 @@ from waiting import wait_until
 
 import peer as package
 from peer import Peer, node
-from peer.announce import service
-from peer.announce.lease import PeerLease
+from peer.transfer.announce import service
+from peer.transfer.announce.lease import PeerLease
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Conflict, LocalError, NotFound, NoTracker
 from tracker_raft.settings import Settings

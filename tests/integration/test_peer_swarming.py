@@ -17,8 +17,8 @@ from peer_world import QUICK, no_stall_before, send_only_for_readers, small_piec
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.download.downloader import NoSource
-from peer.storage.destination import part_path
+from peer.files.destination import part_path
+from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 
 MIB = 1024 * 1024

@@ -21,12 +21,12 @@ from waiting import wait_until
 
 from peer import Peer
 from peer.agent import paths
-from peer.content_store import ContentStore
-from peer.content_store.inventory import Inventory
-from peer.local.directory import Readers, prepare
-from peer.local.links import link_of
-from peer.local.versions import VersionPaths
-from peer.storage.scan import scan
+from peer.files.scan import scan
+from peer.store import ContentStore
+from peer.store.inventory import Inventory
+from peer.store.local.directory import Readers, prepare
+from peer.store.local.links import link_of
+from peer.store.local.versions import VersionPaths
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import FileRecord
 

@@ -18,10 +18,10 @@ from waiting import wait_until
 
 from peer import Cancelled, Download, Peer
 from peer.agent.bound import AT_ONCE_MAX, BoundNames
-from peer.content_store import ContentStore
-from peer.origin import draft, fetching, opening, work
-from peer.origin.files import Origin, OriginChanged, OriginError, OriginFile
-from peer.storage.scan import scan
+from peer.files.scan import scan
+from peer.store import ContentStore
+from peer.transfer.origin import draft, fetching, opening, work
+from peer.transfer.origin.files import Origin, OriginChanged, OriginError, OriginFile
 from tracker_raft.client import PartClaim
 from tracker_raft.config import MIB
 from tracker_raft.errors import Forbidden, NotFound

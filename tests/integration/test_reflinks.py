@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from content_store_driver import check_store, put, random_file
 
-from peer.content_store import ContentStore
+from peer.store import ContentStore
 
 MIB = 1 << 20
 IMAGE_BYTES = 400 * MIB

@@ -17,19 +17,19 @@ import pytest
 from peer_world import PIECE, World, world_in
 
 from peer.content.manifest import Manifest
-from peer.download.downloader import Download, DownloadOptions
-from peer.download.interfaces import TrackerView
-from peer.storage import failpoints
-from peer.storage.scan import scan
-from peer.storage.store import part_path
+from peer.files import failpoints
+from peer.files.scan import scan
+from peer.files.store import part_path
+from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.interfaces import TrackerView
 from tracker_raft.protocol.commands import PeerRecord
 
 FETCH = """
 import sys
 from pathlib import Path
 import piece_kills
-from peer.download.downloader import Download, DownloadOptions
-from peer.download.interfaces import TrackerView
+from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.interfaces import TrackerView
 from tracker_raft.protocol.commands import PeerRecord
 content, destination, address = sys.argv[1:]
 record = PeerRecord("seeder", address, True)

@@ -14,10 +14,10 @@ from peer_world import no_source
 from waiting import wait_until
 
 from peer import Peer
-from peer.download import downloader
-from peer.storage import hash_cache, scan
-from peer.storage.partial import PartialChanged
-from peer.storage.store import Store
+from peer.files import hash_cache, scan
+from peer.files.partial import PartialChanged
+from peer.files.store import Store
+from peer.transfer.download import downloader
 from tracker_raft.errors import LocalError
 
 LARGE = random.Random(1).randbytes(1_500_000)

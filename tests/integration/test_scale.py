@@ -15,9 +15,9 @@ import pytest
 from peer_world import World, world_in
 
 from peer.content.manifest import FileEntry, Kind, Manifest, decode
-from peer.storage.scan import scan
-from peer.storage.store import Store
-from peer.upload.connection import UploadConnection
+from peer.files.scan import scan
+from peer.files.store import Store
+from peer.transfer.upload.connection import UploadConnection
 
 MIB = 1024 * 1024
 GIB = 1024 * MIB
@@ -64,8 +64,8 @@ def test_ten_thousand_small_files(world: World, monkeypatch: pytest.MonkeyPatch)
 FETCH = """
 import sys
 from pathlib import Path
-from peer.download import downloader
-from peer.download.interfaces import TrackerView
+from peer.transfer.download import downloader
+from peer.transfer.download.interfaces import TrackerView
 from tracker_raft.protocol.commands import PeerRecord
 content, address = sys.argv[1:]
 record = PeerRecord("seeder", address, True)

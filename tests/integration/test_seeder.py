@@ -15,13 +15,13 @@ from peer_world import PIECE, QUICK, World, world_in
 from waiting import LIMIT_S, wait_until
 
 from peer.limits import PEER_PROTOCOL_VERSION
-from peer.protocol import messages
-from peer.protocol.connection import Lost, PeerConnection
-from peer.protocol.messages import Answered, GetManifest, GetPieces, Have, Hello
-from peer.upload import connection as upload
-from peer.upload import seeder as seeder_module
-from peer.upload import send_queue, slots
-from peer.upload.seeder import CONNECT_AGAIN_S, Seeder
+from peer.transfer.protocol import messages
+from peer.transfer.protocol.connection import Lost, PeerConnection
+from peer.transfer.protocol.messages import Answered, GetManifest, GetPieces, Have, Hello
+from peer.transfer.upload import connection as upload
+from peer.transfer.upload import seeder as seeder_module
+from peer.transfer.upload import send_queue, slots
+from peer.transfer.upload.seeder import CONNECT_AGAIN_S, Seeder
 from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, Damaged, LimitReached, LocalError, NotFound

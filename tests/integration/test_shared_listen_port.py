@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from peer import Peer
-from peer.announce.service import SHARED_PORTS, parse_bind
+from peer.transfer.announce.service import SHARED_PORTS, parse_bind
 from tracker_raft.cluster import Cluster
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, LocalError

@@ -13,8 +13,8 @@ from peer_world import no_source
 from waiting import wait_until
 
 from peer import Peer
-from peer.announce import publishing
-from peer.storage import scan
+from peer.files import scan
+from peer.transfer.announce import publishing
 from tracker_raft.errors import BadRequest, Conflict, NotFound
 from tracker_raft.protocol.commands import BATCH_FILES_MAX
 

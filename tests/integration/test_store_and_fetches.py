@@ -16,17 +16,17 @@ from content_store_driver import check_store, put, random_file, stored_files
 from peer_world import PIECE, World, world_in
 from store_driver import make_tree
 
-from peer.content_store import ContentStore
-from peer.download.downloader import DownloadOptions
-from peer.storage import failpoints
-from peer.storage.scan import scan
+from peer.files import failpoints
+from peer.files.scan import scan
+from peer.store import ContentStore
+from peer.transfer.download.downloader import DownloadOptions
 
 TURNOVER = """
 import sys
 from pathlib import Path
 from content_store_driver import put
-from peer.content_store import ContentStore
-from peer.storage.scan import scan
+from peer.store import ContentStore
+from peer.files.scan import scan
 top = Path(sys.argv[1])
 store = ContentStore(top / "store", limit_bytes=100_000)
 put(store, scan(top / "new", piece_bytes=16384), "models/new")

@@ -14,8 +14,8 @@ from waiting import LIMIT_S, wait_until
 
 from peer import Download, Progress
 from peer.limits import PEER_PROTOCOL_VERSION
-from peer.protocol.connection import PeerConnection
-from peer.protocol.messages import (
+from peer.transfer.protocol.connection import PeerConnection
+from peer.transfer.protocol.messages import (
     Answered,
     GetManifest,
     GetPieces,
@@ -26,7 +26,7 @@ from peer.protocol.messages import (
     parse_have,
     parse_reply,
 )
-from peer.protocol.tls import PeerTls
+from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.config import Address
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import AccessRole

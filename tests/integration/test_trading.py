@@ -21,25 +21,25 @@ from test_transfer_bad_peers import manifest_alone, scanned_id
 from waiting import LIMIT_S, wait_until
 
 from peer import throttle
-from peer.announce.lease import PeerLease
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
-from peer.download import downloader
-from peer.download.downloader import Download, NoSource
-from peer.download.partial_service import PartialService
 from peer.limits import PEER_PROTOCOL_VERSION
-from peer.protocol import messages
-from peer.protocol.channel import Channel
-from peer.protocol.connection import Lost
-from peer.protocol.messages import Answered, Cancel, GetPieces, Have, Hello, Pass
-from peer.swarm import brain
-from peer.swarm.brain import Swarm
-from peer.upload import connection as upload
-from peer.upload import seeder as seeder_module
-from peer.upload import send_queue
-from peer.upload.bans import BAN_S, BREACHES_MAX, SOURCES_MAX, WINDOW_S, Bans
-from peer.upload.seeder import Seeder
-from peer.upload.slots import SLOT_IDLE_S, Slots
+from peer.transfer.announce.lease import PeerLease
+from peer.transfer.download import downloader
+from peer.transfer.download.downloader import Download, NoSource
+from peer.transfer.download.partial_service import PartialService
+from peer.transfer.protocol import messages
+from peer.transfer.protocol.channel import Channel
+from peer.transfer.protocol.connection import Lost
+from peer.transfer.protocol.messages import Answered, Cancel, GetPieces, Have, Hello, Pass
+from peer.transfer.swarm import brain
+from peer.transfer.swarm.brain import Swarm
+from peer.transfer.upload import connection as upload
+from peer.transfer.upload import seeder as seeder_module
+from peer.transfer.upload import send_queue
+from peer.transfer.upload.bans import BAN_S, BREACHES_MAX, SOURCES_MAX, WINDOW_S, Bans
+from peer.transfer.upload.seeder import Seeder
+from peer.transfer.upload.slots import SLOT_IDLE_S, Slots
 from tracker_raft import wire
 from tracker_raft.errors import BadRequest, Busy, NotFound
 

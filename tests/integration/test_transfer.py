@@ -23,15 +23,15 @@ from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
-from peer.download import downloader
-from peer.download.connection import DownloadConnection
-from peer.download.downloader import Cancelled, Download
+from peer.files.scan import scan
+from peer.files.shared_files import SharedFiles
+from peer.files.store import Store
 from peer.progress import Progress
-from peer.protocol.messages import Greeting
-from peer.storage.scan import scan
-from peer.storage.shared_files import SharedFiles
-from peer.storage.store import Store
-from peer.swarm import stealing
+from peer.transfer.download import downloader
+from peer.transfer.download.connection import DownloadConnection
+from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.protocol.messages import Greeting
+from peer.transfer.swarm import stealing
 from tracker_raft.errors import LocalError
 
 
@@ -383,8 +383,8 @@ def test_a_fetch_in_another_process_needs_little_memory(world: World) -> None:
     address = world.seeders["seeder"].address
     code = f"""
 from pathlib import Path
-from peer.download.downloader import Download
-from peer.download.interfaces import TrackerView
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.interfaces import TrackerView
 from tracker_raft.protocol.commands import PeerRecord
 trackers = TrackerView(lambda: [PeerRecord("seeder", "{address}", True)])
 own = PeerRecord("f", "", False)

@@ -17,15 +17,15 @@ from peer_world import PIECE, QUICK, World, hurry_only, no_source, world_in
 from waiting import LIMIT_S
 
 from peer.content.manifest import content_id
-from peer.download import downloader
-from peer.download.downloader import NoSource
+from peer.files.scan import SourceFile, scan
+from peer.files.shared_files import SharedFiles
 from peer.progress import Fetched
-from peer.protocol import messages
-from peer.protocol.messages import GetManifest, GetPieces, Have, Hello
-from peer.storage.scan import SourceFile, scan
-from peer.storage.shared_files import SharedFiles
-from peer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
-from peer.swarm.known_peers import FRUITLESS_MAX
+from peer.transfer.download import downloader
+from peer.transfer.download.downloader import NoSource
+from peer.transfer.protocol import messages
+from peer.transfer.protocol.messages import GetManifest, GetPieces, Have, Hello
+from peer.transfer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
+from peer.transfer.swarm.known_peers import FRUITLESS_MAX
 from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound

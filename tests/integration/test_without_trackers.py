@@ -20,12 +20,12 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer, following
-from peer.content_store import ContentStore
-from peer.content_store.checked_file import PublishedFile
-from peer.fetcher import hedged, resolver, short_ids
-from peer.local.bindings import ARRIVAL_S, Bindings
-from peer.local.location import advertised
-from peer.storage import local_copy
+from peer.files import local_copy
+from peer.store import ContentStore
+from peer.store.checked_file import PublishedFile
+from peer.store.local.bindings import ARRIVAL_S, Bindings
+from peer.store.local.location import advertised
+from peer.transfer.fetcher import hedged, resolver, short_ids
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import (

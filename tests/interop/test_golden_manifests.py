@@ -9,7 +9,7 @@ import hashlib
 from pathlib import Path
 
 from peer.content.manifest import content_id, decode
-from peer.storage.scan import scan
+from peer.files.scan import scan
 
 PIECE_BYTES = 512 * 1024
 

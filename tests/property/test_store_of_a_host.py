@@ -14,8 +14,8 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invaria
 from store_driver import PIECE
 
 from peer.content.manifest import content_id
-from peer.content_store import ContentStore
-from peer.storage.scan import scan
+from peer.files.scan import scan
+from peer.store import ContentStore
 from tracker_raft.errors import LocalError
 
 LIMIT = 12 * PIECE

@@ -17,9 +17,16 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
-from peer.swarm import brain, picker, rates, stealing
-from peer.swarm.brain import Swarm
-from peer.swarm.decisions import Disconnect, Done, GiveUp, RequestManifest, RequestRun, Wait
+from peer.transfer.swarm import brain, picker, rates, stealing
+from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.decisions import (
+    Disconnect,
+    Done,
+    GiveUp,
+    RequestManifest,
+    RequestRun,
+    Wait,
+)
 
 PIECE = 64
 NOW_S = 100.0

@@ -17,8 +17,8 @@ from machine_driver import Driver, content
 from peer.agent import placed
 from peer.agent.guard import TrackerGuard, note_holder
 from peer.agent.holding import CopyReports
-from peer.content_store import eviction
-from peer.content_store.eviction import Holding, Space
+from peer.store import eviction
+from peer.store.eviction import Holding, Space
 from tracker_raft.client import Reply
 from tracker_raft.client.calls.copies import CopyCalls
 from tracker_raft.client.calls.placements import PlacementCalls

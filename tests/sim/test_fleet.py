@@ -7,7 +7,7 @@ import pytest
 
 from peer.agent import holding
 from peer.agent.guard import TrackerGuard
-from peer.content_store import eviction
+from peer.store import eviction
 from tests.sim.fleet import Broken, Fleet
 from tracker_raft.errors import P2PError
 from tracker_raft.machine.placement.agents import AgentRow

@@ -21,8 +21,8 @@ from peer_limits import be_patient, command
 from waiting import wait_until
 
 from peer import Peer
-from peer.storage import failpoints
-from peer.storage.scan import scan
+from peer.files import failpoints
+from peer.files.scan import scan
 from tracker_raft.cluster import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]

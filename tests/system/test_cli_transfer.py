@@ -18,7 +18,7 @@ from peer_world import Gate
 from waiting import wait_until
 
 from peer import Peer
-from peer.storage.destination import part_path
+from peer.files.destination import part_path
 from tracker_raft.cluster import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]

@@ -14,7 +14,7 @@ import pytest
 from peer_limits import command
 
 from peer import Peer
-from peer.storage.destination import part_path
+from peer.files.destination import part_path
 from tracker_raft import TrackerClient
 from tracker_raft.cluster import Cluster
 

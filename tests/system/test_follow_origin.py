@@ -11,7 +11,7 @@ from peer_limits import be_patient
 from waiting import wait_until
 
 from peer import Peer, following
-from peer.download.latest_version import Follow
+from peer.transfer.download.latest_version import Follow
 from tracker_raft.cluster import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]

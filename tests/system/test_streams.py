@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from peer.storage.destination import check_destination
-from peer.storage.scan import scan
+from peer.files.destination import check_destination
+from peer.files.scan import scan
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.system import streams
 

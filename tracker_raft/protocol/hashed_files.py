@@ -2,8 +2,8 @@
 
 Whoever sees a bound name gets tickets for its draft. So the trackers compute the draft, and do not
 take it from the caller, who could name the content of a closed namespace. It equals the one that
-peers make of a file with :func:`version_of` (:mod:`peer.origin.draft`). The log depends on all of
-this, so it never changes.
+peers make of a file with :func:`version_of` (:mod:`peer.transfer.origin.draft`). The log depends on
+all of this, so it never changes.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 ``place hf://org/model`` binds such a name to a URL that no peer can open, and places it. So it is
 assigned without ever being published, and the mirror of each agent fetches its files
-(:mod:`peer.hub.preheat`).
+(:mod:`peer.gateways.hub.preheat`).
 """
 
 from __future__ import annotations

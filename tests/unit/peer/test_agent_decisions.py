@@ -17,7 +17,7 @@ from peer.agent.placed import (
     is_slow,
     to_keep,
 )
-from peer.agent.references import divisions
+from peer.gateways.http.references import divisions
 from peer.progress import Progress
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, REPORTS_MAX, check_report
 

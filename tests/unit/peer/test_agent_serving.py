@@ -10,7 +10,7 @@ from content_store_driver import put, random_file
 
 from peer import Peer
 from peer.agent.serving import StoreServing
-from peer.content_store import ContentStore
+from peer.store import ContentStore
 from tracker_raft.errors import NoTracker
 
 PATIENCE_S = 30.0

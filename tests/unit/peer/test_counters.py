@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from peer.counters import DownloadCounts, FetchCounters
-from peer.download.downloader import Cancelled, NoSource
-from peer.storage.partial import BeingFetched
+from peer.files.partial import BeingFetched
+from peer.transfer.download.downloader import Cancelled, NoSource
 from tracker_raft.errors import LocalError
 
 

@@ -11,11 +11,11 @@ import pytest
 from peer import PeerLimits
 from peer.content.pieces import PieceMap
 from peer.former_limits import DEFAULTS
-from peer.swarm.brain import Swarm
-from peer.swarm.decisions import RequestRun
-from peer.swarm.reach import back_off_s
-from peer.upload.send_queue import SendQueue
-from peer.upload.slots import Slots
+from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.decisions import RequestRun
+from peer.transfer.swarm.reach import back_off_s
+from peer.transfer.upload.send_queue import SendQueue
+from peer.transfer.upload.slots import Slots
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 PIECE = 16 * 1024

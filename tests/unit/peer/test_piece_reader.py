@@ -5,9 +5,9 @@ import random
 
 import pytest
 
-from peer.agent import pieces
-from peer.agent.pieces import PieceReader
-from peer.download.arriving import AHEAD_BYTES_MAX, ReadAhead
+from peer.gateways.http import pieces
+from peer.gateways.http.pieces import PieceReader
+from peer.transfer.download.arriving import AHEAD_BYTES_MAX, ReadAhead
 from tracker_raft.errors import Damaged
 
 PIECE = 1000

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from content_store_driver import put, random_file
 
-from peer.agent.files import StoredFiles
-from peer.content_store import ContentStore
+from peer.gateways.http.files import StoredFiles
+from peer.store import ContentStore
 
 
 def test_a_file_that_somebody_wrote_to_is_not_read(tmp_path: Path) -> None:

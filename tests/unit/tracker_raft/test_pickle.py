@@ -16,9 +16,9 @@ import pytest
 import peer
 import tracker_raft
 from peer import FileEntry, Kind, Manifest, Symlink
-from peer.content_store.checked_file import DamagedFile, PublishedFile
-from peer.hub.listing import HubRefusal
-from peer.protocol.messages import Answered
+from peer.gateways.hub.listing import HubRefusal
+from peer.store.checked_file import DamagedFile, PublishedFile
+from peer.transfer.protocol.messages import Answered
 from tracker_raft import Address, ContentId, FileRecord, NewFile, PeerRecord, errors
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.testing.linearizability import NotLinearizable, Register, check

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from peer.swarm.peer_selection import Candidate, UcbSelection
+from peer.transfer.swarm.peer_selection import Candidate, UcbSelection
 
 
 def some(count: int, **what: object) -> list[Candidate]:

@@ -11,8 +11,8 @@ from click.testing import CliRunner, Result
 from content_store_driver import put, random_file, stored_files
 
 from peer.cli.group import main
-from peer.content_store import ContentStore
-from peer.local.bindings import Bindings
+from peer.store import ContentStore
+from peer.store.local.bindings import Bindings
 from tracker_raft.protocol.commands import FileRecord
 
 Run = Callable[..., Result]

@@ -4,8 +4,8 @@ import pytest
 from machine_driver import Driver, content
 
 from peer.content.manifest import content_id
-from peer.origin.draft import draft_of, part_pieces_for
-from peer.origin.files import OriginFile
+from peer.transfer.origin.draft import draft_of, part_pieces_for
+from peer.transfer.origin.files import OriginFile
 from tracker_raft.config import MIB, MachineLimits
 from tracker_raft.errors import NotFound
 from tracker_raft.machine import TrackerMachine

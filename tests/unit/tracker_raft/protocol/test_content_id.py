@@ -12,7 +12,7 @@ import pytest
 from fake_client import FakeClient
 
 from peer import Peer
-from peer.protocol.replies import checked_record
+from peer.transfer.protocol.replies import checked_record
 from tracker_raft import BadRequest, ContentId, FileRecord, LocalError, NoTracker
 
 DIGEST = hashlib.sha256(b"x").digest()

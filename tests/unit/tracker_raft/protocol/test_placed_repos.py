@@ -2,7 +2,7 @@
 
 import pytest
 
-from peer.origin.hub import HubPath
+from peer.transfer.origin.hub import HubPath
 from tracker_raft.protocol.placed_repos import from_browser, repo_name, repo_url
 
 

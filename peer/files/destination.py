@@ -1,0 +1,349 @@
+"""Checks the destination of a content before it is fetched.
+
+:mod:`peer.files.final_name` moves the content there at the end.
+
+Rules
+-----
+* What the file system cannot hold is refused by name before anything is written: names and paths
+  that are too long, names that differ only in case where that is ignored, more bytes than are free.
+* An existing destination is replaced only on request. At every moment it is the old content or the
+  new one.
+* Only files and directories are replaced, never a device, a pipe, a socket or a link.
+* A directory that is a mount point cannot be renamed, so its entries are replaced one by one, and
+  the partial is inside it. A directory that cannot be renamed for another reason, such as one from
+  the lower layer of an overlay, is removed when the new one is complete. These two replacements are
+  not atomic.
+"""
+
+# pathlib costs as much as the system calls of a small file:
+# ruff: noqa: PTH100
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import stat
+import sys
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+
+from peer.content.manifest import Manifest, parents_of
+from peer.files.mounts import is_mount_point, keeps_modes, keeps_names, mount_below, type_name
+from peer.transfer.protocol.replies import asked_name
+from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.system.streams import UTF8_HINT, names_are_utf8
+
+PART_NAME_BYTES_MAX = 200
+"""Bytes of the final name in that of the partial, which must stay below 255 bytes."""
+PATH_BYTES_MAX = 4095
+"""The limit of Linux for one path."""
+
+_PARTIAL = re.compile(r"\..*\.[0-9a-f]{8}\.part(\.old)?", re.DOTALL)
+
+FreeBytes = Callable[[Path], int]
+
+
+def free_bytes(directory: Path) -> int:
+    """Bytes that an unprivileged user may still write there."""
+    status = os.statvfs(directory)
+    return status.f_bavail * status.f_frsize
+
+
+@contextlib.contextmanager
+def explained(what: str) -> Iterator[None]:
+    """Turn an :class:`OSError` into a :class:`LocalError` that says what was attempted."""
+    try:
+        yield
+    except OSError as error:
+        where = f" {os.fsdecode(error.filename)}" if error.filename else ""
+        raise LocalError(f"cannot {what}:{where} {error.strerror or error}") from error
+
+
+def exists(path: Path) -> bool:
+    """Whether the name exists, even as a broken link. OSError: the name is impossible."""
+    with contextlib.suppress(FileNotFoundError):
+        path.lstat()
+        return True
+    return False
+
+
+def place_in(dest: str | os.PathLike[str], name: str) -> Path:
+    """The destination of a content called ``name``: ``dest``, or a place in it if it ends with a
+    slash."""
+    return Path(dest, name) if os.fspath(dest).endswith("/") else Path(dest)
+
+
+def place_for(
+    dest: str | os.PathLike[str] | None,
+    asked: str,
+    record: FileRecord | None,
+    *,
+    update: bool,
+) -> Path:
+    """The destination for what was ``asked`` for, a name or a content id; creates ``dest`` if that
+    is a directory. The file name comes from the request. A name from a tracker's reply is used only
+    for a content id, and only where nothing would be replaced.
+
+    Raises :class:`BadRequest` if there is no name, :class:`LocalError`.
+    """
+    if dest is None or os.fspath(dest).endswith("/"):
+        name = asked_name(asked)
+        if name is None:
+            if record is None:
+                raise BadRequest(
+                    f"the trackers know no name for content {asked}: name a destination"
+                )
+            if update:
+                raise BadRequest("a content id does not say what to replace: name a destination")
+            name = record.name.rpartition("/")[2]
+        if dest is not None:
+            require_directory(Path(dest))
+        dest = name if dest is None else place_in(dest, name)
+    return Path(os.path.abspath(dest))  # resolve() would follow links
+
+
+def require_directory(path: Path) -> None:
+    """Create this directory, if it is missing; not its parents. Raises :class:`LocalError`."""
+    try:
+        path.mkdir(exist_ok=True)
+    except FileExistsError:
+        raise LocalError(f"{path} is not a directory; nothing was fetched") from None
+    except OSError as error:
+        reason = error.strerror or error
+        raise LocalError(f"cannot make {path}: {reason}; nothing was fetched") from error
+
+
+def check_destination(destination: Path, *, update: bool = False) -> None:
+    """Refuse a destination that could not be written at the end, before anything is fetched.
+
+    Raises :class:`LocalError` if the destination exists (with ``update``: if it is the working
+    directory), or if its directory is missing or read-only.
+    """
+    parent = destination.parent
+    try:
+        os.fsencode(destination)
+    except UnicodeEncodeError as error:
+        raise LocalError(
+            f"{destination!a} cannot be written in {error.encoding}, the encoding that this Python "
+            f"uses for file names; nothing was fetched. To fetch it, {UTF8_HINT}"
+        ) from None
+    with explained(f"write {destination}"):
+        if not exists(parent):
+            raise LocalError(f"{parent} does not exist; nothing was fetched. Create it first")
+        if not parent.is_dir():
+            raise LocalError(f"{parent} is not a directory; nothing was fetched")
+        fills = False
+        if exists(destination):
+            _check_file_or_directory(destination)
+            if not update:
+                into = "To write into it: end the path with '/'. " if destination.is_dir() else ""
+                raise LocalError(
+                    f"{destination} exists; nothing was fetched. {into}"
+                    f"To replace it: --update, in Python update=True"
+                )
+            _check_replaceable(destination)
+            fills = is_filled(destination)
+        if fills:
+            parent = destination
+        if not os.access(parent, os.W_OK | os.X_OK):
+            raise LocalError(f"{parent} is not writable; nothing was fetched")
+        for place in (parent, destination):
+            if attribute := keeps_names(place):
+                raise LocalError(
+                    f"{place} is {attribute} (lsattr shows it), so {destination} could not be "
+                    f"renamed into place; nothing was fetched. Use chattr, or name another place"
+                )
+
+
+def _check_file_or_directory(destination: Path) -> None:
+    """Raises :class:`LocalError` for anything that a fetch never replaces."""
+    mode = destination.lstat().st_mode
+    if stat.S_ISLNK(mode):
+        target = os.fsdecode(os.readlink(destination))  # noqa: PTH115
+        raise LocalError(
+            f"{destination} is a link to {target}, and links are not followed or replaced; "
+            f"nothing was fetched. Name the target itself, or remove the link first"
+        )
+    if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode)):
+        raise LocalError(
+            f"{destination} is {type_name(mode)}, which is never replaced; nothing was fetched. "
+            f"Name a file or a directory"
+        )
+
+
+def _check_replaceable(destination: Path) -> None:
+    """Raises :class:`LocalError` if the destination could not be replaced, or not without harm."""
+    # A user who writes "." means "in here", as with cp; everything here would be replaced.
+    if is_directory(destination):
+        if _works_in(destination):
+            raise LocalError(
+                f"{destination} is the working directory, or one above it, and would be "
+                f"replaced as a whole; nothing was fetched"
+            )
+        if (mounted := mount_below(destination)) is not None:
+            raise LocalError(
+                f"{destination} would be replaced as a whole, and {mounted} is mounted in it; "
+                f"nothing was fetched. Name another place"
+            )
+    elif is_mount_point(destination):
+        raise LocalError(
+            f"{destination} is a mounted file and cannot be replaced; nothing was fetched. Mount "
+            f"the directory that it lies in, or name another place"
+        )
+    above, found, me = destination.parent.stat(), destination.lstat(), os.geteuid()
+    if above.st_mode & stat.S_ISVTX and me not in (0, above.st_uid, found.st_uid):
+        raise LocalError(
+            f"{destination} belongs to user {found.st_uid}, and nobody else may replace it in the "
+            f"sticky directory {destination.parent}; nothing was fetched. Name another place"
+        )
+
+
+def check_at_the_end(destination: Path, *, tree: bool) -> None:
+    """Refuse to replace what appeared at the destination during the fetch, if it would have been
+    refused before. Raises :class:`LocalError`."""
+    if not exists(destination):
+        return
+    mode = destination.lstat().st_mode
+    if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode)) or (stat.S_ISDIR(mode) and not tree):
+        found = "a directory" if stat.S_ISDIR(mode) else type_name(mode)
+        raise LocalError(f"{destination} became {found} during the fetch; it was left as it is")
+
+
+def is_filled(destination: Path) -> bool:
+    """Whether this is a directory that cannot be renamed, so that its entries are replaced."""
+    return is_directory(destination) and is_mount_point(destination)
+
+
+def check_kind(destination: Path, *, tree: bool) -> None:
+    """Refuse to replace a directory with a file: its name most often means a place inside.
+
+    Raises :class:`LocalError`.
+    """
+    if not tree and is_directory(destination):
+        raise LocalError(
+            f"{destination} is a directory and would be replaced by a single file; nothing was "
+            f"fetched. Name the file itself, or remove the directory first"
+        )
+
+
+def part_path(destination: Path, content: bytes) -> Path:
+    """The partial of a content: on the same file system as the destination."""
+    name = os.fsencode(destination.name)[:PART_NAME_BYTES_MAX]
+    # A name that is cut inside a character would not be valid text.
+    text = name.decode(errors="ignore")
+    directory = destination if is_filled(destination) else destination.parent
+    return directory / f".{text}.{content.hex()[:8]}.part"
+
+
+def partials_of_others(destination: Path, content: bytes) -> list[Path]:
+    """Partials of other contents with the same destination, abandoned or in use. Reads the whole
+    directory."""
+    if len(os.fsencode(destination.name)) > PART_NAME_BYTES_MAX:
+        return []  # another destination may have the same beginning
+    own = part_path(destination, content)
+    named = re.compile(re.escape(f".{destination.name}.") + r"[0-9a-f]{8}\.part(\.old)?")
+    found: list[Path] = []
+    with contextlib.suppress(OSError), os.scandir(own.parent) as entries:
+        for entry in entries:
+            if entry.name == own.name or not named.fullmatch(entry.name):
+                continue
+            if is_left_by_fetch(entry.path, entry.name):
+                found.append(Path(entry.path))
+    return sorted(found)
+
+
+def is_partial(name: str) -> bool:
+    """Whether :func:`part_path` can return this file name."""
+    return name[:1] == "." and _PARTIAL.fullmatch(name) is not None
+
+
+def is_left_by_fetch(place: str, name: str) -> bool:
+    """Whether ``place`` is a partial. A file with such a name that others may read is none: a
+    partial is private until it is complete (:mod:`peer.files.partial`)."""
+    if not is_partial(name):
+        return False
+    mode = os.lstat(place).st_mode
+    if stat.S_ISREG(mode):
+        return not mode & 0o077 or not keeps_modes(place)
+    return stat.S_ISDIR(mode)
+
+
+# -- what the file system can hold ----------------------------------------------------------------
+
+
+def check_names(
+    manifest: Manifest,
+    part: Path,
+    *,
+    name_bytes_max: int | None = None,
+    folds_case: Callable[[Path], bool] | None = None,
+) -> None:
+    """Raises :class:`LocalError` for a name that cannot exist beside ``part``, before it is
+    created.
+
+    ``name_bytes_max`` and ``folds_case`` replace what the file system reports.
+    """
+    if name_bytes_max is None:
+        name_bytes_max = os.pathconf(part.parent, "PC_NAME_MAX")
+    room = PATH_BYTES_MAX - len(os.fsencode(part)) - 1
+    paths = [entry.path for entry in manifest.files]
+    paths += [*manifest.directories, *(link.path for link in manifest.links)]
+    if not names_are_utf8(*paths):
+        path = next(path for path in paths if not path.isascii())
+        raise LocalError(
+            f"{path!a} is not a file name in {sys.getfilesystemencoding()}, which this Python "
+            f"uses; nothing was fetched. To fetch it, {UTF8_HINT}"
+        )
+    for path in paths:
+        encoded = path.encode()
+        if len(encoded) > room:
+            raise LocalError(
+                f"{path[:64]!r}... has {len(encoded)} bytes, a path in {part.parent} may have "
+                f"{room}; nothing was fetched"
+            )
+        if len(encoded) > name_bytes_max:  # else none of its segments can be
+            for segment in encoded.split(b"/"):
+                if len(segment) > name_bytes_max:
+                    raise LocalError(
+                        f"{path!r} has a name of {len(segment)} bytes, the file system of "
+                        f"{part.parent} holds {name_bytes_max}; nothing was fetched"
+                    )
+    pair = case_collision(paths)
+    if pair is not None and (folds_case or _folds_case)(part.parent):
+        raise LocalError(
+            f"{pair[0]!r} and {pair[1]!r} are the same name on the file system of {part.parent}; "
+            f"nothing was fetched"
+        )
+
+
+def case_collision(paths: Iterable[str]) -> tuple[str, str] | None:
+    """Two paths, or directories above them, that differ only in case."""
+    paths = list(paths)
+    seen: dict[str, str] = {}
+    for path in (*paths, *parents_of(paths)):
+        other = seen.setdefault(path.casefold(), path)
+        if other != path:
+            return other, path
+    return None
+
+
+def _folds_case(directory: Path) -> bool:
+    """Whether names that differ only in case are the same there, found by trying."""
+    with tempfile.NamedTemporaryFile(dir=directory, prefix=".P2P-", suffix=".part") as probe:
+        return Path(probe.name.swapcase()).name != Path(probe.name).name and exists(
+            directory / Path(probe.name).name.swapcase()
+        )
+
+
+def is_directory(path: Path) -> bool:
+    return path.is_dir() and not path.is_symlink()
+
+
+def _works_in(directory: Path) -> bool:
+    try:
+        return Path.cwd().is_relative_to(directory.resolve())
+    except FileNotFoundError:
+        return False  # the working directory has been removed

@@ -1,0 +1,99 @@
+"""What is already at the place where a content is to go: the content itself, or another fetch."""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from peer.content.manifest import content_id
+from peer.files.destination import part_path
+from peer.files.partial import is_held, remove_left
+from peer.files.scan import Scanned, scan
+from peer.progress import Fetched, Progress
+from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.protocol.commands import ContentId, FileRecord
+
+OTHERS_POLL_S = 0.2
+SCANS_MAX = 3
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class LocalCopy:
+    """The place ``path`` of one content. ``record``: what the trackers know of it, if anything."""
+
+    path: Path
+    content: bytes
+    record: FileRecord | None
+    stopped: Callable[[], bool]
+    """Ends hashing and waiting soon after it says so."""
+    progress: Callable[[Progress], None] | None = None
+
+    def find(self) -> tuple[Scanned, Fetched] | None:
+        """What is there, if it is this very content."""
+        started_s = time.monotonic()
+        there = self._scan()
+        if there is None:
+            return None
+        remove_left(part_path(self.path, self.content))
+        size, seconds = there.manifest.size, time.monotonic() - started_s
+        return there, Fetched(
+            self.path,
+            ContentId(self.content),
+            size,
+            seconds,
+            peers=0,
+            bytes_resumed=size,
+            already_there=True,
+        )
+
+    def wait_for_others(self) -> None:
+        """Wait while another fetch, in any process, writes the content to the same place. One that
+        was killed holds nothing."""
+        part, never = part_path(self.path, self.content), threading.Event()
+        if not is_held(part):
+            return
+        _log.warning("%s is being fetched by another process: waiting for it", self.path)
+        while is_held(part) and not self.stopped():
+            if self.progress is not None:
+                self.progress(Progress(0, 0, 0, 0.0, "waiting"))
+            never.wait(OTHERS_POLL_S)
+
+    def _scan(self) -> Scanned | None:
+        path, record = self.path, self.record
+        try:
+            if record is not None and path.is_file() and path.stat().st_size != record.size:
+                return None  # the size tells, without reading it
+            if not path.exists():
+                return None
+            piece_bytes = record.piece_bytes if record else None
+            for _ in range(SCANS_MAX):
+                found = scan(path, piece_bytes=piece_bytes, progress=self._hashed)
+                if content_id(found.manifest.encode()) != self.content:
+                    return None
+                if _is_untouched(found):  # else a file may have changed after it was hashed
+                    return found
+            return None
+        except (OSError, P2PError):
+            return None  # what cannot be read or shared is no content
+
+    def _hashed(self, done: int, total: int) -> None:
+        if self.stopped():
+            raise LocalError("stopped")
+        if self.progress is not None:
+            self.progress(Progress(done, total, 0, 0.0, "hashing"))
+
+
+def _is_untouched(found: Scanned) -> bool:
+    try:
+        for source in found.sources:
+            source.check(os.stat(source.path))  # noqa: PTH116  # a Path would double the cost
+    except (OSError, LocalError):
+        return False
+    return True

@@ -1,0 +1,355 @@
+"""Holds an incomplete content: private to this user, and written by one process at a time.
+
+A file has a partial file, a tree a partial directory. The lock is on the partial itself, so it
+moves with it: after the final rename there is neither a lock nor a partial.
+"""
+
+# pathlib costs as much as the system calls of a small file:
+# ruff: noqa: PTH102, PTH108, PTH211
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import logging
+import os
+import stat
+from collections.abc import Callable
+from pathlib import Path
+
+from peer.content.file_filter import FileSelection
+from peer.content.manifest import Kind, Manifest, parents_of
+from peer.files import destination
+from peer.files.open_files import sync_path
+from peer.files.removal import directories_below, files_below, make_writable, remove
+from tracker_raft.errors import LocalError
+
+NO_LOCKS = (errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.EINVAL)
+"""Errors of file systems without flock."""
+
+_log = logging.getLogger(__name__)
+
+OnKept = Callable[[int, os.stat_result], None]
+
+
+class BeingFetched(LocalError):
+    """Another fetch, in any process, writes the same content to the same place."""
+
+    code = "being_fetched"
+
+
+class PartialChanged(LocalError):
+    """Something else has changed or removed fetched data. The next fetch keeps what is right."""
+
+
+class Partial:
+    """The partial at ``part``. Its methods raise :class:`OSError`."""
+
+    def __init__(
+        self, part: Path, final: Path, manifest: Manifest, selected: FileSelection
+    ) -> None:
+        self._part = part
+        self._final = final
+        self._manifest = manifest
+        self._selected = selected
+        self._tree = manifest.kind is Kind.TREE
+        self._fd = -1
+        self._was_open = False
+        """Other users could write into it before it was locked."""
+
+    def allocated(self) -> int:
+        """Bytes on disk from an earlier fetch."""
+        if not self._tree:
+            with contextlib.suppress(FileNotFoundError):
+                return self._part.lstat().st_blocks * 512
+            return 0
+        found = files_below(str(self._part))
+        return sum(entry.stat(follow_symlinks=False).st_blocks * 512 for entry in found)
+
+    def lock(self) -> None:
+        """Open and lock it; create it if it is missing.
+
+        Raises :class:`LocalError` if another fetch holds it.
+        """
+        while self._fd < 0:
+            self._check_owner()
+            try:
+                fd = self._open()
+            except (NotADirectoryError, IsADirectoryError):
+                remove(self._part)  # an old content that this one has replaced
+                if destination.exists(self._part):
+                    raise
+                continue
+            try:
+                self._make_private(fd)
+                self._flock(fd)
+                # The previous holder may have finished and moved the partial away.
+                with contextlib.suppress(FileNotFoundError):
+                    if os.path.samestat(os.fstat(fd), os.lstat(self._part)):
+                        self._fd = fd
+            finally:
+                if self._fd < 0:
+                    os.close(fd)
+
+    def _flock(self, fd: int) -> None:
+        try:
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise BeingFetched(
+                f"{self._final} is already being fetched, into {self._part}"
+            ) from None
+        except OSError as error:
+            if error.errno not in NO_LOCKS:
+                raise
+            _log.warning(
+                "the file system of %s has no locks (%s): make sure that no other fetch writes to "
+                "the same destination",
+                self._part.parent,
+                error.strerror,
+            )
+
+    def _check_owner(self) -> None:
+        """Raises :class:`LocalError` for a partial that another user has created."""
+        with contextlib.suppress(FileNotFoundError):
+            self._refuse_foreign(os.lstat(self._part))
+
+    def _refuse_foreign(self, status: os.stat_result) -> None:
+        if status.st_uid != os.geteuid():
+            raise LocalError(
+                f"{self._part} belongs to user {status.st_uid}, not to {os.geteuid()}: it is not "
+                f"used, and nothing was fetched. Remove it, or fetch to a directory of your own"
+            )
+
+    def _make_private(self, fd: int) -> None:
+        """Make it inaccessible to other users until it is complete. That protects everything inside
+        a directory, whatever its mode. A file that others could open before is not resumed."""
+        status = os.fstat(fd)
+        self._refuse_foreign(status)
+        mode = stat.S_IMODE(status.st_mode)
+        if self._tree:
+            self._was_open = bool(mode & 0o077)
+            os.fchmod(fd, mode & ~0o777 | 0o700)
+        elif status.st_nlink > 1 or (mode & 0o022 and status.st_size):
+            raise LocalError(
+                f"{self._part} could be written by others (mode {mode:04o}): it is not used, and "
+                f"nothing was fetched. Remove it first"
+            )
+        else:
+            os.fchmod(fd, mode & ~0o077)
+
+    def add_empty_files_and_links(self) -> None:
+        """Create what has no pieces. Before the final rename."""
+        if not self._tree:
+            return
+        for file in self._selected.files:
+            entry = self._manifest.files[file]
+            if not entry.size:
+                os.close(create(f"{self._part}/{entry.path}", entry.executable, os.O_WRONLY))
+        for link in self._selected.links:
+            os.symlink(link.target, f"{self._part}/{link.path}")
+
+    def sync(self) -> None:
+        """Sync all files and directories to disk."""
+        if not self._tree:
+            sync_path(self._part)
+            return
+        for file in self._selected.files:
+            sync_path(f"{self._part}/{self._manifest.files[file].path}")
+        for directory in directories_below(str(self._part)):
+            sync_path(directory)
+
+    def publish(self) -> None:
+        """Set the mode that a new file or directory has here. Before the final rename."""
+        mode = 0o777 if self._tree or self._manifest.files[0].executable else 0o666
+        kept = stat.S_IMODE(os.fstat(self._fd).st_mode) & ~0o777
+        os.fchmod(self._fd, kept | (mode & ~current_umask()))
+
+    def _open(self) -> int:
+        if not self._tree:
+            executable = self._manifest.files[0].executable
+            flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+            return os.open(self._part, flags, 0o700 if executable else 0o600)
+        with contextlib.suppress(FileExistsError):
+            os.mkdir(self._part, 0o700)
+        return os.open(self._part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+
+    def prepare(self, on_kept: OnKept = lambda file, status: None) -> None:
+        """Remove what does not belong there, then create the directories. ``on_kept`` gets each
+        file that stays, by number."""
+        manifest, selected = self._manifest, self._selected
+        if not self._tree:
+            entry = manifest.files[0]
+            if os.fstat(self._fd).st_size > entry.size:
+                os.ftruncate(self._fd, entry.size)
+            set_executable(self._fd, entry.executable)
+            on_kept(0, os.fstat(self._fd))
+            return
+        paths = [manifest.files[file].path for file in selected.files]
+        paths += [link.path for link in selected.links]
+        directories = parents_of([*paths, *selected.directories]).union(selected.directories)
+        files = {manifest.files[file].path: file for file in selected.files}
+        self._clear(files, directories, on_kept)
+        self._was_open = False  # what others could reach is gone
+        # A parent sorts before its entries.
+        for directory in sorted(directories):
+            with contextlib.suppress(FileExistsError):
+                os.mkdir(f"{self._part}/{directory}")
+
+    def check_complete(self, since_ns: int) -> list[int]:
+        """As :meth:`prepare`, at the end. Returns the files that were touched after ``since_ns``.
+        Raises :class:`PartialChanged` if the partial was replaced, or if a file with pieces is
+        missing or has another size."""
+        if not self.is_locked:
+            raise self.changed("it was removed or replaced")
+        files, touched = self._manifest.files, []
+        has_its_size = bytearray(len(files))
+
+        def on_kept(file: int, status: os.stat_result) -> None:
+            has_its_size[file] = status.st_size == files[file].size
+            if status.st_ctime_ns > since_ns:
+                touched.append(file)
+
+        try:
+            self.prepare(on_kept)
+        except FileNotFoundError:
+            raise self.changed("something was removed") from None
+        for file in self._selected.files:
+            if files[file].size and not has_its_size[file]:
+                raise self.changed(f"{files[file].path or 'it'} is missing or has another size")
+        return touched
+
+    def changed(self, how: str) -> PartialChanged:
+        return PartialChanged(f"{self._part} changed during the fetch: {how}")
+
+    def now_ns(self) -> int:
+        """The time by the clock of its file system, which may be that of a file server."""
+        with contextlib.suppress(OSError):
+            os.utime(self._fd)
+        return os.fstat(self._fd).st_ctime_ns
+
+    def _clear(self, files: dict[str, int], directories: set[str], on_kept: OnKept) -> None:
+        pending = [""]
+        while pending:
+            inside = pending.pop()
+            with os.scandir(f"{self._part}/{inside}") as entries:
+                for found in entries:
+                    path = inside + found.name
+                    if found.is_dir(follow_symlinks=False):
+                        if path in directories and self._is_ours(found):
+                            make_writable(found.path)
+                            pending.append(f"{path}/")
+                        elif not remove(found.path):
+                            raise OSError(errno.EACCES, "cannot be removed", found.path)
+                    elif path in files and self._fits(found, files[path]):
+                        on_kept(files[path], found.stat(follow_symlinks=False))
+                    else:
+                        os.unlink(found.path)
+
+    def _is_ours(self, found: os.DirEntry[str]) -> bool:
+        status = found.stat(follow_symlinks=False)
+        if self._was_open and status.st_mode & 0o022:
+            return False  # another user may be using it
+        return status.st_uid == os.geteuid()
+
+    def _fits(self, found: os.DirEntry[str], file: int) -> bool:
+        """Whether a file can be resumed. One that is too long cannot."""
+        entry, status = self._manifest.files[file], found.stat(follow_symlinks=False)
+        if not stat.S_ISREG(status.st_mode) or status.st_size > entry.size:
+            return False
+        if status.st_uid != os.geteuid() or status.st_nlink > 1:
+            return False  # it may be planted by another user
+        if self._was_open and status.st_mode & 0o022:
+            return False  # another user may have it open for writing
+        if bool(status.st_mode & 0o100) == entry.executable and status.st_mode & 0o200:
+            return True
+        if not status.st_mode & 0o400:
+            return False
+        fd = os.open(found.path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+        try:
+            with contextlib.suppress(PermissionError):  # a file system without modes
+                os.fchmod(fd, stat.S_IMODE(status.st_mode) | 0o200)
+                set_executable(fd, entry.executable)
+        finally:
+            os.close(fd)
+        return True
+
+    def remove(self) -> None:
+        """Remove it, if this object holds the lock. Raises nothing."""
+        # Only while the lock is held: the next holder must not lose its partial.
+        if self.is_locked:
+            remove(self._part)
+
+    @property
+    def is_locked(self) -> bool:
+        """Whether this object holds the lock on what has the name of the partial now."""
+        try:
+            return self._fd >= 0 and os.path.samestat(os.fstat(self._fd), os.lstat(self._part))
+        except OSError:
+            return False
+
+    def unlock(self) -> None:
+        if self._fd >= 0:
+            os.close(self._fd)
+            self._fd = -1
+
+    def __repr__(self) -> str:
+        return f"<Partial {self._part}{' locked' if self._fd >= 0 else ''}>"
+
+
+def remove_left(part: Path) -> None:
+    """Remove a partial that a killed fetch has left, unless a running one holds it."""
+    try:
+        fd = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+    except OSError:
+        return
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        remove(part)
+    except OSError:
+        return  # another fetch has it
+    finally:
+        os.close(fd)
+
+
+def is_held(part: Path) -> bool:
+    """Whether a running fetch holds it. False on file systems without locks."""
+    try:
+        fd = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+    except OSError:
+        return False
+    try:
+        fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    except OSError:
+        return False
+    finally:
+        os.close(fd)
+    return False
+
+
+def current_umask() -> int:
+    """The umask of this process. Read from /proc, because setting it would change it for a
+    moment."""
+    try:
+        lines = Path("/proc/self/status").read_bytes().splitlines()
+        return int(next(line for line in lines if line.startswith(b"Umask:")).split()[1], 8)
+    except (OSError, StopIteration, ValueError):
+        umask = os.umask(0o077)
+        os.umask(umask)
+        return umask
+
+
+def create(place: str, executable: bool, flags: int) -> int:
+    """Open or create a file; the umask applies."""
+    flags |= os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
+    return os.open(place, flags, 0o777 if executable else 0o666)
+
+
+def set_executable(fd: int, executable: bool) -> None:
+    """Let everybody who may read a file run it, or nobody."""
+    mode = stat.S_IMODE(os.fstat(fd).st_mode)
+    wanted = (mode | (mode & 0o444) >> 2) if executable else mode & ~0o111
+    if wanted != mode:
+        os.fchmod(fd, wanted)

@@ -1,0 +1,231 @@
+"""Finds pieces that are already on disk: in the partial of an earlier fetch, or at the old
+destination.
+
+Rules
+-----
+* The disk itself is the record. There is no list of finished pieces: existing data is hashed again,
+  and only matching hashes count. So nothing can claim a missing piece (after SIGKILL, a power cut,
+  a full disk or an edit), a piece counts from its last written byte, and no write is spent on
+  bookkeeping. The price is hashing at 1.5 GB/s per thread; holes, which make up most of a large
+  partial, are skipped.
+* Memory does not grow with the content: each thread has a buffer of one piece.
+"""
+
+# pathlib costs as much as the system calls of a small file:
+# ruff: noqa: PTH118, PTH208
+
+from __future__ import annotations
+
+import hashlib
+import os
+import stat
+import threading
+from collections.abc import Callable, Container, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from typing import Protocol
+
+from peer.content.manifest import FileEntry, Manifest
+from peer.content.pieces import Span
+from peer.content.ranges import Ranges
+from peer.files.holes import next_data
+from tracker_raft.system import syscalls
+
+THREADS_MAX = 4
+"""Each has a buffer of one piece, up to 4 MiB."""
+BATCH_BYTES = 16 * 1024 * 1024
+BATCH_PIECES = 256
+BATCHES_AHEAD = 4
+"""Per thread: enough to keep it busy, few enough to stop soon."""
+SMALL_BYTES = 32 * 1024
+"""Smaller pieces are hashed in the caller's thread: threads would only wait for each other."""
+
+
+@dataclass(frozen=True, slots=True)
+class PossiblePiece:
+    """Bytes on disk that may be a piece."""
+
+    place: str
+    offset: int
+    length: int
+    piece: int = -1
+    """Its number, if it is at the position of that piece."""
+
+
+class LocalPieces(Protocol):
+    """Verified files of this machine that a content may share, such as those of the content
+    store."""
+
+    def has_file(self, file: FileEntry, piece_bytes: int) -> bool:
+        """Whether this very file is there. It is left out of the fetch."""
+
+    def places(self, hashes: Container[bytes]) -> Iterable[PossiblePiece]:
+        """Where pieces with these hashes may be. They are verified, and copied instead of
+        fetched."""
+
+
+Found = Callable[[PossiblePiece, memoryview, bytes], None]
+"""Called by several threads with the bytes and their SHA-256."""
+
+
+class Stopped(Exception):
+    """The check was told to stop."""
+
+
+def hash_candidates(
+    candidates: Iterable[PossiblePiece],
+    piece_bytes: int,
+    found: Found,
+    stopped: Callable[[], bool] = lambda: False,
+) -> None:
+    """Read and hash ``candidates`` on several cores. Unreadable ones are skipped.
+
+    Raises :class:`Stopped` soon after ``stopped`` returns True, and what ``found`` raises.
+    """
+    local = threading.local()
+
+    def work(batch: list[PossiblePiece]) -> None:
+        buffer = getattr(local, "buffer", None)
+        if buffer is None:
+            buffer = local.buffer = memoryview(bytearray(piece_bytes))
+        _hash_batch(batch, buffer, found, stopped)
+
+    threads = min(os.cpu_count() or 1, THREADS_MAX)
+    batches = _batches(candidates)
+    with ThreadPoolExecutor(threads, thread_name_prefix="resume") as pool:
+        while ahead := list(islice(batches, threads * BATCHES_AHEAD)):
+            tasks = []
+            for batch in ahead:
+                if len(ahead) > 1 and sum(one.length for one in batch) > len(batch) * SMALL_BYTES:
+                    with suppress(RuntimeError):  # no thread, as after the main thread has ended
+                        tasks.append(pool.submit(work, batch))
+                        continue
+                work(batch)
+            for task in tasks:
+                task.result()
+    if stopped():
+        raise Stopped
+
+
+def _batches(candidates: Iterable[PossiblePiece]) -> Iterator[list[PossiblePiece]]:
+    batch: list[PossiblePiece] = []
+    size = 0
+    for candidate in candidates:
+        batch.append(candidate)
+        size += candidate.length
+        if size >= BATCH_BYTES or len(batch) >= BATCH_PIECES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
+
+
+def _hash_batch(
+    batch: list[PossiblePiece], buffer: memoryview, found: Found, stopped: Callable[[], bool]
+) -> None:
+    place, fd = "", -1
+    try:
+        for candidate in batch:
+            if stopped():
+                return
+            if candidate.place != place:
+                if fd >= 0:
+                    os.close(fd)
+                fd = _open(candidate.place)
+                place = candidate.place
+            data = buffer[: candidate.length]
+            if fd >= 0 and _read(fd, data, candidate.offset):
+                found(candidate, data, hashlib.sha256(data).digest())
+    finally:
+        if fd >= 0:
+            os.close(fd)
+
+
+def _open(place: str) -> int:
+    try:
+        return os.open(place, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK)
+    except OSError:
+        return -1
+
+
+def _read(fd: int, data: memoryview, offset: int) -> bool:
+    filled = 0
+    try:
+        while filled < len(data):
+            size = syscalls.read_into(fd, data[filled:], offset + filled)
+            if size == 0:
+                return False
+            filled += size
+    except OSError:
+        return False
+    return True
+
+
+# -- where to look --------------------------------------------------------------------------------
+
+
+def pieces_in_partial(
+    manifest: Manifest, prefix: str, files: Iterable[int]
+) -> Iterator[PossiblePiece]:
+    """Possible pieces in the files of a partial, each at its own position."""
+    for file in files:
+        entry, first = manifest.files[file], manifest.pieces.pieces_of(file).first
+        yield from pieces_with_data(prefix + entry.path, first, entry.size, manifest.piece_bytes)
+
+
+def lacking_by_hash(manifest: Manifest, wanted: Ranges, have: Ranges) -> dict[bytes, list[Span]]:
+    """The positions of wanted and missing pieces, by hash."""
+    lacking: dict[bytes, list[Span]] = {}
+    for start, end in wanted:
+        for span in manifest.pieces.spans(start, end - start):
+            if span.piece not in have:
+                digest = manifest.hash_of(span.file, span.piece_of_file)
+                lacking.setdefault(digest, []).append(span)
+    return lacking
+
+
+def pieces_with_data(
+    place: str, first: int, size: int, piece_bytes: int
+) -> Iterator[PossiblePiece]:
+    """The pieces of a file of ``size`` bytes that are no holes; ``first`` is its first piece."""
+    for piece in _with_data(place, size, piece_bytes):
+        offset = piece * piece_bytes
+        yield PossiblePiece(place, offset, min(piece_bytes, size - offset), first + piece)
+
+
+def _with_data(place: str, size: int, piece_bytes: int) -> Iterator[int]:
+    fd = _open(place)
+    if fd < 0:
+        return
+    try:
+        piece, end = 0, min(size, os.fstat(fd).st_size)
+        while piece * piece_bytes < end:
+            start = next_data(fd, piece * piece_bytes)
+            if start is None:
+                return
+            piece = max(piece, start // piece_bytes)
+            yield piece
+            piece += 1
+    finally:
+        os.close(fd)
+
+
+def pieces_below(top: Path, piece_bytes: int) -> Iterator[PossiblePiece]:
+    """Possible pieces in an old destination, a file or a tree. Links are not followed, and holes
+    are skipped: zero pieces are created, not copied."""
+    pending = [os.fspath(top)]
+    while pending:
+        place = pending.pop()
+        try:
+            status = os.lstat(place)
+            if stat.S_ISDIR(status.st_mode):
+                pending.extend(os.path.join(place, name) for name in os.listdir(place))
+        except OSError:
+            continue
+        if stat.S_ISREG(status.st_mode):
+            for piece in _with_data(place, status.st_size, piece_bytes):
+                offset = piece * piece_bytes
+                yield PossiblePiece(place, offset, min(piece_bytes, status.st_size - offset))

@@ -1,0 +1,66 @@
+"""Refuses what cannot be shared, before it is read."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from typing import Protocol
+
+from peer.content.manifest import LIMITS, Symlink
+from peer.content.pieces import HASH_BYTES
+from tracker_raft.errors import BadRequest, TooLarge
+
+ENTRY_BYTES_MIN = 6
+"""Encoded size of a file without its path and hashes."""
+
+
+class ShareableFile(Protocol):
+    """:class:`peer.files.scan.SourceFile` implements it."""
+
+    path: str
+    size: int
+
+    @property
+    def flags(self) -> int: ...
+
+
+def check_empty(source: ShareableFile) -> None:
+    """Raises :class:`BadRequest` for a file that reports no size but has data, :class:`OSError`."""
+    try:
+        fd = os.open(source.path, source.flags)
+    except PermissionError:
+        return  # an unreadable file without bytes does no harm
+    try:
+        empty = not os.read(fd, 1)
+    except OSError:
+        empty = False  # for example a file that may get data later
+    finally:
+        os.close(fd)
+    if not empty:
+        raise BadRequest(
+            f"{source.path} reports no size, like the files of /proc, so it cannot be "
+            f"shared. Share a copy of it instead"
+        )
+
+
+def check_manifest_size(
+    names: Sequence[str],
+    sources: Sequence[ShareableFile],
+    directories: Sequence[str],
+    links: Sequence[Symlink],
+    piece_bytes: int,
+) -> None:
+    """Raises :class:`TooLarge` if the manifest would be too large.
+
+    This is a lower bound, so nothing that fits is refused. A manifest that is slightly too large is
+    refused when it is encoded.
+    """
+    pieces = sum(-(-source.size // piece_bytes) for source in sources)
+    size = pieces * HASH_BYTES + sum(map(len, names)) + ENTRY_BYTES_MIN * len(names)
+    size += sum(map(len, directories)) + sum(len(link.path) + len(link.target) for link in links)
+    if size > LIMITS.manifest_bytes_max:
+        hint = "; larger pieces make it smaller" if piece_bytes < LIMITS.piece_bytes_max else ""
+        raise TooLarge(
+            f"its manifest would have {size} bytes or more ({pieces} pieces of {piece_bytes} in "
+            f"{len(names)} files), limit {LIMITS.manifest_bytes_max}; nothing was read{hint}"
+        )

@@ -1,0 +1,165 @@
+"""The contents that a seeder serves: the interface :class:`Content`, and files shared in place."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import os
+import stat
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from typing import Protocol
+
+from peer.content.manifest import Manifest, content_id
+from peer.content.pieces import Span
+from peer.files.hash_cache import stamps_of
+from peer.files.open_files import OpenFiles, fill
+from peer.files.scan import Scanned
+from tracker_raft.errors import Busy, Damaged, LocalError
+from tracker_raft.system.descriptors import SHORT
+
+_log = logging.getLogger(__name__)
+
+
+class Content(Protocol):
+    """One content that is served, complete or in part. Many threads use it."""
+
+    @property
+    def id(self) -> bytes: ...
+
+    @property
+    def manifest(self) -> Manifest: ...
+
+    @property
+    def encoded(self) -> bytes:
+        """The encoded manifest."""
+
+    @property
+    def complete(self) -> bool:
+        """Whether every piece is present."""
+
+    def has(self, first: int, count: int) -> bool:
+        """Whether these pieces are all present and verified."""
+
+    def check(self, file: int) -> None:
+        """Raises :class:`Damaged` if a file no longer matches its manifest."""
+
+    def open(self, file: int) -> AbstractContextManager[int]:
+        """The descriptor of a file, valid inside the ``with``. Raises :class:`Damaged`."""
+
+    def read(self, span: Span, view: memoryview) -> None:
+        """Fill ``view``, which has the length of ``span``, with that piece. Raises :class:`Damaged`
+        if its file no longer matches the manifest, :class:`LocalError` if the file is too short."""
+
+
+class SharedFiles:
+    """A complete content, served from its original files. Nothing is copied.
+
+    Before any byte of a file is sent, and whenever it is opened, its size, times, device and inode
+    are compared with those at hashing. So a changed file causes an error instead of wrong bytes,
+    and a link in its place leads nowhere, because no other file has that inode.
+    """
+
+    def __init__(self, scanned: Scanned, open_files: OpenFiles) -> None:
+        self.scanned = scanned
+        self.manifest = scanned.manifest
+        self.encoded = scanned.encoded or scanned.manifest.encode()
+        self.id = content_id(self.encoded)
+        self._sources = scanned.sources
+        self._open_files = open_files
+
+    @property
+    def complete(self) -> bool:
+        return True
+
+    def has(self, first: int, count: int) -> bool:
+        return first + count <= self.manifest.pieces.count
+
+    def check(self, file: int) -> None:
+        source = self._sources[file]
+        try:
+            source.check(os.stat(source.path))  # noqa: PTH116  # a Path would double the cost
+        except (LocalError, OSError) as error:
+            raise self._damage(file, error) from error
+
+    @contextmanager
+    def open(self, file: int) -> Iterator[int]:
+        if self._sources[file].size > self.manifest.piece_bytes:
+            key = self, file, self._sources[file].stamps  # a renewed file may be another one
+            with self._open_files.use(key, lambda: self._open(file)) as fd:
+                yield fd
+            return
+        fd = self._open(file)  # each fetch reads it once: not worth keeping open
+        try:
+            yield fd
+        finally:
+            os.close(fd)
+
+    def read(self, span: Span, view: memoryview) -> None:
+        if self._sources[span.file].size > self.manifest.piece_bytes:
+            with self.open(span.file) as fd:
+                fill(fd, view, span.offset)
+            return
+        fd = self._open(
+            span.file
+        )  # no context manager: for a small file it would cost as much as the read
+        try:
+            fill(fd, view, span.offset)
+        finally:
+            os.close(fd)
+
+    def _open(self, file: int) -> int:
+        source = self._sources[file]
+        try:
+            fd = os.open(source.path, source.flags)
+            try:
+                source.check(os.fstat(fd))
+            except BaseException:
+                os.close(fd)
+                raise
+        except (LocalError, OSError) as error:
+            if isinstance(error, OSError) and error.errno in SHORT:
+                raise Busy("this peer has no descriptor left", retry_after_s=1.0) from error
+            raise self._damage(file, error) from error
+        return fd
+
+    def renew(self, file: int, stopped: Callable[[], bool]) -> bool:
+        """Whether a file with other times or another inode (touched, linked, restored) still has
+        the shared bytes. It is read again, and its new times and inode are stored."""
+        source, manifest = self._sources[file], self.manifest
+        try:
+            fd = os.open(source.path, source.flags)
+        except OSError:
+            return False
+        try:
+            status = os.fstat(fd)
+            stamps = stamps_of(status)
+            if not stat.S_ISREG(status.st_mode) or status.st_size != source.size:
+                return False
+            run = manifest.pieces.pieces_of(file)
+            for span in manifest.pieces.spans(run.first, run.count) if run.count else ():
+                piece = memoryview(bytearray(span.length))
+                fill(fd, piece, span.offset)
+                digest = hashlib.sha256(piece).digest()
+                if stopped() or digest != manifest.hash_of(file, span.piece_of_file):
+                    return False
+            if stamps_of(os.fstat(fd)) != stamps:
+                return False
+        except (LocalError, OSError):
+            return False
+        finally:
+            os.close(fd)
+        source.mtime_ns, source.stamps = status.st_mtime_ns, stamps
+        return True
+
+    def release(self) -> None:
+        """Close idle descriptors, which would keep the space of removed files."""
+        self._open_files.forget(lambda key: key[0] is self)
+
+    def _damage(self, file: int, error: Exception) -> Damaged:
+        """Other peers get the name of the file in the content, not its path on this machine."""
+        _log.info("not served: %s", error)  # the file monitor notifies the caller that shared it
+        return Damaged(f"{self.manifest.files[file].path or 'it'} changed since it was shared")
+
+    def __repr__(self) -> str:
+        return f"<SharedFiles {self.id.hex()[:8]} {self.manifest}>"

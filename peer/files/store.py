@@ -1,0 +1,464 @@
+"""Pieces on disk: each one is verified, written, and only then announced and served.
+
+Rules
+-----
+* A content gets its final name only when it is complete. Until then it is beside its destination,
+  on the same file system, as ``.<name>.<first 8 of the content id>.part``. The next fetch of the
+  same content finds that name, and a lock keeps other fetches out.
+* Nothing is written unless its hash matches the manifest.
+* The pieces of an interrupted fetch are hashed again and used (:mod:`peer.files.resume`).
+  Everything else in the partial is removed.
+* Nothing is written outside the partial: its directories are created here, and links are not
+  followed.
+* Only :meth:`Store.finish` creates empty files, links and the final name. It hashes the partial
+  again first (:mod:`peer.files.verification`).
+
+By default nothing is synced, as with ``cp``. With ``durable`` every file and directory is synced
+before the final rename, and the parent directory after it, so the content survives a power cut.
+That takes as long as the disk needs to write it, a second or more per GiB.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import logging
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
+from itertools import chain
+from pathlib import Path
+
+from peer.content.file_filter import select_files
+from peer.content.manifest import Kind, Manifest
+from peer.content.pieces import Span
+from peer.content.ranges import Ranges
+from peer.files import failpoints
+from peer.files.destination import (
+    FreeBytes,
+    check_at_the_end,
+    check_destination,
+    check_kind,
+    check_names,
+    exists,
+    explained,
+    free_bytes,
+    part_path,
+)
+from peer.files.final_name import give_name
+from peer.files.holes import ZeroPieces, write_sparse
+from peer.files.open_files import OpenFiles, fill, sync_path, write_all
+from peer.files.partial import Partial, PartialChanged, create
+from peer.files.removal import remove
+from peer.files.resume import (
+    LocalPieces,
+    PossiblePiece,
+    Stopped,
+    hash_candidates,
+    lacking_by_hash,
+    pieces_below,
+    pieces_in_partial,
+)
+from peer.files.scan import Scanned, SourceFile
+from peer.files.verification import count_damaged
+from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
+from tracker_raft.system.syscalls import release, reserve
+
+_log = logging.getLogger(__name__)
+
+FEW_FILES = 1000
+"""Up to this many files are checked once more at the end."""
+_NO_SPACE = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+
+
+class Store:
+    """Takes the pieces of one content and serves them. Any thread may use it.
+
+    Use :meth:`finish` and then :meth:`close` at the end. Without :meth:`finish`, :meth:`close`
+    keeps the partial for the next fetch and :meth:`discard` removes it.
+    """
+
+    reserving = False
+    """Space is being reserved, which takes minutes on some file systems."""
+
+    def __init__(
+        self,
+        manifest: Manifest,
+        content: bytes,
+        destination: Path,
+        *,
+        encoded: bytes | None = None,
+        include: Sequence[str] = (),
+        update: bool = False,
+        durable: bool = False,
+        local: LocalPieces | None = None,
+        free: FreeBytes = free_bytes,
+        open_files_max: int | None = None,
+        stopped: Callable[[], bool] = lambda: False,
+        sparse: bool = False,
+    ) -> None:
+        """Create the partial, or resume the one of an earlier fetch.
+
+        ``encoded``: the encoded manifest; None encodes it. ``include``: patterns for the files of a
+        tree (:mod:`peer.content.file_filter`). ``update``: replace the destination, and copy equal
+        pieces from it. ``local``: leave out its files, and copy equal pieces. ``stopped``: aborts
+        the hashing of existing data. ``sparse``: few pieces may arrive, so no space is reserved.
+
+        Raises :class:`LocalError`, :class:`BadRequest` (``include``); then no new file is left.
+        """
+        self.manifest = manifest
+        self.id = content
+        self.encoded = manifest.encode() if encoded is None else encoded
+        self.destination = destination
+        self.part = part_path(destination, content)
+        self.selected = select_files(manifest, include, local.has_file if local else None)
+        self._update = update
+        self._durable = durable
+        self._sparse = sparse
+        self._tree = manifest.kind is Kind.TREE
+        self._prefix = f"{self.part}/" if self._tree else str(self.part)
+        self._files = OpenFiles(open_files_max)
+        self._lock = threading.Lock()
+        self._have = Ranges()
+        self._finished_ns: int | None = None
+        self._unwritable = False
+        self.zeros = ZeroPieces(manifest, self.selected.files)
+        check_destination(destination, update=update)
+        check_kind(destination, tree=self._tree)
+        check_names(manifest, self.part)
+        self.bytes_at_start = 0
+        """Bytes of the pieces that were present at the start."""
+        self._partial = Partial(self.part, destination, manifest, self.selected)
+        with explained(f"write {destination}"):
+            found = self._partial.allocated()
+            if not sparse:
+                self._check_space(free, found)
+            self._partial.lock()
+            try:
+                self._partial.prepare()
+                failpoints.reach("partial.made")
+                self._take_up(bool(found), local, stopped)
+                failpoints.reach("resume.checked")
+                self.bytes_at_start = self._bytes_here() - self.zeros.made_bytes
+            except BaseException as error:
+                self._end(keep=bool(found))
+                if isinstance(error, Stopped):
+                    raise LocalError(f"cancelled; {destination} was not created") from None
+                raise
+
+    # -- pieces -----------------------------------------------------------------------------------
+
+    @property
+    def verified(self) -> Ranges:
+        """The pieces that are verified and on disk, including those of an earlier fetch."""
+        with self._lock:
+            return self._have.copy()
+
+    @property
+    def wanted(self) -> Ranges:
+        """All pieces to fetch."""
+        return self.selected.pieces
+
+    def has(self, first: int, count: int = 1) -> bool:
+        """Whether these consecutive pieces are all present."""
+        with self._lock:
+            found = self._have.at(first)
+        return found is not None and found[1] >= first + count
+
+    def put(self, spans: Sequence[Span], data: memoryview) -> int:
+        """Write consecutive pieces from ``data``, up to the first one with a wrong hash; return how
+        many. Raises :class:`LocalError` if a piece cannot be written; those before it count."""
+        hash_of, place, right = self.manifest.hash_of, 0, 0
+        try:  # no context manager and no extra call per piece: there may be many small files
+            for span in spans:
+                piece = data[place : place + span.length]
+                if hashlib.sha256(piece).digest() != hash_of(span.file, span.piece_of_file):
+                    break
+                (self._write_in_steps if failpoints.AT_PIECES else self._write)(span, piece)
+                right += 1
+                place += span.length
+        except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+            raise self._partial.changed("a directory was removed or added") from None
+        except OSError as error:
+            self._unwritable = self._unwritable or error.errno in _NO_SPACE
+            with explained(f"write {self.destination}"):
+                raise
+        finally:
+            if right:
+                self._add(spans[0].piece, right)
+        return right
+
+    def _write_in_steps(self, span: Span, data: memoryview) -> None:
+        failpoints.reach("piece.verified")
+        self._write(span._replace(length=len(data) // 2), data[: len(data) // 2])
+        failpoints.reach("piece.half")
+        self._write(span, data)
+        failpoints.reach("piece.written")
+        failpoints.reach("piece.told")
+
+    def _write(self, span: Span, data: memoryview) -> None:
+        entry = self.manifest.files[span.file]
+        if self._tree and entry.size == span.length:
+            fd = create(self._prefix + entry.path, entry.executable, os.O_WRONLY)
+            try:
+                if (written := os.write(fd, data)) < span.length:
+                    write_all(fd, data[written:], written)
+            finally:
+                os.close(fd)
+            return
+        with self._files.use(span.file, lambda: self._open_large(span.file)) as fd:
+            failpoints.reach("file.made")
+            (write_sparse if span.file in self.zeros else write_all)(fd, data, span.offset)
+
+    # -- served while it is fetched (peer.files.shared_files.Content)
+    # -----------------------------------------
+
+    @property
+    def complete(self) -> bool:
+        """Whether every piece of the content is present, including unwanted ones."""
+        return self._have.count == self.manifest.pieces.count
+
+    def check(self, file: int) -> None:
+        """Raises :class:`Damaged` if a file has changed since it got its final name."""
+        if self._finished_ns is None:
+            return  # a partial is locked and private
+        entry = self.manifest.files[file]
+        try:
+            status = os.lstat(self._prefix + entry.path)
+        except OSError as error:
+            raise Damaged(f"{entry.path or 'it'} no longer exists") from error
+        if status.st_size != entry.size or status.st_mtime_ns > self._finished_ns:
+            raise Damaged(f"{entry.path or 'it'} changed since it was fetched")
+
+    @contextmanager
+    def open(self, file: int) -> Iterator[int]:
+        """The descriptor of a file with some pieces, valid inside the ``with``.
+
+        Raises :class:`Damaged` if the file is gone.
+        """
+        entry = self.manifest.files[file]
+        if entry.size > self.manifest.piece_bytes:
+            with self._files.use(file, lambda: self._open_to_read(file)) as fd:
+                yield fd
+            return
+        fd = self._open_to_read(file)
+        try:
+            yield fd
+        finally:
+            os.close(fd)
+
+    def read(self, span: Span, view: memoryview) -> None:
+        """Fill ``view`` with a present piece. Raises :class:`Damaged`, :class:`LocalError`."""
+        with self.open(span.file) as fd:
+            fill(fd, view, span.offset)
+
+    def _open_to_read(self, file: int) -> int:
+        entry = self.manifest.files[file]
+        # A large file stays open and may be written next. The lock: the final rename may happen
+        # now.
+        writable = self._finished_ns is None and entry.size > self.manifest.piece_bytes
+        flags = (os.O_RDWR if writable else os.O_RDONLY) | os.O_NOFOLLOW | os.O_CLOEXEC
+        try:
+            with self._lock:
+                return os.open(self._prefix + entry.path, flags)
+        except FileNotFoundError:
+            raise NotFound(f"{entry.path or 'it'} is not here") from None
+        except OSError as error:
+            raise Damaged(f"{entry.path or 'it'} can no longer be read") from error
+
+    # -- the end ----------------------------------------------------------------------------------
+
+    def finish(self, verifying: Callable[[], object] = lambda: None) -> None:
+        """Verify the content and give it its final name. Every wanted piece must be present.
+        ``verifying`` is called before each piece is hashed, and may raise.
+
+        Raises :class:`PartialChanged` and :class:`LocalError`; the partial then still exists, and
+        the error names it.
+        """
+        failpoints.reach("finish.begun")
+        try:
+            with explained(f"write {self.destination}"):
+                self._verify(verifying)
+                self._deliver()
+        except PartialChanged:
+            raise
+        except LocalError as error:
+            raise LocalError(f"{error.message}{self.what_is_kept()}") from error
+
+    def _verify(self, verifying: Callable[[], object]) -> None:
+        began_ns = self._partial.now_ns()
+        damaged = count_damaged(self.manifest, self._prefix, self.selected.files, verifying)
+        # Hashing a large content takes minutes, in which what came first may change.
+        touched = self._partial.check_complete(began_ns)
+        if damaged := damaged or count_damaged(self.manifest, self._prefix, touched, verifying):
+            raise self._partial.changed(f"{damaged} of its pieces no longer match their hashes")
+
+    def _deliver(self) -> None:
+        self._partial.add_empty_files_and_links()
+        failpoints.reach("finish.links")
+        if self._durable:
+            self._partial.sync()
+        failpoints.reach("finish.synced")
+        if self._update:
+            check_at_the_end(self.destination, tree=self._tree)
+        self._partial.publish()
+        with self._lock:
+            old_is_left = give_name(self.part, self.destination, update=self._update)
+            failpoints.reach("finish.moved")
+            self._prefix = f"{self.destination}/" if self._tree else str(self.destination)
+            self._finished_ns = time.time_ns()
+        if self._durable:
+            sync_path(self.destination.parent)
+        if old_is_left and not remove(self.part):
+            _log.warning("the replaced content, %s, cannot be removed", self.part)
+        failpoints.reach("finish.cleared")
+
+    def close(self) -> None:
+        """Close the files. Before :meth:`finish` the partial is kept for the next fetch, unless it
+        has no valid piece or the disk is full. Idempotent; raises nothing."""
+        if self.kept is not None and self._partial.is_locked:
+            self._release_space()
+        self._end(keep=self.kept is not None)
+
+    def _release_space(self) -> None:
+        """Give back what was reserved for pieces that have not arrived."""
+        pieces, piece_bytes, have = self.manifest.pieces, self.manifest.piece_bytes, self.verified
+        for file in self.selected.files:
+            run, entry = pieces.pieces_of(file), self.manifest.files[file]
+            if run.count < 2 or not (gaps := have.gaps(run.first, run.end)):
+                continue
+            with suppress(OSError):
+                flags = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+                fd = os.open(self._prefix + entry.path, flags)
+                try:
+                    for start, end in gaps:
+                        offset = (start - run.first) * piece_bytes
+                        if not release(fd, offset, (end - start) * piece_bytes) and end == run.end:
+                            os.ftruncate(fd, offset)
+                finally:
+                    os.close(fd)
+
+    def discard(self) -> None:
+        """Remove the partial; no effect after :meth:`finish`. Idempotent; raises nothing."""
+        self._end(keep=False)
+
+    def _end(self, *, keep: bool) -> None:
+        self._files.close()
+        if self._finished_ns is None and not keep:
+            self._partial.remove()
+        self._partial.unlock()
+
+    @property
+    def kept(self) -> Path | None:
+        """The partial that :meth:`close` keeps for the next fetch, or None."""
+        count = self._have.count - self.zeros.made
+        return self.part if count and self._finished_ns is None and not self._unwritable else None
+
+    def scanned(self) -> Scanned:
+        """The finished content as a scan result, to be shared in place.
+
+        With many files, their times are those of the first check by the file monitor, within a
+        second: checking them here would take a tenth of the fetch. Raises :class:`LocalError` if a
+        file is gone, :class:`BadRequest` for a part of a tree.
+        """
+        if not self.selected.whole:
+            raise BadRequest("only a part of it was fetched")
+        prefix, files = self._prefix, self.manifest.files
+        sources = tuple(SourceFile(prefix + entry.path, entry.size, None) for entry in files)
+        if len(files) <= FEW_FILES:
+            with explained(f"share {self.destination}"):
+                for source in sources:
+                    source.check(os.lstat(source.path))
+        return Scanned(self.manifest, sources, self.encoded)
+
+    def what_is_kept(self) -> str:
+        """For the end of an error message: what the next fetch will use, or nothing."""
+        with self._lock:
+            count = self._have.count - self.zeros.made
+        if self.kept is None:
+            return ""
+        return f"; {count} verified pieces are kept in {self.part.name} for the next fetch"
+
+    def _check_space(self, free: FreeBytes, allocated: int) -> None:
+        have = free(self.part.parent)
+        need = max(self.selected.size - self.zeros.bytes - allocated, 0)
+        if have < need:
+            more = f", {need} of them are still needed" if allocated or self.zeros else ""
+            raise LocalError(
+                f"no space for {self.destination}: it has {self.selected.size} bytes{more}, "
+                f"{have} are free in {self.part.parent}; nothing was fetched"
+            )
+
+    # -- what is here already ---------------------------------------------------------------------
+
+    def _take_up(self, found: bool, local: LocalPieces | None, stopped: Callable[[], bool]) -> None:
+        """Find existing pieces in the partial, at the old destination and in ``local``."""
+        manifest, files = self.manifest, self.selected.files
+
+        def known(candidate: PossiblePiece, _: memoryview, digest: bytes) -> None:
+            span = next(manifest.pieces.spans(candidate.piece, 1))
+            if digest == manifest.hash_of(span.file, span.piece_of_file):
+                self._add(span.piece)
+
+        if found:
+            left = pieces_in_partial(manifest, self._prefix, files)
+            hash_candidates(left, manifest.piece_bytes, known, stopped)
+        self._make_holes()
+        replaces = self._update and exists(self.destination)
+        if not replaces and local is None:
+            return
+        lacking = lacking_by_hash(manifest, self.selected.pieces, self._have)
+
+        def copy(_: PossiblePiece, data: memoryview, digest: bytes) -> None:
+            with self._lock:
+                spans = lacking.pop(digest, [])
+            for span in spans:
+                self._write(span, data)
+                self._add(span.piece)
+                failpoints.reach("resume.adopted")
+
+        old = pieces_below(self.destination, manifest.piece_bytes) if replaces else ()
+        others = () if local is None else local.places(lacking)
+        hash_candidates(chain(old, others), manifest.piece_bytes, copy, stopped)
+
+    def _make_holes(self) -> None:
+        """Create the pieces that are all zeros."""
+        for file in self.zeros:
+            with self._files.use(file, partial(self._open_large, file)) as fd:
+                for run in self.zeros.make(file, fd, self._have):
+                    self._add(run.first, run.count)
+
+    def _bytes_here(self) -> int:
+        return sum(self.manifest.pieces.bytes_of(a, b - a) for a, b in self._have)
+
+    def _add(self, first: int, count: int = 1) -> None:
+        with self._lock:
+            self._have.add(first, first + count)
+
+    def _open_large(self, file: int) -> int:
+        """Open a file of several pieces, with its full size reserved unless it is sparse."""
+        entry = self.manifest.files[file]
+        fd = create(self._prefix + entry.path, entry.executable, os.O_RDWR)
+        try:
+            status = os.fstat(fd)
+            if self._sparse:
+                if status.st_size < entry.size:
+                    os.ftruncate(fd, entry.size)
+            elif (
+                file not in self.zeros and min(status.st_size, status.st_blocks * 512) < entry.size
+            ):
+                self.reserving = True
+                try:
+                    reserve(fd, entry.size)
+                finally:
+                    self.reserving = False
+        except BaseException:
+            os.close(fd)
+            raise
+        return fd
+
+    def __repr__(self) -> str:
+        return f"<Store {self.destination} {self.manifest}, {self._have.count} verified>"

@@ -1,0 +1,8 @@
+"""Lets unchanged programs read the cluster's files. Each gateway translates one protocol.
+
+* :mod:`http`: the agent's own HTTP interface.
+* :mod:`hub`: a mirror of the Hugging Face Hub.
+* :mod:`fsspec`: ``p2p://`` for fsspec.
+
+Gateways stand on :mod:`peer.agent`, which imports none of them.
+"""

@@ -1,0 +1,74 @@
+"""An open ``p2p://`` file. It stays at one version, also in a forked process and when pickled."""
+
+from __future__ import annotations
+
+import os
+import threading
+from typing import TYPE_CHECKING, Any, BinaryIO
+
+from fsspec.spec import AbstractBufferedFile
+
+from peer.gateways.fsspec.errors import as_os_errors
+from peer.gateways.fsspec.names import Place
+from tracker_raft.errors import P2PError
+
+if TYPE_CHECKING:
+    from peer.gateways.fsspec.filesystem import P2PFileSystem
+
+
+class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no types
+    """Nothing is fetched before the first read. ``whole``: all of it will be read."""
+
+    DEFAULT_BLOCK_SIZE = 64 * 1024
+    """Small, because the download looks ahead by itself, and only of sequential reads."""
+
+    _file: BinaryIO | None = None
+
+    def __init__(
+        self, fs: P2PFileSystem, path: str, place: Place, *, whole: bool = False, **options: Any
+    ) -> None:
+        self._place, self._whole = place, whole
+        self._process, self._lock = os.getpid(), threading.Lock()
+        super().__init__(fs, path, size=place.size, **options)
+        self.details = place.info(path)
+
+    def _fetch_range(self, start: int, end: int) -> bytes:
+        if self._process != os.getpid():  # the download and the file position are the parent's
+            self._process, self._lock, self._file = os.getpid(), threading.Lock(), None
+        end = min(end, self.size)
+        if start >= end:
+            return b""
+        with self._lock, as_os_errors(self.path):
+            if self._file is None:
+                names, place = self.fs.names, self._place
+                self._file = names.peer.open(
+                    place.content.hex(),
+                    place.path,
+                    stall_timeout_s=names.stall_timeout_s,
+                    on_demand=not self._whole and end - start < self.size,
+                )
+            try:
+                self._file.seek(start)
+                return self._file.read(end - start)
+            except P2PError:
+                self._close_file()  # the next read tries again
+                raise
+
+    def close(self) -> None:
+        super().close()
+        if self.closed and self._process == os.getpid():
+            self._close_file()
+
+    def _close_file(self) -> None:
+        file, self._file = self._file, None
+        if file is not None:
+            file.close()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _reopen, (self.fs, self.path, self._place, self.blocksize, self.loc)
+
+
+def _reopen(fs: P2PFileSystem, path: str, place: Place, block_size: int, position: int) -> P2PFile:
+    file = P2PFile(fs, path, place, block_size=block_size)
+    file.seek(position)
+    return file

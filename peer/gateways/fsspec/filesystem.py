@@ -1,0 +1,229 @@
+"""The methods that fsspec calls.
+
+The class is synchronous: fsspec's asynchronous base refuses to work after a fork, and data loaders
+fork.
+"""
+
+from __future__ import annotations
+
+import errno
+import math
+import os
+import secrets
+import weakref
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, Final, NoReturn
+
+from fsspec.callbacks import DEFAULT_CALLBACK
+from fsspec.spec import AbstractFileSystem
+
+from peer.api import PeerSettings
+from peer.gateways.fsspec.errors import as_os_errors, os_error
+from peer.gateways.fsspec.file import P2PFile
+from peer.gateways.fsspec.names import Info, Names, Place
+from peer.node import Peer
+
+EXPIRY_S: Final = 10.0
+"""A name keeps its version for this long, unless ``listings_expiry_time`` says otherwise."""
+
+
+class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
+    """Published names as a read-only file system: ``p2p://NAME[@TAG]/PATH``.
+
+    The options are those of :func:`peer.open`; ``trackers`` may also be one text with commas.
+    ``listings_expiry_time``: seconds for which a name keeps the version that was looked up; None:
+    until :meth:`invalidate_cache`. Nothing is connected before the first use in each process.
+    """
+
+    protocol = "p2p"
+    root_marker = ""
+
+    def __init__(
+        self,
+        *,
+        signed_by: str | Sequence[str] = (),
+        stall_timeout_s: float | None = None,
+        use_listings_cache: bool = True,
+        listings_expiry_time: float | None = EXPIRY_S,
+        **settings: Any,
+    ) -> None:
+        super().__init__()
+        if unknown := settings.keys() - PeerSettings.__annotations__.keys():
+            known = ", ".join([*PeerSettings.__annotations__, "signed_by", "stall_timeout_s"])
+            raise TypeError(f"p2p:// has no option {min(unknown)!r}; it has {known}")
+        if isinstance(trackers := settings.get("trackers"), str):
+            settings["trackers"] = [one.strip() for one in trackers.split(",")]
+        self._settings = {**settings, "signed_by": signed_by}
+        self._stall_timeout_s = stall_timeout_s
+        expiry_s = math.inf if listings_expiry_time is None else listings_expiry_time
+        self._expiry_s = expiry_s if use_listings_cache else 0.0
+        self._by_process: dict[int, Names] = {}
+
+    @property
+    def names(self) -> Names:
+        """With the peer of this process. A forked one cannot use the threads of its parent."""
+        if (names := self._by_process.get(os.getpid())) is None:
+            peer = Peer(**self._settings)
+            weakref.finalize(self, peer.close)
+            names = Names(peer, self._expiry_s, self._stall_timeout_s)
+            names = self._by_process.setdefault(os.getpid(), names)
+        return names
+
+    def close(self) -> None:
+        """Disconnect. The next use connects again."""
+        if (names := self._by_process.pop(os.getpid(), None)) is not None:
+            names.peer.close()
+
+    def invalidate_cache(self, path: str | None = None) -> None:
+        """Look up all names again."""
+        if (names := self._by_process.get(os.getpid())) is not None:
+            names.forget()
+
+    @classmethod
+    def _strip_protocol(cls, path: Any) -> Any:
+        stripped = super()._strip_protocol(path)
+        return stripped.lstrip("/") if isinstance(stripped, str) else stripped
+
+    # -- looking ----------------------------------------------------------------------------------
+
+    def info(self, path: str, **kwargs: Any) -> Info:
+        """Inside a name, the key ``content`` has the content id of its version."""
+        path = self._strip_protocol(path)
+        with as_os_errors(path):
+            found = self.names.info(path)
+        if found is None:
+            raise os_error(errno.ENOENT, path)
+        return found
+
+    def ls(self, path: str, detail: bool = True, **kwargs: Any) -> list[Any]:
+        path = self._strip_protocol(path)
+        if kwargs.get("refresh"):
+            self.invalidate_cache()
+        with as_os_errors(path):
+            entries = self.names.entries(path)
+        if entries is None:
+            raise os_error(errno.ENOENT, path)
+        return entries if detail else [entry["name"] for entry in entries]
+
+    # The inherited methods take any error for "not there". A job would then go on without its data
+    # while the trackers are down.
+
+    def exists(self, path: str, **kwargs: Any) -> bool:
+        return self._type(path) is not None
+
+    def isdir(self, path: str) -> bool:
+        return self._type(path) == "directory"
+
+    def isfile(self, path: str) -> bool:
+        return self._type(path) == "file"
+
+    def _type(self, path: str) -> str | None:
+        try:
+            return str(self.info(path)["type"])
+        except FileNotFoundError:
+            return None
+
+    def walk(
+        self,
+        path: str,
+        maxdepth: int | None = None,
+        topdown: bool = True,
+        on_error: Any = None,
+        **kwargs: Any,
+    ) -> Iterator[Any]:
+        path = self._strip_protocol(path)
+        with as_os_errors(path):
+            loops = on_error is None and self.names.is_link_upward(path)
+        if not loops:
+            yield from super().walk(path, maxdepth, topdown, on_error or _unless_missing, **kwargs)
+
+    def ukey(self, path: str) -> str:
+        """The same for as long as ``path`` is in the same content."""
+        return self._file(self._strip_protocol(path)).pinned
+
+    # -- reading ----------------------------------------------------------------------------------
+
+    def _file(self, path: str) -> Place:
+        with as_os_errors(path):
+            place = self.names.place(path)
+            if place is not None and place.size is not None:
+                return place
+            if place is not None or self.names.info(path) is not None:
+                raise os_error(errno.EISDIR, path)
+            raise FileNotFoundError(errno.ENOENT, self.names.why_not(path), f"p2p://{path}")
+
+    def _open(self, path: str, mode: str = "rb", **options: Any) -> P2PFile:
+        if mode != "rb":
+            self._refuse(path)
+        options.pop("size", None)
+        path = self._strip_protocol(path)
+        return P2PFile(self, path, self._file(path), **options)
+
+    def cat_file(
+        self, path: str, start: int | None = None, end: int | None = None, **kwargs: Any
+    ) -> bytes:
+        with self._open(path, cache_type="none") as file:
+            return _part(file, start, end)
+
+    def cat_ranges(
+        self,
+        paths: list[str],
+        starts: list[int | None] | int | None,
+        ends: list[int | None] | int | None,
+        max_gap: int | None = None,
+        on_error: str = "return",
+        **kwargs: Any,
+    ) -> list[Any]:
+        """Opens each file once."""
+        if not isinstance(paths, list):
+            raise TypeError(f"paths is {type(paths).__name__}, expected a list")
+        limits = (one if isinstance(one, list) else [one] * len(paths) for one in (starts, ends))
+        wanted: dict[str, list[tuple[int, int | None, int | None]]] = {}
+        for number, (path, start, end) in enumerate(zip(paths, *limits, strict=True)):
+            wanted.setdefault(path, []).append((number, start, end))
+        found: dict[int, bytes | OSError] = {}
+        for path, ranges in wanted.items():
+            try:
+                with self._open(path, cache_type="none") as file:
+                    found.update((number, _part(file, *both)) for number, *both in ranges)
+            except OSError as error:
+                if on_error != "return":
+                    raise
+                found.update((number, error) for number, *_ in ranges if number not in found)
+        return [found[number] for number in range(len(paths))]
+
+    def get_file(
+        self, rpath: str, lpath: Any = None, callback: Any = DEFAULT_CALLBACK, **kwargs: Any
+    ) -> None:
+        """A local file is replaced only by a complete one."""
+        kwargs.update(whole=True, cache_type="none")
+        is_path = isinstance(lpath, str | os.PathLike) and kwargs.get("outfile") is None
+        target = Path(os.path.realpath(lpath)) if is_path else None
+        if target is None or (target.exists() and not target.is_file()) or self.isdir(rpath):
+            super().get_file(rpath, lpath, callback=callback, **kwargs)
+            return
+        partial = target.with_name(f".p2p-{secrets.token_hex(8)}")
+        try:
+            super().get_file(rpath, str(partial), callback=callback, **kwargs)
+            partial.replace(target)
+        finally:
+            partial.unlink(missing_ok=True)
+
+    # -- writing ----------------------------------------------------------------------------------
+
+    def _refuse(self, *args: Any, **kwargs: Any) -> NoReturn:
+        raise OSError(errno.EROFS, "p2p:// is read-only; publish with 'p2p-cluster share'")
+
+    mkdir = makedirs = rmdir = rm = rm_file = mv = cp_file = put_file = pipe_file = touch = _refuse
+
+
+def _part(file: P2PFile, start: int | None, end: int | None) -> bytes:
+    start, end, _ = slice(start, end).indices(file.size)
+    file.seek(start)
+    return bytes(file.read(max(end - start, 0)))
+
+
+def _unless_missing(error: OSError) -> None:
+    if not isinstance(error, FileNotFoundError):
+        raise error

@@ -1,0 +1,170 @@
+"""What a ``p2p://`` path means: a place in a content, or a beginning that names share."""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from peer.content.tree import FileTree, is_one_file
+from peer.gateways.http.references import meanings
+from peer.node import Peer
+from peer.transfer.fetcher.resolver import Resolved
+from tracker_raft.errors import BadRequest, NotFound
+from tracker_raft.protocol.commands import FileRecord, parse_content_hex
+
+TREES_MAX: Final = 16
+LOOKUPS_MAX: Final = 10_000
+_OLD: Final = -math.inf, None
+
+Info = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A file or directory of one version."""
+
+    content: bytes
+    path: str
+    """Inside the content, with links followed."""
+    size: int | None
+    """None for a directory."""
+
+    def info(self, name: str) -> Info:
+        kind = "directory" if self.size is None else "file"
+        return {"name": name, "size": self.size or 0, "type": kind, "content": self.content.hex()}
+
+    @property
+    def pinned(self) -> str:
+        """A path that means this place whatever is published later."""
+        return f"{self.content.hex()}/{self.path}".rstrip("/")
+
+
+class Names:
+    """Remembers a look-up for ``expiry_s``. Any thread of one process. Its methods raise what
+    trackers and fetches raise."""
+
+    def __init__(self, peer: Peer, expiry_s: float, stall_timeout_s: float | None) -> None:
+        self.peer, self.stall_timeout_s = peer, stall_timeout_s
+        self._expiry_s = expiry_s
+        self._lock = threading.Lock()
+        self._lookups: dict[str, tuple[float, Resolved | None]] = {}
+        self._trees: dict[bytes, FileTree] = {}
+        self._listing = threading.Lock()
+
+    def forget(self) -> None:
+        with self._lock:
+            self._lookups.clear()
+
+    def place(self, path: str) -> Place | None:
+        """None: no content has it."""
+        insides = meanings(path)
+        for name, inside in insides.items():
+            if (content := parse_content_hex(name)) is not None:
+                return self._inside(content, inside)
+        if (found := self._first(list(insides))) is None or found.record is None:
+            return None
+        inside = insides[found.asked]
+        return self._inside(found.content, inside) if inside else self._top(found.record)
+
+    def info(self, path: str) -> Info | None:
+        if (place := self.place(path)) is not None:
+            return place.info(path)
+        with suppress(BadRequest):  # no name can begin so
+            if not path or self.peer.client.list(f"{path}/", limit=1).files:
+                return _prefix(path)
+        return None
+
+    def entries(self, path: str) -> list[Info] | None:
+        """What a directory has, or the file itself. Links that lead nowhere are left out."""
+        if (place := self.place(path)) is None:
+            return None if self.info(path) is None else self._names_below(path)
+        if place.size is not None:
+            return [place.info(path)]
+        names = sorted(self._tree(place.content).children[place.path])
+        found = ((name, self._inside(place.content, f"{place.path}/{name}")) for name in names)
+        return [one.info(f"{path}/{name}") for name, one in found if one is not None]
+
+    def is_link_upward(self, path: str) -> bool:
+        """Whether a directory is a link to one that ``path`` has passed, so a walk would loop."""
+        place = self.place(path)
+        while place is not None and "/" in path:
+            path = path.rpartition("/")[0]
+            if (above := self.place(path)) is None or above.content != place.content:
+                break
+            if above == place:
+                return True
+        return False
+
+    def why_not(self, path: str) -> str:
+        """For a path that does not exist."""
+        for name, inside in meanings(path).items():
+            if parse_content_hex(name) or self._first([name]):
+                return f"{name} has no file {inside!r}"
+            with suppress(NotFound, BadRequest):
+                self.peer.client.origin(name)
+                return f"{name} is still at its origin; 'p2p-cluster get --seed' publishes it"
+        return "no published name, version or tag matches"
+
+    def _names_below(self, path: str) -> list[Info]:
+        prefix, found = f"{path}/" if path else "", dict[str, Info]()
+        for record in self.peer.client.files(prefix):
+            name = prefix + record.name.removeprefix(prefix).partition("/")[0]
+            if name == record.name:
+                found[name] = self._top(record).info(name)
+            else:
+                found.setdefault(name, _prefix(name))
+        return list(found.values())
+
+    def _top(self, record: FileRecord) -> Place:
+        size: int | None = record.size
+        if not (is_one_file(record) and (record.size or "" in self._tree(record.content).sizes)):
+            size = None
+        return Place(record.content, "", size)
+
+    def _inside(self, content: bytes, path: str) -> Place | None:
+        tree = self._tree(content)
+        found = tree.find(path)
+        return None if found is None else Place(content, found, tree.sizes.get(found))
+
+    def _tree(self, content: bytes) -> FileTree:
+        if (tree := self._trees.get(content)) is not None:
+            return tree
+        with self._listing:  # many threads open files of one content at once
+            if (tree := self._trees.get(content)) is None:
+                manifest = self.peer.list_files(content.hex(), stall_timeout_s=self.stall_timeout_s)
+                tree = self._trees[content] = FileTree(manifest)
+                if len(self._trees) > TREES_MAX:
+                    del self._trees[next(iter(self._trees))]
+        return tree
+
+    def _first(self, names: list[str]) -> Resolved | None:
+        """The first of these that exists."""
+        with self._lock:
+            now_s, entries = time.monotonic(), self._lookups
+            known = {one: entries[one][1] for one in names if entries.get(one, _OLD)[0] > now_s}
+        names = [one for one in names if known.get(one, one) is not None]
+        if not names or names[0] in known:
+            return known[names[0]] if names else None
+        try:
+            found = self.peer.resolve_first(names)
+        except NotFound:
+            found = None
+        with self._lock:
+            for name in names:
+                is_it = found is not None and name == found.asked
+                if name not in known and (is_it or found is None or not found.is_local):
+                    entries.pop(name, None)
+                    entries[name] = time.monotonic() + self._expiry_s, found if is_it else None
+                if is_it:
+                    break
+            while len(entries) > LOOKUPS_MAX:
+                del entries[next(iter(entries))]
+        return found and (known.get(found.asked) or found)
+
+
+def _prefix(name: str) -> Info:
+    return {"name": name, "size": 0, "type": "directory"}

@@ -1,0 +1,103 @@
+"""A file of a name that is being read at its origin, readable while it arrives.
+
+Its pieces have the hashes that their first readers found. If the SHA-256 of the file is known, a
+response ends only once the whole file has been compared with it.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from typing import Final
+
+from peer.agent.bound import BoundRead
+from peer.gateways.http.pieces import PieceReader
+from peer.gateways.http.responses import OpenedFile
+from peer.transfer.download.arriving import ArrivingFile
+from peer.transfer.download.downloader import Download
+from peer.transfer.origin.draft import has_digest
+from peer.transfer.origin.files import OriginChanged
+from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.http.messages import Part
+
+LOOK_S: Final = 0.02
+
+
+def described(read: BoundRead) -> Download | None:
+    """Wait until the files of ``read`` are known. None: it has ended, and the name is published
+    or unbound. Raises the error of the read."""
+    while not read.done.done():
+        download = read.download
+        if download is not None and download.store is not None and download.error is None:
+            return download
+        read.wait(LOOK_S)
+    read.done.result()
+    return None
+
+
+class BoundFile(OpenedFile):
+    """The file ``path`` of a :func:`described` download. ``stored`` opens it by its content id once
+    it is in the store. ``leave`` is called once, with whether the response was complete."""
+
+    def __init__(
+        self,
+        read: BoundRead,
+        download: Download,
+        path: str,
+        stored: Callable[[bytes, str], OpenedFile],
+        leave: Callable[[bool], object],
+    ) -> None:
+        """Raises :class:`~tracker_raft.errors.NotFound`."""
+        self._read, self._download, self._path = read, download, path
+        self._open_stored, self._leave = stored, leave
+        self._arriving = ArrivingFile(download, path)
+        self.draft = download.content
+        """Names this state of the origin, as a content id does."""
+        self.size = self._arriving.size
+        self._pieces = PieceReader(self.size, self._arriving.piece_bytes)
+        self._stored: OpenedFile | None = None
+        self._lock = threading.Lock()
+        """Held while the file is read or closed."""
+        self._left = threading.Lock()
+        """Locked once it was left."""
+
+    def read(self, position: int, count: int) -> Part:
+        with self._lock:
+            if self._stored is None:
+                try:
+                    self._arriving.wait_for(position, stopped=self._left.locked)
+                    return self._pieces.read(self._arriving, position, count)
+                except P2PError:  # the files have moved into the store, or will never be there
+                    self._pieces.close()
+                    self._stored = self._open_stored(self._content(), self._path)
+            return self._stored.read(position, count)
+
+    def confirm(self) -> None:
+        if has_digest(self._arriving.entry):
+            self._content()
+
+    def _content(self) -> bytes:
+        """Wait until this download is in the store. Raises the reason why it is not."""
+        while not self._read.wait(LOOK_S):
+            if self._left.locked():
+                raise LocalError("the file is closed")
+            if self._read.download is not self._download:
+                break
+        else:
+            result = self._read.done.result()
+            if result is not None and result.store is self._download.store:
+                return bytes(result.fetched.content)
+        raise OriginChanged(f"{self._read.name} has changed at its origin while it was sent")
+
+    def leave(self, complete: bool) -> None:
+        if self._left.acquire(blocking=False):
+            self._leave(complete)
+        if (stored := self._stored) is not None:
+            stored.leave(complete)
+
+    def close(self) -> None:
+        self.leave(complete=False)
+        with self._lock:
+            self._pieces.close()
+            if self._stored is not None:
+                self._stored.close()

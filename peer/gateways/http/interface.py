@@ -1,0 +1,361 @@
+"""What the programs of this host can ask the agent, over HTTP.
+
+===============================  =================================================================
+path                             answers with
+===============================  =================================================================
+``/agent``                       the release, peer id, process and store of this agent
+``/contents``                    what is in the store, and what is being fetched
+``/fetch/REFERENCE``             server-sent events until the content is in the store
+``/stored/REFERENCE[/PATH]``     where a file of the store is and the hashes of its pieces, for
+                                 programs that can read it there
+``/content/REFERENCE[/PATH]``    the bytes of a file, also while they arrive; the files of a
+                                 directory
+===============================  =================================================================
+
+A reference is a name, ``NAME@TAG``, ``NAME@vN`` or a content id. Names are looked up with the
+rights of the agent. A program that looked up a name itself asks for the content id. A name that is
+bound to an origin is read there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import mimetypes
+import os
+from collections.abc import AsyncGenerator, Callable, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from peer.agent.bound import BoundNames, BoundRead
+from peer.agent.client import events
+from peer.agent.fetches import Fetches
+from peer.content.manifest import Kind, Manifest
+from peer.gateways.http.lookups import Lookups
+from peer.gateways.http.opening import Files
+from peer.gateways.http.references import meanings
+from peer.gateways.http.responses import BYTES, Responder, Unread, unmet
+from peer.node import Peer
+from peer.progress import Progress
+from peer.store import ContentStore
+from peer.transfer.announce.trackers import FileRegistry
+from peer.transfer.download.arriving import file_number
+from peer.transfer.fetcher.resolver import Resolved
+from peer.transfer.origin.fetching import Read
+from peer.transfer.origin.interfaces import OriginTrackers
+from tracker_raft.errors import BadRequest, NotFound, P2PError, Unavailable, Unsupported
+from tracker_raft.http.connection import HttpConnection
+from tracker_raft.http.messages import EVENTS, JSON, Request, Response, said
+from tracker_raft.http.streams import event
+from tracker_raft.net.local_users import is_own_user
+from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.versions import SOFTWARE
+
+T = TypeVar("T")
+
+REPORT_S: Final = 0.2
+"""Between two events of a fetch."""
+OWN_SITES: Final = ("", "none", "same-origin")
+"""What a browser says if no page of others has caused a request."""
+
+
+class Interface:
+    """Answers requests. The coroutines are for the event loops of HTTP ports."""
+
+    def __init__(
+        self,
+        peer: Peer,
+        store: ContentStore,
+        fetches: Fetches,
+        trackers: FileRegistry,
+        bound: BoundNames,
+    ) -> None:
+        self._peer = peer
+        self._store = store
+        self._fetches = fetches
+        self._trackers = trackers
+        self._bound = bound
+        self._lookups = Lookups(peer)
+        self.files = Files(peer, store, fetches, bound)
+        self.responder = Responder()
+        self.answer = self.responder.handler(self._answer)
+        """For a socket that only this user can open."""
+
+    def removed(self, content: bytes) -> None:
+        """A content is no longer in the store. Any thread."""
+        self.files.stored.forget(content)
+
+    def close(self) -> None:
+        """After the ports and all fetches have ended."""
+        self.files.close()
+        self.responder.close()
+
+    async def answer_web(self, request: Request, connection: HttpConnection) -> Response:
+        """As :attr:`answer`, at a port that all users and all web pages of this host reach."""
+        if not is_own_user(request.source):
+            return said(403, "this is only for programs of the user who runs the agent")
+        if request.site not in OWN_SITES:
+            return said(403, "a page of another site asks for this; open the address itself")
+        return await self.answer(request, connection)
+
+    def _answer(self, request: Request) -> Response:
+        """In a thread, because the store reads the disk and a look-up asks the trackers."""
+        if request.method == "POST":
+            return said(405, "only GET and HEAD are served; nothing was done", Allow="GET, HEAD")
+        _, page, *rest = request.path.split("/", 2)
+        match page, *rest:
+            case ["agent"]:
+                return _json(self._about())
+            case ["contents"]:
+                return _json(self._contents())
+            case ["fetch", reference]:
+                return self._fetch(reference, request)
+            case ["stored", reference]:
+                return _json(self._stored_file(reference, request))
+            case ["content", reference]:
+                return self._content(reference, request)
+        return said(404, "nothing is here; try /contents, or /content/NAME")
+
+    # -- about the agent --------------------------------------------------------------------------
+
+    def _about(self) -> dict[str, Any]:
+        return {
+            "interface": events.INTERFACE,
+            "release": SOFTWARE,
+            "peer": self._peer.id,
+            "pid": os.getpid(),
+            "store": str(self._store.directory),
+            "store_bytes": self._store.used_bytes(),
+            "store_limit_bytes": self._store.limit_bytes,
+        }
+
+    def _contents(self) -> list[dict[str, Any]]:
+        stored = [
+            {
+                "content": one.content.hex(),
+                "names": one.names,
+                "size": one.size,
+                "state": "stored",
+                "placed": one.placed,
+                "pinned": one.pinned,
+                "verified_s": one.verified_s,
+            }
+            for one in self._store.contents()
+        ]
+        arriving = [
+            {
+                "content": one.content.hex(),
+                "names": [one.name] if one.name else [],
+                "size": one.moment.bytes_total,
+                "state": "fetching",
+                "bytes_done": one.moment.bytes_done,
+                "rate_bytes_s": round(one.moment.rate_bytes_s),
+            }
+            for one in self._fetches.running()
+        ]
+        return [*arriving, *stored]
+
+    # -- fetching ---------------------------------------------------------------------------------
+
+    def _fetch(self, reference: str, request: Request) -> Response:
+        try:
+            content = parse_content_hex(reference) or self._look_up(reference, request)
+        except NotFound:
+            if (draft := self._draft_of(reference)) is None:
+                content = self._look_up(reference, request)  # it may be published by now
+            elif not (content := self._bound.content_of(reference, draft) or b""):
+                return self._fetch_bound(reference)
+        if self._store.find(content) is not None:
+            done = {"event": events.DONE, "content": content.hex(), **self._place()}
+            return Response(200, _event(done), EVENTS)
+        self._check_cluster(request.query.get("trackers", [""])[0].split(","))
+        name = request.query.get("name", [reference])[0]
+        fetch = self._fetches.join(content, "" if parse_content_hex(name) else name)
+        leave = partial(self._fetches.leave, fetch)
+        parts = self._events(fetch.done, lambda: fetch.moment, events.of_fetched)
+        return Response(200, kind=EVENTS, parts=parts, end=leave)
+
+    def _fetch_bound(self, name: str) -> Response:
+        def last(read: Read | None) -> dict[str, Any]:
+            if read is None:
+                return events.of_failure(Unavailable(f"{name} has changed meanwhile; ask again"))
+            return events.of_fetched(read.fetched)
+
+        read = self._bound.join(name)
+        parts = self._events(read.done, partial(_progress_of, read), last)
+        return Response(200, kind=EVENTS, parts=parts, end=partial(self._bound.leave, read))
+
+    def _draft_of(self, name: str) -> bytes | None:
+        """None unless ``name`` is bound to an origin; empty until a peer has listed its files."""
+        if "@" not in name and isinstance(self._trackers, OriginTrackers):
+            with suppress(NotFound, BadRequest, Unsupported):
+                return self._trackers.origin(name).origin.draft
+        return None
+
+    def _look_up(self, name: str, request: Request) -> bytes:
+        """Raises also :class:`~tracker_raft.errors.NotTrusted`, as for any fetch of this user."""
+        return self._lookups.first([name], fresh=_is_fresh(request)).content
+
+    def _place(self) -> dict[str, str]:
+        return {"store": str(self._store.directory)}
+
+    def _check_cluster(self, trackers: Sequence[str]) -> None:
+        """Raises :class:`NotFound` for a program that uses another cluster: this agent would ask
+        its own trackers, in vain."""
+        own = {str(one) for one in getattr(self._trackers, "endpoints", ())}
+        if any(trackers) and own and own.isdisjoint(trackers):
+            raise NotFound("this agent belongs to another cluster")
+
+    async def _events(
+        self, done: Future[T], moment: Callable[[], Progress], last: Callable[[T], dict[str, Any]]
+    ) -> AsyncGenerator[bytes, None]:
+        ended, loop = asyncio.Event(), asyncio.get_running_loop()
+
+        def wake(_: object) -> None:
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(ended.set)
+
+        done.add_done_callback(wake)
+        while not ended.is_set():
+            yield _event(events.of_progress(moment()))
+            with suppress(TimeoutError):
+                await asyncio.wait_for(ended.wait(), REPORT_S)
+        error = done.exception()
+        if isinstance(error, P2PError):
+            yield _event(events.of_failure(error))
+        else:
+            result = last(done.result())
+            result.pop("path", None)  # of the fetch; its files have moved into the store
+            yield _event({**result, **self._place()})
+
+    # -- files ------------------------------------------------------------------------------------
+
+    def _stored_file(self, reference: str, request: Request) -> dict[str, Any]:
+        resolved, path = self._find(reference, request)
+        if (found := self.files.stored.open(resolved.content, path)) is None:
+            raise NotFound("it is not in the store")
+        fd, source, file = found
+        os.close(fd)
+        return {
+            "file": source.path,
+            "size": source.size,
+            "executable": file.entry.executable,
+            "piece_bytes": file.piece_bytes,
+            "hashes": file.entry.hashes.hex(),
+        }
+
+    def _content(self, reference: str, request: Request) -> Response:
+        found = None
+        try:
+            return self._resolved(*(found := self._find(reference, request)), request)
+        except NotFound:
+            for name, path in meanings(reference).items():
+                if parse_content_hex(name) or (found and name == found[0].asked):
+                    break  # the longest name is meant, and that is published
+                if (response := self._at_origin(name, path, request)) is not None:
+                    return response
+            now = self._find(reference, request)
+            if found and found[0].content == now[0].content:
+                raise
+        return self._resolved(*now, request)  # it was published meanwhile
+
+    def _resolved(self, found: Resolved, path: str, request: Request) -> Response:
+        response = self._published(found.content, path, request)
+        if found.age_s is None:
+            return response
+        return replace(response, headers=(*response.headers, ("Age", f"{found.age_s:.0f}")))
+
+    def _published(self, content: bytes, path: str, request: Request) -> Response:
+        tag, files = f'"{content.hex()}"', self.files
+        if (response := unmet(request, tag)) is not None:
+            if path and not files.stored.has_file(content, path):
+                file_number(files.manifest(content), path)  # 404 comes first
+            return response
+        if not files.is_here(content):
+            if "here" in request.query:  # the caller would rather fetch a part by itself
+                raise NotFound("the content is not here")
+            if not files.is_listed(content):
+                self._check_right(content)
+            manifest = files.manifest(content)
+            if not path and manifest.kind is Kind.TREE:
+                if not files.has_all_files(manifest):  # else opening stores it, at no cost
+                    return _listed(manifest, tag)
+            elif request.method == "HEAD":
+                size = manifest.files[file_number(manifest, path)].size
+                return self.responder.file(request, Unread(size), tag=tag, kind=_kind_of(path))
+        try:
+            file = files.open(content, path)
+        except NotFound:
+            if path:
+                raise
+            return _listed(files.manifest(content), tag)
+        return self.responder.file(request, file, tag=tag, kind=_kind_of(path))
+
+    def _check_right(self, content: bytes) -> None:
+        """With identity, peers give a content only to those who may read a name of it. Raises
+        :class:`NotFound` at once, where a download would look for peers for a while."""
+        if getattr(self._trackers, "identity", None) is not None:
+            self._trackers.lookup(content)
+
+    def _at_origin(self, name: str, path: str, request: Request) -> Response | None:
+        """None: the name is not bound, or is published by now."""
+        if (draft := self._draft_of(name)) is None:
+            return None
+        if (content := self._bound.content_of(name, draft)) is not None:
+            return self._published(content, path, request)
+        if not path and (directory := self.files.bound_directory(name)) is not None:
+            return _listed(directory)
+        if (file := self.files.open_bound(name, path)) is None:
+            return None
+        return self.responder.file(request, file, tag=f'"{file.draft.hex()}"', kind=_kind_of(path))
+
+    def _find(self, reference: str, request: Request) -> tuple[Resolved, str]:
+        """The content and the file that are meant. Raises :class:`NotFound`."""
+        paths = meanings(reference)
+        for name, path in paths.items():
+            if (content := parse_content_hex(name)) is not None:
+                return Resolved(name, content, None), path
+        with suppress(NotFound):
+            if paths:
+                found = self._lookups.first(list(paths), fresh=_is_fresh(request))
+                return found, paths[found.asked]
+        raise NotFound(f"nothing is published as {reference[:200]!a}, nor as a part of it")
+
+
+def _is_fresh(request: Request) -> bool:
+    """Whether the client wants an error rather than the last known version of a name."""
+    return "no-cache" in request.headers.get("cache-control", "").lower()
+
+
+def _listed(manifest: Manifest, tag: str = "") -> Response:
+    files = [{"path": file.path, "size": file.size} for file in manifest.files]
+    return replace(_json(files), headers=(("ETag", tag),) if tag else ())
+
+
+def _progress_of(read: BoundRead) -> Progress:
+    if read.download is None:
+        return Progress(0, 0, 0, 0.0)
+    now = read.download.snapshot()
+    return Progress(now["bytes_done"], now["bytes_total"], len(now["peers"]), 0.0)
+
+
+def _json(value: Any) -> Response:
+    return Response(200, json.dumps(value).encode(), JSON)
+
+
+def _event(value: dict[str, Any]) -> bytes:
+    return event(json.dumps(value, default=_text).encode())
+
+
+def _text(value: Any) -> str:
+    return value.hex() if isinstance(value, bytes) else str(value)
+
+
+def _kind_of(path: str) -> str:
+    """What a file is. Never a page: it would run in a browser as if the agent had made it."""
+    kind = mimetypes.guess_type(path)[0] or ""
+    plain = kind.startswith(("image/", "audio/", "video/")) and "svg" not in kind
+    return kind if plain or kind == JSON else BYTES

@@ -1,0 +1,193 @@
+"""The bodies of responses with a file of the Hub: stored, still arriving, or passed through."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, wait
+from contextlib import ExitStack, suppress
+from typing import Final
+
+from peer.files.destination import explained
+from peer.files.scan import Scanned
+from peer.gateways.http.files import StoredPieces
+from peer.gateways.http.pieces import PieceReader
+from peer.gateways.http.responses import OpenedFile
+from peer.gateways.hub.fetch import FileFetch
+from peer.gateways.hub.sent import SentPart
+from peer.gateways.hub.upstream import in_thread, refusal_of
+from peer.store import ContentStore
+from peer.store.checked_file import DamagedFile, PublishedFile
+from peer.transfer.origin.files import OriginError
+from tracker_raft.errors import Damaged, LocalError, P2PError
+from tracker_raft.http.messages import Part
+
+RESERVE_BYTES: Final = 1024
+DRIP_S: Final = 3.0
+"""Clients give up after 10 s without a byte. So a response holds a reserve back, and sends one byte
+of it after this time."""
+FIRST_S: Final = 2.0
+"""If no piece arrives within this time, the reserve is read at the Hub."""
+LEAD_S: Final = 2.0
+"""The headers wait this long for that, to report a Hub that is down."""
+LOOK_S: Final = 0.1
+"""Between two looks for a piece. The end of the fetch wakes at once."""
+
+
+class StoredBody(OpenedFile):
+    """Hashes each piece that it reads. :meth:`close` closes ``ends``."""
+
+    def __init__(self, store: ContentStore, stored: Scanned, ends: ExitStack) -> None:
+        self.size = stored.manifest.size
+        self._store, self._ends, self._lock = store, ends, threading.Lock()
+        source = stored.sources[0]
+        with explained(f"read {source.path}"):
+            fd = os.open(source.path, source.flags)
+        ends.callback(os.close, fd)
+        self._file = PublishedFile(stored.manifest.files[0], stored.manifest.piece_bytes)
+        self._fd = fd
+        self._pieces = PieceReader(self.size, self._file.piece_bytes)
+        ends.callback(self._pieces.close)
+
+    def read(self, position: int, count: int) -> Part:
+        with self._lock:
+            if self._fd < 0:
+                raise LocalError("the file is closed")
+            try:
+                return self._pieces.read(StoredPieces(self._fd, self._file), position, count)
+            except DamagedFile:
+                self._store.check([self._file])  # the client resumes, and it is fetched again
+                raise
+
+    def close(self) -> None:
+        with self._lock:
+            self._fd = -1
+            self._ends.close()
+
+
+class ArrivingBody(OpenedFile):
+    """The bytes from ``start`` to ``end`` of a running fetch, in order. The last one waits until
+    the file has the Hub's hash, and all that was sent is known to be part of it.
+
+    ``at_hub`` reads a range there. ``resumes``: the caller has earlier bytes from another response.
+    The constructor waits a little, and raises if nothing is going to arrive.
+    """
+
+    def __init__(
+        self,
+        fetch: FileFetch,
+        start: int,
+        end: int,
+        at_hub: Callable[[int, int], Iterator[bytes]],
+        ends: ExitStack,
+        *,
+        resumes: bool,
+    ) -> None:
+        self.size = fetch.file.size
+        self._fetch, self._ends, self._resumes = fetch, ends, resumes
+        self._next, self._end = start, end
+        """What is still to be taken from the fetch."""
+        self._ahead = memoryview(b"")
+        """Taken and not sent."""
+        self._taken: set[SentPart] = set()
+        self._lead: Future[bytes] | None = None
+        self._stored: StoredBody | None = None
+        self._lock, self._left = threading.Lock(), False
+        if not self._begins_within(FIRST_S):
+            lead_end = min(start + RESERVE_BYTES, end)
+            self._lead = lead = in_thread(lambda: b"".join(at_hub(start, lead_end)))
+            wait([lead], LEAD_S)
+            error = lead.exception() if lead.done() else None
+            if isinstance(error, P2PError) and not fetch.has_company and not self._begins_within(0):
+                raise refusal_of(error)
+        if fetch.done.done() and isinstance(error := fetch.done.exception(), P2PError):
+            raise refusal_of(error)
+
+    def _begins_within(self, seconds: float) -> bool:
+        until_s = time.monotonic() + seconds
+        while not self._fetch.done.done() and not self._take():
+            if time.monotonic() >= until_s:
+                return False
+            wait([self._fetch.done], min(LOOK_S, seconds))
+        return True
+
+    def read(self, position: int, count: int) -> Part:
+        with self._lock:
+            drip_at_s = time.monotonic() + DRIP_S
+            while not self._left:
+                if self._fetch.done.done():
+                    return self._checked().read(position, count)
+                spare = len(self._ahead) - RESERVE_BYTES
+                if spare <= 0 and self._take():
+                    continue
+                if spare <= 0 and time.monotonic() >= drip_at_s:
+                    spare = min(len(self._ahead) - 1, 1)
+                if spare > 0:
+                    part = self._ahead[: min(spare, count)]
+                    self._ahead = self._ahead[len(part) :]
+                    return part
+                wait([self._fetch.done], LOOK_S)
+            raise LocalError("the caller has gone")
+
+    def _take(self) -> bool:
+        """Add to what is ahead, if more has arrived."""
+        if self._next == self._end:
+            return False
+        fetch, lead = self._fetch, self._lead
+        number, inside = divmod(self._next, fetch.piece_bytes)
+        data = fetch.piece(number)
+        if data is None and lead is not None and lead.done() and lead.exception() is None:
+            data, inside = lead.result(), 0
+        if not data or (part := fetch.sent.add(self._next - inside, data)) is None:
+            return False
+        self._taken.add(part)
+        new = memoryview(data)[inside : inside + self._end - self._next]
+        self._ahead, self._lead = memoryview(b"".join((self._ahead, new))), None
+        self._next += len(new)
+        return True
+
+    def _checked(self) -> StoredBody:
+        if self._stored is None:
+            fetch = self._fetch
+            content, wrong = fetch.done.result(), fetch.sent.wrong or frozenset()
+            if wrong and (self._resumes or not wrong.isdisjoint(self._taken)):
+                raise Damaged(f"wrong bytes of {fetch.title} were sent")
+            stored = self._ends.enter_context(fetch.store.hold(content))
+            self._stored = StoredBody(fetch.store, stored, self._ends)
+        return self._stored
+
+    def leave(self, complete: bool) -> None:
+        self._left = True
+
+    def close(self) -> None:
+        self._left = True
+        with self._lock:
+            self._ends.close()
+
+
+class PassedBody(OpenedFile):
+    """A range as the Hub sends it. The constructor waits for the first bytes, and raises what the
+    Hub's reply raises."""
+
+    def __init__(self, size: int, chunks: Iterator[bytes]) -> None:
+        self.size, self._chunks, self._lock = size, chunks, threading.Lock()
+        self._ahead = self._more()
+
+    def _more(self) -> bytes:
+        with suppress(StopIteration):
+            return next(self._chunks)
+        raise OriginError("the Hub's reply ended early")
+
+    def read(self, position: int, count: int) -> Part:
+        with self._lock:
+            ahead = self._ahead or self._more()
+            self._ahead = ahead[count:]
+            return ahead[:count]
+
+    def close(self) -> None:
+        with self._lock:
+            chunks, self._chunks = self._chunks, iter(())
+            if hasattr(chunks, "close"):
+                chunks.close()

@@ -1,0 +1,145 @@
+"""Fills a Hugging Face cache with hard links to the store, by asking the mirror of this user.
+
+::
+
+    models--ORG--NAME/blobs/ETAG                 the link
+                      snapshots/COMMIT/PATH      a symbolic link to it
+                      refs/REVISION              the commit; written last
+"""
+
+from __future__ import annotations
+
+import errno
+import http.client
+import json
+import os
+import socket
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import as_completed
+from contextlib import closing
+from fnmatch import fnmatch
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import quote
+
+from peer.content.manifest import check_path
+from peer.files.destination import explained
+from peer.gateways.hub.listing import Repo
+from peer.gateways.hub.routes import STORED
+from peer.gateways.hub.upstream import in_thread
+from peer.store.layout import write
+from peer.transfer.origin.hub import HubPath
+from tracker_raft.config import Address
+from tracker_raft.errors import LocalError, NotFound
+from tracker_raft.net.local_users import LocalUsers
+
+AT_ONCE_MAX: Final = 8
+CONNECT_S: Final = 10.0
+
+
+def default_cache() -> Path:
+    """Where ``huggingface_hub`` has it."""
+    env = os.environ
+    home = env.get("HF_HOME") or f"{env.get('XDG_CACHE_HOME') or '~/.cache'}/huggingface"
+    named = env.get("HF_HUB_CACHE") or env.get("HUGGINGFACE_HUB_CACHE") or f"{home}/hub"
+    return Path(os.path.expandvars(named)).expanduser()
+
+
+def link_snapshot(
+    at: HubPath,
+    cache: Path,
+    mirror: Address,
+    credentials: Mapping[str, str],
+    *,
+    include: Sequence[str] = (),
+    exclude: Sequence[str] = (),
+    on_file: Callable[[str], object] = lambda path: None,
+) -> Path:
+    """Returns the directory of the snapshot. Raises :class:`NotFound` and :class:`LocalError`."""
+    repo = Repo(at.kind, at.repository)
+    info = _ask(mirror, f"{repo.api}/revision/{quote(at.revision, '')}", credentials)
+    commit, top = info["sha"], cache / f"{repo.kind}--{repo.name.replace('/', '--')}"
+    paths = [
+        check_path(path)
+        for path in (one["rfilename"] for one in info.get("siblings") or ())
+        if at.has(path) and _matches(path, include or ("*",)) and not _matches(path, exclude)
+    ]
+    if not paths:
+        raise NotFound(f"no file of {repo} at {at.revision} is selected; nothing was linked")
+    snapshot: Path = top / "snapshots" / commit
+
+    def link(path: str) -> None:
+        found = _ask(mirror, f"{repo.api}/{STORED}/{commit}/{quote(path)}", credentials)
+        blob, pointer = top / "blobs" / found["etag"], snapshot / path
+        with explained(f"write {pointer}"):
+            _link_blob(found["file"], blob)
+            _replace(pointer, lambda new: new.symlink_to(os.path.relpath(blob, pointer.parent)))
+        on_file(path)
+
+    waiting = iter(paths)
+    # Not an executor: after Ctrl-C the process would wait for the running fetches.
+    workers = [in_thread(lambda: [*map(link, waiting)]) for _ in range(AT_ONCE_MAX)]
+    try:
+        for worker in as_completed(workers):
+            worker.result()
+    finally:
+        paths.clear()
+    if at.revision != commit:
+        ref = top / "refs" / check_path(at.revision)
+        with explained(f"write {ref}"):
+            ref.parent.mkdir(parents=True, exist_ok=True)
+            write(ref, commit.encode())
+    return snapshot
+
+
+def _matches(path: str, patterns: Sequence[str]) -> bool:
+    """As ``hf download`` does."""
+    return any(fnmatch(path, f"{one}*" if one.endswith("/") else one) for one in patterns)
+
+
+def _link_blob(source: str, blob: Path) -> None:
+    """A copy that a download has left is replaced. ``source`` is empty for an empty file."""
+    try:
+        _replace(blob, (lambda new: new.hardlink_to(source)) if source else Path.touch)
+    except OSError as error:
+        if error.errno != errno.EXDEV:
+            raise
+        raise LocalError(
+            f"{blob.parents[2]} is on another file system than the agent's store, so it cannot "
+            f"have links to it. Move one of them: --cache-dir, or 'agent --store'"
+        ) from None
+
+
+def _replace(place: Path, make: Callable[[Path], object]) -> None:
+    place.parent.mkdir(parents=True, exist_ok=True)
+    new = place.with_name(f".{os.urandom(8).hex()}.incomplete")
+    try:
+        make(new)
+        new.replace(place)
+    finally:
+        new.unlink(missing_ok=True)  # a rename between two links of one file does nothing
+
+
+def _ask(mirror: Address, target: str, credentials: Mapping[str, str]) -> Any:
+    """Waits as long as a fetch takes. No token is sent to the process of another user."""
+    try:
+        with closing(http.client.HTTPConnection(mirror.host, mirror.port)) as connection:
+            connection.sock = socket.create_connection((mirror.host, mirror.port), CONNECT_S)
+            connection.sock.settimeout(None)
+            connection.request("HEAD", "/")  # the kernel names the user once it is accepted
+            connection.getresponse().read()
+            with LocalUsers() as users:
+                if connection.sock is None or not users.is_own(connection.sock):
+                    raise LocalError(f"{mirror} is not an agent of this user on this machine")
+            connection.request("GET", target, headers=dict(credentials))
+            reply = connection.getresponse()
+            body = reply.read()
+        if reply.status == 200:
+            return json.loads(body)
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        reason = getattr(error, "strerror", None) or type(error).__name__
+        raise LocalError(
+            f"no mirror answers at {mirror}: {reason}. 'p2p-cluster agent --hf' starts one"
+        ) from None
+    error_type = NotFound if reply.status in (401, 404) else LocalError
+    raise error_type(body.decode(errors="replace").strip()[:500])

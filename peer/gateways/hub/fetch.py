@@ -1,0 +1,287 @@
+"""One file of the Hub on its way into a store.
+
+A public file is read *together*: it is bound by its hash, and fetched like any origin
+(:mod:`peer.transfer.origin`). If that fails for any reason but the Hub's refusal, the rest is read
+*alone*. So trackers that are down, and peers that lie, cost bytes and time but no download.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import os
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final, NoReturn
+
+from peer.content.manifest import FileEntry, Manifest, content_id
+from peer.content.ranges import Ranges
+from peer.files.destination import explained, part_path
+from peer.files.scan import Scanned
+from peer.files.store import Store
+from peer.gateways.hub.listing import HubFile, Revision
+from peer.gateways.hub.sent import SentParts
+from peer.gateways.hub.upstream import Hub, in_thread
+from peer.progress import Progress
+from peer.store import ContentStore
+from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
+from peer.transfer.download.request import FetchRequest
+from peer.transfer.fetcher.sources import Sources
+from peer.transfer.origin.checking import digest_of, new_hash
+from peer.transfer.origin.draft import draft_of
+from peer.transfer.origin.files import OriginChanged, OriginFile, OriginRefused, read_all
+from peer.transfer.origin.http import HttpOrigin
+from peer.transfer.origin.work import OriginWork
+from tracker_raft.client import OriginState, TrackerClient
+from tracker_raft.errors import Conflict, P2PError, Unavailable
+from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.hashed_files import version_of
+
+LINGER_S: Final = 60.0
+"""A fetch goes on for this long without a caller: clients come back after a time-out."""
+TRACKERS_S: Final = 5.0
+"""Enough for an election."""
+SILENT_S: Final = 30.0
+"""Reading together ends after this time without a reader at the Hub or a byte from a peer. Not
+sooner: a fleet that reads alone needs the uplink once for each host."""
+STALL_S: Final = 120.0
+"""And after this time without a piece, whatever the others claim to do."""
+CONNECTIONS: Final = 4
+"""To the Hub, for one file on one host. Each holds a piece in memory."""
+
+_log = logging.getLogger(__name__)
+
+
+def draft_for(digest: bytes, size: int) -> Manifest:
+    return draft_of([OriginFile("", size, version_of(digest))])
+
+
+class _FileOrigin:
+    """The :class:`~peer.transfer.origin.files.Origin` of a file whose size and hash are known."""
+
+    has_ranges = True
+
+    def __init__(self, http: HttpOrigin, file: HubFile) -> None:
+        self._http = http
+        self.file = OriginFile("", file.size, version_of(file.digest))
+
+    def describe(self) -> Sequence[OriginFile]:
+        return [self.file]
+
+    def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
+        return self._http.read(replace(file, version=""), start, end)
+
+    def close(self) -> None:
+        """The connections are shared."""
+
+
+class _HashedWork(OriginWork):
+    digest: bytes
+
+    def check(self, store: Store) -> None:
+        if digest_of(store, 0, len(self.digest)) != self.digest:
+            error = OriginChanged("its bytes do not have the Hub's hash")
+            self.close()
+            in_thread(lambda: self._reset(error, only_complete=True))  # waits for a lease to end
+            raise error
+
+
+class FileFetch:
+    """Any thread may read what has arrived, which is not checked before :attr:`done`."""
+
+    def __init__(
+        self, hub: Hub, revision: Revision, file: HubFile, store: ContentStore, sent: SentParts
+    ) -> None:
+        self.revision, self.file, self.store, self.sent = revision, file, store, sent
+        self.title = f"hf://{revision.repo}/{file.path}"
+        self.done: Future[bytes] = Future()
+        """The id of its content in the store."""
+        self.has_company = False
+        """Whether other peers had pieces when it began."""
+        self.bytes_done = self.bytes_from_hub = 0
+        self._draft = draft_for(file.digest, file.size)
+        self._encoded = self._draft.encode()
+        self.draft = content_id(self._encoded)
+        self.piece_bytes = self._draft.piece_bytes
+        self._origin = _FileOrigin(hub.origin(revision, file), file)
+        self._arriving: tuple[Path, Callable[[int], bool]] | None = None
+        """Where the pieces arrive, and whether one is there."""
+        self._arrived: Callable[[], Ranges] = Ranges
+        """The pieces that were read together."""
+        self._lock = threading.Lock()
+        self._callers, self._left_s = 0, time.monotonic()
+        self._cancel = threading.Event()
+
+    # -- for those who wait for it ----------------------------------------------------------------
+
+    def join(self) -> bool:
+        """False: it was cancelled. Else one call of :meth:`leave` must follow."""
+        with self._lock:
+            self._callers += 1
+            return not self._cancel.is_set()
+
+    def leave(self) -> None:
+        with self._lock:
+            self._callers, self._left_s = self._callers - 1, time.monotonic()
+
+    def cancel(self) -> None:
+        self._cancel.set()
+
+    def piece(self, number: int) -> bytes | None:
+        """None: it has not arrived, or the file is moving into the store."""
+        if (arriving := self._arriving) is None or not arriving[1](number):
+            return None
+        offset = number * self.piece_bytes
+        length = min(self.piece_bytes, self.file.size - offset)
+        with suppress(OSError), arriving[0].open("rb", buffering=0) as file:
+            data = os.pread(file.fileno(), length, offset)
+            return data if len(data) == length else None
+        return None
+
+    # -- in its own thread ------------------------------------------------------------------------
+
+    def pause(self, seconds: float = 0) -> None:
+        """Raises :class:`Cancelled`."""
+        until_s = time.monotonic() + seconds
+        while True:
+            with self._lock:
+                if not self._callers and time.monotonic() - self._left_s > LINGER_S:
+                    self._cancel.set()
+            if self._cancel.wait(min(max(until_s - time.monotonic(), 0), 1.0)):
+                raise Cancelled(f"{self.title} is no longer wanted")
+            if time.monotonic() >= until_s:
+                return
+
+    def bind(self, trackers: TrackerClient) -> OriginState:
+        """Raises what trackers raise."""
+        name = trackers.bind_hash(self.file.digest, self.file.size, deadline_s=TRACKERS_S)
+        update = trackers.origin(name, level=Level.SESSION, deadline_s=TRACKERS_S)
+        if update.origin.draft != self.draft:
+            raise Conflict(f"{name} is bound to another file")
+        self.has_company = update.peers > 0
+        return replace(update.origin, url=self.title, readers=CONNECTIONS)
+
+    def run(self, name: str, together: tuple[Sources, OriginState] | None) -> Scanned:
+        """Read, check and store it under ``name``. Afterwards call :meth:`clear`, in any case."""
+        self.store.room_for(self.draft, self._draft)
+        place, read, kept = self.store.incoming(self.draft), None, Ranges()
+        partial = part_path(place, self.draft)
+        if together is not None:
+            try:
+                read = self._together(*together, place)
+            except (Cancelled, OriginRefused):
+                raise
+            except P2PError as error:
+                _log.warning("%s is read without the swarm: %s", self.title, error)
+                self._arriving, self.has_company = None, False
+                if not isinstance(error, OriginChanged) and partial.exists():
+                    kept = self._arrived()
+        if read is None:
+            place = partial
+            with suppress(OriginChanged):  # a piece from a peer may be wrong
+                read = self._alone(place, kept) if kept else None
+            read = read or self._alone(place, Ranges())
+        content = content_id(read.encode())
+        if self.store.room_for(content, read, replaces=self.draft):
+            with explained(f"store {self.title}"):  # peers go on reading the other link
+                self.store.incoming(content).hardlink_to(place)
+        return self.store.adopt(content, name)
+
+    def clear(self, *, resumable: bool) -> None:
+        """``resumable``: what was read together stays until its space is needed."""
+        self._arriving = None
+        self.store.give_up(self.draft)
+        if not resumable:
+            with suppress(P2PError):
+                self.store.remove(self.draft)
+
+    def _together(self, sources: Sources, state: OriginState, place: Path) -> Manifest:
+        moved_s = time.monotonic()
+
+        def progress(moment: Progress) -> None:
+            nonlocal moved_s
+            if moment.bytes_done != self.bytes_done or moment.phase != "fetching":
+                self.bytes_done, moved_s = moment.bytes_done, time.monotonic()
+            elif time.monotonic() - moved_s > STALL_S:
+                download.fail(Unavailable(f"no piece has arrived for {STALL_S:.0f} s"))
+            with suppress(Cancelled):  # the request has the same event
+                self.pause()
+
+        def unbound() -> NoReturn:
+            raise Conflict("the trackers have forgotten it")
+
+        def has(piece: int) -> bool:
+            return download.store is not None and download.store.has(piece)
+
+        request = FetchRequest(
+            state.name,
+            DownloadOptions(),
+            seed=True,
+            stall_timeout_s=SILENT_S,
+            cancel=self._cancel,
+            progress=progress,
+        )
+        trackers, origin = sources.trackers, self._origin
+        assert isinstance(trackers, TrackerClient)  # it has bound the file
+        work = _HashedWork(trackers, sources.peer, state, lambda: origin, unbound, self._encoded)
+        work.digest = self.file.digest
+        download: Download = sources.download(
+            request.resolved(self.draft, None, place), source=work
+        )
+        self._arriving = part_path(place, self.draft), has
+        self._arrived = lambda: Ranges() if download.store is None else download.store.verified
+        work.start(download)
+        try:
+            download.run()
+        finally:
+            work.close()
+            self.bytes_from_hub += work.bytes_read
+        assert work.draft is not None
+        return work.draft.final()
+
+    def _alone(self, place: Path, kept: Ranges) -> Manifest:
+        """``kept``: pieces that ``place`` has. Raises :class:`OriginChanged` for a wrong hash."""
+        size, hashes = self.file.size, bytearray()
+        whole = new_hash(len(self.file.digest), size)
+        self.bytes_done = 0
+        self._arriving = place, lambda number: number * self.piece_bytes < self.bytes_done
+        with explained(f"write {place}"):
+            if not kept:
+                place.unlink(missing_ok=True)
+            with place.open("r+b" if kept else "xb") as file:
+                arriving = self._from_hub(kept.gaps(0, self._draft.pieces.count))
+                for number in range(self._draft.pieces.count):
+                    self.pause()
+                    data = file.read(self.piece_bytes) if number in kept else next(arriving)
+                    if number not in kept:
+                        file.write(data)
+                        file.flush()
+                    whole.update(data)
+                    hashes += hashlib.sha256(data).digest()
+                    self.bytes_done += len(data)
+        if whole.digest() != self.file.digest:
+            self._arriving = None
+            raise OriginChanged(
+                f"the Hub sent bytes with the hash {whole.hexdigest()}, and lists "
+                f"{self.file.digest.hex()}; nothing was kept"
+            )
+        return replace(self._draft, files=(FileEntry("", size, False, bytes(hashes)),))
+
+    def _from_hub(self, runs: Iterable[tuple[int, int]]) -> Iterator[bytes]:
+        """The pieces of each (first, end), with one request for each run."""
+        size, origin = self.piece_bytes, self._origin
+        for first, end in runs:
+            data, stop = bytearray(), min(end * size, self.file.size)
+            for chunk in read_all(origin, origin.file, first * size, stop, self.pause):
+                self.bytes_from_hub += len(chunk)
+                data += chunk
+                while len(data) >= size:
+                    yield bytes(data[:size])
+                    del data[:size]
+            if data:
+                yield bytes(data)

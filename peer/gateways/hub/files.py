@@ -1,0 +1,242 @@
+"""The Hub's files on this host: found by their hash, fetched once, and offered to other agents.
+
+Each file is a content of the store. Its name there, ``hf://REPO:PATH#HASH``, is the only index;
+no name of the cluster can look like that. Files of private and gated repositories have a store of
+their own, which is not served, and of which no fetch takes pieces.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+import threading
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+from peer.agent.serving import StoreServing
+from peer.boundary import BOUNDARY
+from peer.content.manifest import content_id
+from peer.files.scan import Scanned
+from peer.gateways.hub.fetch import FileFetch, draft_for
+from peer.gateways.hub.listing import HubFile, Revision
+from peer.gateways.hub.sent import SentParts
+from peer.gateways.hub.upstream import Hub
+from peer.node import Peer
+from peer.store import ContentStore
+from peer.transfer.download.downloader import Cancelled
+from peer.transfer.fetcher.sources import Sources
+from peer.transfer.origin.lingering import ServedDraft
+from tracker_raft.client import OriginState
+from tracker_raft.config import MIB
+from tracker_raft.errors import Busy, LocalError, NotFound, P2PError, Refused
+from tracker_raft.output.units import size
+
+LARGE_BYTES: Final = 64 * MIB
+LARGE_MAX, SMALL_MAX = 4, 16
+"""Files that are read at a time. Others wait."""
+WAITING_MAX: Final = 1024
+OUTAGE_S: Final = 15.0
+"""After trackers did not answer, files are read alone for this long."""
+OFFER_S: Final = 1.0
+"""Between two looks at which files the agent serves."""
+CLOSE_S: Final = 2.0
+_NAME: Final = re.compile(r"hf://([^:]+):[^#]*#((?:[0-9a-f]{2}){20,32})")
+
+_log = logging.getLogger(__name__)
+
+Key = tuple[str, bytes]
+"""The repository if it is private or gated, and the hash."""
+
+
+class HubFiles:
+    """Until :meth:`close`. Any thread. ``sent``: the directory for
+    :mod:`peer.gateways.hub.sent`."""
+
+    def __init__(
+        self,
+        hub: Hub,
+        peer: Peer,
+        serving: StoreServing,
+        public: ContentStore,
+        private: ContentStore,
+        sent: Path,
+        on_event: Callable[[str], object],
+    ) -> None:
+        self._hub, self._peer, self._serving = hub, peer, serving
+        self._public, self._private, self._sent, self._on_event = public, private, sent, on_event
+        self._lock, self._offering = threading.Lock(), threading.Lock()
+        self._stored: dict[Key, bytes] = {}
+        self._offered: dict[bytes, bytes] = {}
+        """By content, the draft under which it is served."""
+        self._running: dict[Key, tuple[FileFetch, threading.Thread]] = {}
+        self._places = threading.Semaphore(SMALL_MAX), threading.Semaphore(LARGE_MAX)
+        self._alone_until_s = 0.0
+        self._closing = threading.Event()
+        for store in (public, private):
+            for one in store.contents():
+                for found in filter(None, map(_NAME.fullmatch, one.names)):
+                    repo = found[1] if store is private else ""
+                    self._stored[repo, bytes.fromhex(found[2])] = one.content
+        self._thread = threading.Thread(target=self._keep_offering, name="hub-offer", daemon=True)
+        self._thread.start()
+
+    def close(self) -> None:
+        """Idempotent. A thread that waits for the Hub or for trackers is left behind."""
+        with self._lock:
+            self._closing.set()
+            running = [*self._running.values()]
+        for fetch, _ in running:
+            fetch.cancel()
+        until_s = time.monotonic() + CLOSE_S
+        for thread in (self._thread, *(thread for _, thread in running)):
+            thread.join(max(until_s - time.monotonic(), 0))
+
+    def store_of(self, revision: Revision) -> ContentStore:
+        return self._private if revision.is_restricted else self._public
+
+    def hold(self, revision: Revision, file: HubFile, ends: ExitStack) -> Scanned | None:
+        """The file if it is stored. It stays there until ``ends`` closes."""
+        if (content := self._stored.get(_key(revision, file))) is not None:
+            with suppress(NotFound):
+                return ends.enter_context(self.store_of(revision).hold(content))
+        return None
+
+    def contents_of(self, revision: Revision, file: HubFile) -> list[bytes]:
+        """The id under which it was stored, if it was."""
+        return [*filter(None, [self._stored.get(_key(revision, file))])]
+
+    def is_fetched(self, revision: Revision, file: HubFile) -> bool:
+        return _key(revision, file) in self._running
+
+    def sent_wrong(self, file: HubFile) -> bool:
+        """Whether a caller may have wrong bytes of a file that is stored by now."""
+        return (self._sent / file.digest.hex()).exists()
+
+    def obtain(self, revision: Revision, file: HubFile, ends: ExitStack) -> Scanned | FileFetch:
+        """The stored file as by :meth:`hold`, else its fetch, which is wanted until ``ends``
+        closes. The file is not empty. Raises :class:`Busy`."""
+        key = _key(revision, file)
+        while True:
+            known = self._stored.get(key)
+            if (stored := self.hold(revision, file, ends)) is not None:
+                return stored
+            with self._lock:
+                if self._stored.get(key) != known:
+                    continue  # it has just arrived
+                self._stored.pop(key, None)
+                fetch, thread = self._running.get(key) or self._begin(revision, file)
+                if not fetch.done.done() and fetch.join():
+                    ends.callback(fetch.leave)
+                    return fetch
+            thread.join()
+
+    def _begin(self, revision: Revision, file: HubFile) -> tuple[FileFetch, threading.Thread]:
+        if self._closing.is_set():
+            raise LocalError("the agent is stopping")
+        if len(self._running) >= WAITING_MAX:
+            raise Busy(f"{WAITING_MAX} files are being fetched, and no more may")
+        sent = SentParts(self._sent / file.digest.hex())
+        fetch = FileFetch(self._hub, revision, file, self.store_of(revision), sent)
+        thread = threading.Thread(target=self._run, args=(fetch,), name="hub-fetch", daemon=True)
+        try:
+            thread.start()
+        except RuntimeError as error:
+            raise Busy("this host has no thread left") from error
+        self._running[_key(revision, file)] = fetch, thread
+        return fetch, thread
+
+    # -- one fetch --------------------------------------------------------------------------------
+
+    def _run(self, fetch: FileFetch) -> None:
+        failure = None
+        try:
+            self._fetch(fetch)
+        except P2PError as error:
+            failure = error
+        except Exception as error:  # noqa: BLE001  # the thread's boundary
+            failure = BOUNDARY.met("fetching a file of the Hub", error)
+        try:
+            if failure is not None and not isinstance(failure, Cancelled):
+                self._on_event(f"{fetch.title}: {failure}")
+            if failure is not None and not fetch.done.done():
+                fetch.done.set_exception(failure)
+            if not fetch.revision.is_restricted and fetch.draft not in [*self._offered.values()]:
+                self._peer.withdraw(fetch.draft)  # the place where it arrived goes
+            fetch.clear(resumable=isinstance(failure, Cancelled))
+        finally:
+            with self._lock:
+                del self._running[_key(fetch.revision, fetch.file)]
+
+    def _fetch(self, fetch: FileFetch) -> None:
+        revision, file = fetch.revision, fetch.file
+        places = self._places[file.size > LARGE_BYTES]
+        while not places.acquire(timeout=OFFER_S):
+            fetch.pause()
+        try:
+            began_s = time.monotonic()
+            name = f"hf://{revision.repo}:{quote(file.path)}#{file.digest.hex()}"
+            stored = fetch.run(name, None if revision.is_restricted else self._bind(fetch))
+        finally:
+            places.release()
+        content = content_id(stored.manifest.encode())
+        fetch.sent.settle(stored)
+        with self._lock:
+            self._stored[_key(revision, file)] = content
+            if not revision.is_restricted:
+                self._offered.pop(content, None)  # before it was evicted
+        fetch.done.set_result(content)
+        took_s, read = time.monotonic() - began_s, size(fetch.bytes_from_hub)
+        self._on_event(f"{fetch.title}: here after {took_s:.1f} s, {read} from the Hub")
+        if not revision.is_restricted:
+            self._serving.serve(stored, content)
+            with suppress(P2PError):  # it is tried again
+                self._offer(file.digest, content)
+
+    def _bind(self, fetch: FileFetch) -> tuple[Sources, OriginState] | None:
+        if time.monotonic() < self._alone_until_s:
+            return None
+        try:
+            return self._peer.sources, fetch.bind(self._peer.client)
+        except P2PError as error:
+            _log.warning("%s is read without the swarm: %s", fetch.title, error)
+            if not isinstance(error, Refused):
+                self._alone_until_s = time.monotonic() + OUTAGE_S
+            return None
+
+    # -- for other agents, who know a file by its draft -------------------------------------------
+
+    def _offer(self, digest: bytes, content: bytes) -> None:
+        """Serve the draft while the content is served. Raises what trackers raise."""
+        service = self._peer.sources.service
+        with self._offering:
+            if (whole := service.contents.get(content)) is None or content in self._offered:
+                return
+            encoded = draft_for(digest, whole.manifest.size).encode()
+            draft = ServedDraft(encoded, whole, service.contents.get)
+            service.serve_content(draft)
+            self._offered[content] = draft.id
+
+    def _keep_offering(self) -> None:
+        served = self._peer.sources.service.contents
+        while not self._closing.wait(OFFER_S):
+            try:
+                with self._offering:
+                    for content in self._offered.keys() - served.keys():
+                        draft = self._offered.pop(content, b"")
+                        if isinstance(served.get(draft), ServedDraft):  # else it is fetched again
+                            self._peer.withdraw(draft)
+                for (repo, digest), content in [*self._stored.items()]:
+                    if not repo and content not in self._offered and not self._closing.is_set():
+                        self._offer(digest, content)
+            except P2PError as error:
+                _log.info("files of the Hub are not offered yet: %s", error)
+            except Exception as error:  # noqa: BLE001  # the next look may work
+                BOUNDARY.met("offering files of the Hub", error)
+
+
+def _key(revision: Revision, file: HubFile) -> Key:
+    return str(revision.repo) if revision.is_restricted else "", file.digest

@@ -1,0 +1,124 @@
+"""The mirror of one agent: its composition root.
+
+Below the store it has::
+
+    hub/answers/    what the Hub has said
+    hub/sent/       what was sent unchecked
+    hub/private/    a second store, for private and gated repositories
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from functools import partial
+from typing import Final
+from urllib.parse import urlsplit
+
+from peer.agent.fetches import Fetches
+from peer.agent.serving import StoreServing
+from peer.boundary import BOUNDARY
+from peer.files.destination import explained
+from peer.files.scan import Scanned
+from peer.gateways.http.opening import Files
+from peer.gateways.http.responses import Responder
+from peer.gateways.hub.answers import Answers
+from peer.gateways.hub.api import HubApi
+from peer.gateways.hub.files import HubFiles
+from peer.gateways.hub.names import OwnNames
+from peer.gateways.hub.options import MirrorOptions
+from peer.gateways.hub.preheat import Preheat
+from peer.gateways.hub.upstream import Hub
+from peer.node import Peer
+from peer.store import ContentStore, Upkeep
+from peer.transfer.origin.credentials import hub_endpoint
+from peer.transfer.origin.urls import WEB
+from tracker_raft.config import Address, is_loopback
+from tracker_raft.errors import BadRequest
+from tracker_raft.http.port import DATA
+from tracker_raft.http.thread import HttpThread
+
+HUB: Final = "https://huggingface.co"
+_WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not bound to
+
+
+class Mirror:
+    """Listens until :meth:`close`. Raises :class:`BadRequest`, and
+    :class:`~tracker_raft.errors.LocalError`."""
+
+    def __init__(
+        self,
+        options: MirrorOptions,
+        peer: Peer,
+        store: ContentStore,
+        serving: StoreServing,
+        fetches: Fetches,
+        files: Files,
+        responder: Responder,
+        on_event: Callable[[str], object],
+    ) -> None:
+        bind, opened = options.bind, options.names
+        hosts = socket.gethostname().lower(), bind.host.lower()
+        self.upstream = upstream_for(hub_endpoint(), bind, hosts)
+        top = store.directory / "hub"
+        with explained(f"create {top}"):
+            for directory in (top, top / "answers", top / "sent"):
+                directory.mkdir(0o700, exist_ok=True)
+            top.chmod(0o700)  # also if the store is readable by others
+        with ExitStack() as ends:
+            private = ContentStore(top / "private", limit_bytes=store.limit_bytes)
+            ends.callback(Upkeep(private).close)
+            answers = Answers(top / "answers")
+            hub = Hub(self.upstream, answers, peer.id)
+            ends.callback(hub.close)
+            hub_files = HubFiles(hub, peer, serving, store, private, top / "sent", on_event)
+            ends.callback(hub_files.close)
+            self.preheat = Preheat(hub, hub_files, peer, on_event)
+            ends.callback(self.preheat.close)
+            api = HubApi(
+                hub,
+                hub_files,
+                OwnNames(peer, files, answers),
+                files,
+                partial(_store_whole, store, fetches),
+                responder,
+                own=peer.id,
+                hosts=hosts,
+                opened=opened,
+                is_local=is_loopback(bind.host),
+            )
+            port = HttpThread(bind, responder.handler(api.answer), BOUNDARY, limits=DATA)
+            ends.callback(port.close)
+            at = Address(_WILDCARDS.get(bind.host, bind.host), port.address.port)
+            self.endpoint = f"http://{at}"
+            """For ``HF_ENDPOINT`` on this machine."""
+            self._ends = ends.pop_all()
+
+    def close(self) -> None:
+        """Idempotent."""
+        self._ends.close()
+
+
+def upstream_for(endpoint: str, bind: Address, hosts: Sequence[str]) -> str:
+    """``endpoint``, or the Hub itself if that is the mirror: a profile may set ``HF_ENDPOINT`` for
+    the agent too. Raises :class:`BadRequest`."""
+    try:
+        parts = urlsplit(endpoint)
+        host, port = parts.hostname, parts.port
+    except ValueError:
+        host = port = None
+    if not endpoint.startswith(WEB) or not host:
+        raise BadRequest("HF_ENDPOINT must be https://HOST or http://HOST; nothing was started")
+    return HUB if port == bind.port and (host in hosts or is_loopback(host)) else endpoint
+
+
+def _store_whole(store: ContentStore, fetches: Fetches, content: bytes, name: str) -> Scanned:
+    if store.find(content) is None:
+        fetch = fetches.join(content, name)
+        try:
+            fetch.done.result()
+        finally:
+            fetches.leave(fetch)
+    with store.hold(content) as stored:
+        return stored

@@ -1,0 +1,71 @@
+"""Records the bytes of a file that were sent before the Hub's hash could be checked.
+
+A response with wrong bytes breaks off. But clients then resume where it ended, also days later, and
+check no hash themselves. So the record stays on disk until the file proves it right, and while it
+exists, a caller that resumes gets the whole file.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import struct
+import threading
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from peer.files.destination import explained
+from peer.files.scan import Scanned
+
+_ROW: Final = struct.Struct(">QI32s")
+
+
+class SentPart(NamedTuple):
+    offset: int
+    length: int
+    sha256: bytes
+
+
+class SentParts:
+    """Of one file, in the file ``place``. Any thread. The methods raise
+    :class:`~tracker_raft.errors.LocalError`."""
+
+    def __init__(self, place: Path) -> None:
+        self.wrong: frozenset[SentPart] | None = None
+        """Once the file is checked."""
+        self._place = place
+        self._lock = threading.Lock()
+        self._parts: set[SentPart] = set()
+
+    def add(self, offset: int, data: bytes) -> SentPart | None:
+        """Before they are sent. None: it is too late, so read the checked file."""
+        part = SentPart(offset, len(data), hashlib.sha256(data).digest())
+        with self._lock, explained(f"write {self._place}"):
+            if self.wrong is not None:
+                return None
+            if part not in self._parts:
+                with self._place.open("ab") as file:
+                    file.write(_ROW.pack(*part))
+                self._parts.add(part)
+        return part
+
+    def settle(self, checked: Scanned) -> None:
+        """Compare all parts with the file, also those of earlier fetches."""
+        with self._lock, explained(f"read {self._place}"):
+            rows = self._place.read_bytes() if self._place.exists() else b""
+            whole = rows[: len(rows) - len(rows) % _ROW.size]
+            parts = self._parts.union(map(SentPart._make, _ROW.iter_unpack(whole)))
+            self.wrong = frozenset(part for part in parts if part.sha256 != _hash(checked, part))
+            if not self.wrong:
+                self._place.unlink(missing_ok=True)
+
+
+def _hash(checked: Scanned, part: SentPart) -> bytes:
+    manifest = checked.manifest
+    if part.offset + part.length > manifest.size:
+        return b""
+    piece, inside = divmod(part.offset, manifest.piece_bytes)
+    if not inside and part.length == min(manifest.piece_bytes, manifest.size - part.offset):
+        return manifest.hash_of(0, piece)
+    with open(checked.sources[0].path, "rb") as file:
+        return hashlib.sha256(os.pread(file.fileno(), part.length, part.offset)).digest()

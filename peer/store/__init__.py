@@ -1,0 +1,23 @@
+"""The content-addressed store of a host: whole contents, equal files once.
+
+::
+
+    store = ContentStore(Path("/var/lib/p2p/store"), limit_bytes=200 * 10**9)
+    if store.room_for(content, manifest):                   # evicts what was used longest ago
+        peer.fetch(content, store.incoming(content))
+    store.adopt(content, "models/a")
+    with store.hold(content) as scanned:                    # not evicted while the block runs
+        ...
+
+The modules, in the order to read them:
+
+* :mod:`files`: which files are equal. :mod:`eviction`: which contents go. Both are pure.
+* :mod:`layout`: what is on disk, and the locks. :mod:`inventory` reads it, :mod:`room` removes.
+* :mod:`store` has :class:`ContentStore`, :mod:`copying` creates a stored content elsewhere.
+* :mod:`checked_file` hashes what is read or copied.
+* :mod:`verification` finds what the disk has damaged; :mod:`upkeep` does so in the background.
+"""
+
+from peer.store.inventory import StoredContent as StoredContent
+from peer.store.store import ContentStore as ContentStore
+from peer.store.upkeep import Upkeep as Upkeep

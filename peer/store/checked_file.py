@@ -1,0 +1,130 @@
+"""Reads a file piece by piece, and returns no byte of a piece whose hash is wrong."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Final
+
+from peer.content.manifest import FileEntry
+from peer.content.pieces import HASH_BYTES
+from peer.files.holes import is_hole, zero_hash
+from peer.files.open_files import fill
+from tracker_raft.errors import Damaged, LocalError
+
+HEALS_MAX: Final = 3
+"""How often one read or copy has damaged files fetched again. More is a failing disk."""
+BATCH_BYTES: Final = 8 * 1024 * 1024
+"""What one thread reads between two reports of progress."""
+THREADS_MAX: Final = 4
+
+
+class DamagedFile(Damaged):
+    """A file of the store is missing, unreadable, or has other bytes than were published."""
+
+    def __init__(self, file: PublishedFile) -> None:
+        super().__init__(f"{file.entry.path or 'the file'} is damaged in the store")
+        self.file = file
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedFile:
+    """What a file must contain. The methods that read raise :class:`DamagedFile`."""
+
+    entry: FileEntry
+    piece_bytes: int
+
+    def length(self, offset: int) -> int:
+        """The bytes of the piece that begins at ``offset``."""
+        return min(self.piece_bytes, self.entry.size - offset)
+
+    def read(self, fd: int, offset: int) -> memoryview:
+        """The piece that begins at ``offset``."""
+        piece = memoryview(bytearray(self.length(offset)))
+        self._fill(fd, piece, offset)
+        return piece
+
+    def read_small(self, fd: int) -> memoryview:
+        """All of a file of one piece."""
+        try:
+            data = os.pread(fd, self.entry.size + 1, 0)  # a byte too many changes the hash
+        except OSError as error:
+            raise DamagedFile(self) from error
+        if len(data) < self.entry.size:  # the file is short, or only this read
+            return self.read(fd, 0)
+        if hashlib.sha256(data).digest() != self.entry.hashes:
+            raise DamagedFile(self)
+        return memoryview(data)
+
+    def read_all(
+        self,
+        fd: int,
+        progress: Callable[[int], object] = lambda count: None,
+        take: Callable[[memoryview, int], object] = lambda piece, offset: None,
+    ) -> None:
+        """Hash the whole file, a large one on several cores.
+
+        ``progress`` gets byte counts in this thread, and may raise to stop. ``take`` gets each
+        verified piece and its offset in any thread, except the holes.
+        """
+        size, step = self.entry.size, max(BATCH_BYTES // self.piece_bytes, 1) * self.piece_bytes
+        found = os.fstat(fd)
+        if found.st_size != size:
+            raise DamagedFile(self)
+        sparse = found.st_blocks * 512 < size
+
+        def read_batch(start: int) -> int:
+            end, buffer = min(start + step, size), memoryview(bytearray(self.length(start)))
+            for offset in range(start, end, self.piece_bytes):
+                piece = buffer[: self.length(offset)]
+                if not (sparse and self._is_published_hole(fd, offset)):
+                    self._fill(fd, piece, offset)
+                    take(piece, offset)
+            return end - start
+
+        if size <= step:
+            progress(read_batch(0))
+            return
+        threads, starts = min(os.cpu_count() or 1, THREADS_MAX), range(0, size, step)
+        with ThreadPoolExecutor(threads, thread_name_prefix="store-hash") as pool:
+            for first in range(0, len(starts), 8 * threads):  # few at a time, to stop soon
+                for count in pool.map(read_batch, starts[first : first + 8 * threads]):
+                    progress(count)
+
+    def _is_published_hole(self, fd: int, offset: int) -> bool:
+        length = self.length(offset)
+        return is_hole(fd, offset, length) and self._hash(offset) == zero_hash(length)
+
+    def _fill(self, fd: int, piece: memoryview, offset: int) -> None:
+        try:
+            fill(fd, piece, offset)
+        except (OSError, LocalError) as error:
+            raise DamagedFile(self) from error
+        if hashlib.sha256(piece).digest() != self._hash(offset):
+            raise DamagedFile(self)
+
+    def _hash(self, offset: int) -> bytes:
+        start = offset // self.piece_bytes * HASH_BYTES
+        return self.entry.hashes[start : start + HASH_BYTES]
+
+
+class LastPiece:
+    """Serves reads at any position from whole pieces, so that small reads hash each piece once.
+    ``load`` returns the verified piece that begins at an offset."""
+
+    def __init__(self, file: PublishedFile, load: Callable[[int], memoryview]) -> None:
+        self._file = file
+        self._load = load
+        self._offset, self._piece = -1, memoryview(b"")
+
+    def read(self, position: int, count: int) -> memoryview:
+        """Up to ``count`` bytes, as far as their piece goes; none at the end of the file."""
+        if position >= self._file.entry.size:
+            return memoryview(b"")
+        inside = position % self._file.piece_bytes
+        if position - inside != self._offset:
+            self._piece, self._offset = self._load(position - inside), position - inside
+        return self._piece[inside : inside + count]

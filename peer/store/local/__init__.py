@@ -1,0 +1,12 @@
+"""What the programs of a host get from its store, without a tracker and without the agent.
+
+* :mod:`location`: finds the store
+* :mod:`bindings`: what each name meant when it was last verified
+* :mod:`versions`: the stable path of each stored content
+* :mod:`links`: the paths of placed names, ``DIR/NAME@TAG``
+* :mod:`linked`: whether a destination consists of links to the store
+* :mod:`directory`: the directory of the paths, and who may read it
+
+:mod:`peer.transfer.fetcher.resolver` decides when a binding is used, and :mod:`peer.agent.paths`
+keeps the paths up to date.
+"""

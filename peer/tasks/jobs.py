@@ -1,0 +1,153 @@
+"""Work that several callers share: one job for each key, cancelled when its last caller leaves.
+
+Rules
+-----
+* Two jobs of one key never run at the same time. One that follows a cancelled job begins when that
+  has ended.
+* A job has left the table when its future is done, so whoever comes later gets a new one.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Hashable, Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Generic, TypeVar
+
+from peer.tasks.scope import Closing, Loop, Scope
+from tracker_raft.errors import Busy, P2PError
+from tracker_raft.system.cancel import Cancel
+
+T = TypeVar("T")
+K = TypeVar("K", bound=Hashable)
+J = TypeVar("J", bound="Job[Any]")
+
+
+class Job(Generic[T]):
+    """A subclass has the work, and whatever callers watch while it runs."""
+
+    cancel: Cancel
+    """Set when nobody wants the job any more. :meth:`Jobs.join` provides it."""
+
+    def __init__(self) -> None:
+        self.done: Future[T] = Future()
+        """Fails only with a :class:`P2PError`."""
+
+    def run(self) -> T:
+        """Do the work, and end soon after :attr:`cancel` is set."""
+        raise NotImplementedError
+
+
+@dataclass(slots=True)
+class _Entry(Generic[K]):
+    key: K
+    callers: int = 0
+    wanted_until_s: float = 0.0
+
+
+class Jobs(Generic[K, J]):
+    """The jobs of one kind, which end with ``scope``. Any thread.
+
+    ``name``: of their threads. ``limit``: jobs at a time. ``what``: a plural for the refusal.
+    """
+
+    def __init__(self, scope: Scope, name: str, *, limit: int, what: str) -> None:
+        self._scope, self._name, self._limit, self._what = scope, name, limit, what
+        self._lock = threading.RLock()
+        self._by_key: dict[K, J] = {}
+        self._entries: dict[J, _Entry[K]] = {}
+        self._expiry: Loop | None = None
+
+    def get(self, key: K) -> J | None:
+        """The job of ``key``, without joining it."""
+        with self._lock:
+            return self._by_key.get(key)
+
+    def running(self) -> list[J]:
+        with self._lock:
+            return list(self._by_key.values())
+
+    def join(self, key: K, make: Callable[[], J]) -> J:
+        """The job of ``key``; ``make`` creates it if there is none. Each call needs one of
+        :meth:`leave`. Raises :class:`Busy` and :class:`Closing`."""
+        with self._lock:
+            if self._scope.cancel.is_set():
+                raise Closing("this peer is stopping, and begins nothing new")
+            job = before = self._by_key.get(key)
+            if job is None or job.cancel.is_set():
+                if before is None and len(self._by_key) >= self._limit:
+                    raise Busy(f"{self._limit} {self._what} are running, and no more may")
+                job = self._by_key[key] = make()
+                job.cancel = Cancel(self._scope.cancel)
+                self._entries[job] = _Entry(key)
+                if before is None:
+                    self._start(job)
+                else:
+                    before.done.add_done_callback(partial(self._start, job))
+            if job in self._entries:  # else it has ended already
+                self._entries[job].callers += 1
+            return job
+
+    def leave(self, job: J, *, linger_s: float = 0.0) -> None:
+        """A caller needs it no more. ``linger_s``: keep it going so long for a next caller."""
+        with self._lock:
+            if (entry := self._entries.get(job)) is None:
+                return
+            entry.callers -= 1
+            now_s = self._scope.now_s()
+            entry.wanted_until_s = max(entry.wanted_until_s, now_s + linger_s)
+            if entry.callers or self._lingers(entry.wanted_until_s - now_s):
+                return
+            job.cancel.set()
+
+    @contextmanager
+    def joined(self, key: K, make: Callable[[], J], *, linger_s: float = 0.0) -> Iterator[J]:
+        """:meth:`join` for the time of the block."""
+        job = self.join(key, make)
+        try:
+            yield job
+        finally:
+            self.leave(job, linger_s=linger_s)
+
+    def _start(self, job: J, _before: object = None) -> None:
+        try:
+            ran = self._scope.spawn(self._name, job.run)
+        except P2PError as error:
+            ran = Future()
+            ran.set_exception(error)
+        ran.add_done_callback(partial(self._ended, job))
+
+    def _ended(self, job: J, ran: Future[Any]) -> None:
+        with self._lock:
+            key = self._entries.pop(job).key
+            if self._by_key.get(key) is job:
+                del self._by_key[key]
+        if (error := ran.exception()) is not None:
+            job.done.set_exception(error)
+        else:
+            job.done.set_result(ran.result())
+
+    def _lingers(self, left_s: float) -> bool:
+        if left_s <= 0:
+            return False
+        try:
+            if self._expiry is None:
+                self._expiry = self._scope.every(f"{self._name}-linger", self._expire)
+        except P2PError:
+            return False
+        self._expiry.wake(left_s)
+        return True
+
+    def _expire(self, now_s: float) -> float | None:
+        with self._lock:
+            unused = {
+                job: entry.wanted_until_s - now_s
+                for job, entry in self._entries.items()
+                if not entry.callers
+            }
+            for job in (job for job, left_s in unused.items() if left_s <= 0):
+                job.cancel.set()
+        return min((left_s for left_s in unused.values() if left_s > 0), default=None)

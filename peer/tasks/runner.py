@@ -1,0 +1,53 @@
+"""What runs tasks and tells the time: threads and the monotonic clock, unless a test has others."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, Protocol
+
+from tracker_raft.errors import Busy
+
+if TYPE_CHECKING:
+    from peer.tasks.scope import Loop
+
+
+class Running(Protocol):
+    """A task that was started. :class:`threading.Thread` implements it."""
+
+    def is_alive(self) -> bool: ...
+    def join(self) -> None: ...
+
+
+class Runner(Protocol):
+    def now_s(self) -> float:
+        """Monotonic."""
+
+    def once(self, name: str, work: Callable[[], None]) -> Running:
+        """Run ``work`` soon, not within this call. Raises :class:`Busy`."""
+
+    def repeat(self, loop: Loop) -> Running:
+        """Call :meth:`Loop.turn` whenever it is due, until it is cancelled. Raises
+        :class:`Busy`."""
+
+
+class Threads:
+    """One thread for each task. They are daemons, so an unclosed peer keeps no program running."""
+
+    def now_s(self) -> float:
+        return time.monotonic()
+
+    def once(self, name: str, work: Callable[[], None]) -> Running:
+        thread = threading.Thread(target=work, name=name, daemon=True)
+        try:
+            thread.start()
+        except RuntimeError as error:
+            raise Busy("this host has no thread left") from error
+        return thread
+
+    def repeat(self, loop: Loop) -> Running:
+        return self.once(loop.name, loop.run)
+
+
+THREADS: Final[Runner] = Threads()

@@ -1,0 +1,188 @@
+"""A scope owns tasks: closing it cancels them, wakes them and waits until they have ended.
+
+Rules
+-----
+* No exception ends a loop or leaves a thread. A :class:`P2PError` is a refusal; any other
+  exception is a defect, which the boundary counts and logs.
+* A step does a bounded piece of work and returns. It gets the time, and reads no clock.
+* A task that blocks does so on its token (:meth:`Cancel.wait`, :meth:`Cancel.waking`). The
+  cancellation of a loop interrupts the calls to the trackers in its step.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Final, Self, TypeVar
+
+from peer.boundary import BOUNDARY
+from peer.tasks.runner import THREADS, Runner, Running
+from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.system.cancel import Cancel, interrupted_by
+
+T = TypeVar("T")
+Step = Callable[[float], float | None]
+"""Gets the time, and returns the seconds until its next turn. None: only when it is woken."""
+
+RETRY_S: Final = 2.0
+"""After a step has raised."""
+
+_log = logging.getLogger(__name__)
+
+
+class Closing(LocalError):
+    """The scope is closed, and starts nothing."""
+
+
+class Loop:
+    """A step that is repeated. :meth:`Scope.every` makes it."""
+
+    def __init__(self, name: str, step: Step, runner: Runner, cancel: Cancel) -> None:
+        self.name, self.cancel = name, cancel
+        self.due_s = math.inf
+        self._step, self._now_s = step, runner.now_s
+        self._changed = threading.Condition()
+        self._problem = ""
+
+    def wake(self, within_s: float = 0.0) -> None:
+        """Have a turn begin within this time, also if one is running now. Any thread."""
+        with self._changed:
+            self.due_s = min(self.due_s, self._now_s() + within_s)
+            self._changed.notify()
+
+    def turn(self) -> None:
+        """Run the step once. Raises no :class:`Exception`."""
+        with self._changed:
+            self.due_s = math.inf
+        pause_s: float | None = RETRY_S
+        try:
+            with interrupted_by(self.cancel):
+                pause_s = self._step(self._now_s())
+            self._problem = ""
+        except P2PError as error:
+            before, self._problem = self._problem, type(error).__name__
+            is_news = before != self._problem and not self.cancel.is_set()
+            _log.log(logging.WARNING if is_news else logging.DEBUG, "%s: %s", self.name, error)
+        except Exception as error:  # noqa: BLE001  # the next turn may work
+            BOUNDARY.met(self.name, error)
+        if pause_s is not None:
+            self.wake(pause_s)
+
+    def run(self) -> None:
+        """Take turns in this thread until the loop is cancelled."""
+        with self.cancel.waking(self.wake):
+            while self._wait():
+                self.turn()
+
+    def _wait(self) -> bool:
+        with self._changed:
+            while not self.cancel.is_set() and (left_s := self.due_s - self._now_s()) > 0:
+                self._changed.wait(min(left_s, threading.TIMEOUT_MAX))
+        return not self.cancel.is_set()
+
+    def __repr__(self) -> str:
+        return f"<Loop {self.name}>"
+
+
+class Scope:
+    """Tasks that end together. A context manager; any thread may use it."""
+
+    def __init__(self, runner: Runner = THREADS, *, cancel: Cancel | None = None) -> None:
+        """``cancel``: a token that cancels the tasks too."""
+        self.cancel = Cancel() if cancel is None else Cancel(cancel)
+        self._runner = runner
+        self._lock = threading.RLock()
+        self._tasks: dict[object, Running] = {}
+        self._children: dict[Scope, None] = {}
+        self._parent: Scope | None = None
+
+    def now_s(self) -> float:
+        """The monotonic time of the runner."""
+        return self._runner.now_s()
+
+    def child(self) -> Scope:
+        """A scope that can be closed by itself, and is closed with this one at the latest."""
+        child = Scope(self._runner, cancel=self.cancel)
+        child._parent = self
+        with self._lock:
+            self._children[child] = None
+        return child
+
+    def every(self, name: str, step: Step, *, first_s: float | None = 0.0) -> Loop:
+        """Repeat ``step``, for the first time after ``first_s``; None: when it is woken.
+
+        Raises :class:`Closing`, and :class:`~tracker_raft.errors.Busy` if no thread is left.
+        """
+        loop = Loop(name, step, self._runner, self.cancel)
+        if first_s is not None:
+            loop.wake(first_s)
+        with self._lock:
+            self._require_open()
+            self._tasks[loop] = self._runner.repeat(loop)
+        return loop
+
+    def spawn(self, name: str, work: Callable[[], T], *, abandon: bool = False) -> Future[T]:
+        """Run ``work`` once. The future fails only with a :class:`P2PError`.
+
+        ``abandon``: :meth:`close` does not wait for it. This is for a call that holds nothing and
+        cannot be woken, such as a request to a name server. Raises as :meth:`every`.
+        """
+        future: Future[T] = Future()
+
+        def run() -> None:
+            try:
+                result = work()
+            except P2PError as error:
+                future.set_exception(error)
+            except Exception as error:  # noqa: BLE001  # the thread's boundary
+                future.set_exception(BOUNDARY.met(name, error))
+            else:
+                future.set_result(result)
+
+        with self._lock:
+            self._require_open()
+            self._forget_ended()
+            running = self._runner.once(name, run)
+            if not abandon:
+                self._tasks[future] = running
+        return future
+
+    def lost(self) -> list[str]:
+        """The names of loops that have ended although nobody cancelled them."""
+        with self._lock:
+            tasks, children = [*self._tasks.items()], [*self._children]
+        ended = (task for task, running in tasks if not running.is_alive())
+        own = [one.name for one in ended if isinstance(one, Loop) and not one.cancel.is_set()]
+        return own + [name for child in children for name in child.lost()]
+
+    def close(self) -> None:
+        """Cancel all tasks, and wait until they have ended. One of them may call it. Idempotent."""
+        self.cancel.set()
+        with self._lock:
+            tasks, children = [*self._tasks.values()], [*self._children]
+        for child in reversed(children):
+            child.close()
+        for running in tasks:
+            if running is not threading.current_thread():
+                running.join()
+        if self._parent is not None:
+            with self._parent._lock:
+                self._parent._children.pop(self, None)
+
+    def _require_open(self) -> None:
+        if self.cancel.is_set():
+            raise Closing("this peer is stopping, and begins nothing new")
+
+    def _forget_ended(self) -> None:
+        for task, running in [*self._tasks.items()]:
+            if not isinstance(task, Loop) and not running.is_alive():
+                del self._tasks[task]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()

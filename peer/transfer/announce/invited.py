@@ -1,0 +1,176 @@
+"""Connects to peers that asked for it through the trackers, because they could not connect here.
+
+Most peers that cannot be reached can connect to others: they are behind a router or a firewall. So
+each peer that serves other machines also listens for invitations. See ``docs/peer-protocol.md``,
+"Peers behind a router".
+
+Rules
+-----
+* The trackers supply the host that an invitation came from, so none leads to a third machine. The
+  first frame sent there is a hello; the token, which somebody else chose, follows only after a
+  valid reply.
+* At most :data:`CONNECTING_MAX` connections are being established at a time,
+  :data:`CONNECTING_HOST_MAX` of them to one host, and no more often than
+  :class:`~peer.transfer.swarm.reach.Dials` allows.
+* An established connection is served like an incoming one, within the same limits.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from peer.boundary import BOUNDARY
+from peer.limits import HELLO_TIMEOUT_S, PEER_PROTOCOL_VERSION
+from peer.transfer.announce.trackers import InvitationFeed, ReceivedInvitation
+from peer.transfer.protocol import messages
+from peer.transfer.protocol.connection import PeerConnection
+from peer.transfer.protocol.messages import Hello, Invited
+from peer.transfer.swarm.reach import Dials, not_to_be_dialled
+from peer.transfer.upload.seeder import Seeder
+from tracker_raft.backoff import backoff_s
+from tracker_raft.errors import P2PError, UnknownOperation
+
+CONNECTING_MAX, CONNECTING_HOST_MAX = 32, 4
+SETTLE_S = 0.25
+"""A peer that lives shorter than this, for a small fetch, does not listen for invitations."""
+RETRY_MIN_S, RETRY_MAX_S = 0.5, 30.0
+"""Pause after trackers failed, doubled up to the second value."""
+UNKNOWN_S = 300.0
+"""The same for trackers of a release without invitations."""
+
+CLOSE_S = 0.2
+"""For the listening thread: it may be connecting to an unavailable tracker, and holds nothing."""
+
+_log = logging.getLogger(__name__)
+
+
+class InvitationListener:
+    """Accepts invitations until :meth:`close`. ``trackers_local``: whether the trackers are on this
+    machine; may take a while."""
+
+    def __init__(
+        self,
+        seeder: Seeder,
+        open_feed: Callable[[], InvitationFeed],
+        trackers_local: Callable[[], bool],
+    ) -> None:
+        self._seeder = seeder
+        self._open_feed = open_feed
+        self._trackers_local = trackers_local
+        self._dials = Dials()
+        self._lock = threading.Lock()
+        self._hosts: Counter[str] = Counter()
+        """Connections that are being established, by host."""
+        self._feed: InvitationFeed | None = None
+        self._closing = threading.Event()
+        self._thread = threading.Thread(target=self._listen, name="peer-invited", daemon=True)
+        self._thread.start()
+
+    def close(self) -> None:
+        """Stop. The seeder gets no further connections; those being established are dropped."""
+        with self._lock:
+            self._closing.set()
+            feed = self._feed
+        if feed is not None:
+            feed.close()
+        self._thread.join(CLOSE_S)
+
+    def _listen(self) -> None:
+        if self._closing.wait(SETTLE_S):
+            return
+        retries = 0
+        while not self._closing.is_set():
+            try:
+                for invitation in self._next():
+                    self._follow(invitation)
+                retries = 0
+                continue
+            except UnknownOperation:
+                wait_s = UNKNOWN_S
+            except P2PError as error:
+                _log.debug("cannot ask for invitations: %s", error)
+                wait_s, retries = backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S), retries + 1
+            except Exception as error:  # noqa: BLE001  # the next one is still followed
+                BOUNDARY.met("following an invitation", error)
+                wait_s, retries = backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S), retries + 1
+            self._closing.wait(wait_s)
+
+    def _next(self) -> Iterable[ReceivedInvitation]:
+        if self._feed is None:
+            feed = self._open_feed()
+            with self._lock:
+                if self._closing.is_set():
+                    feed.close()
+                    return ()
+                self._feed = feed
+        return self._feed.wait()
+
+    def _follow(self, invitation: ReceivedInvitation) -> None:
+        """Connect in a new thread, within the limits above."""
+        address, host, now_s = str(invitation.address), invitation.address.host, time.monotonic()
+        with self._lock:
+            if self._hosts.total() >= CONNECTING_MAX or self._hosts[host] >= CONNECTING_HOST_MAX:
+                return
+            if not self._dials.may(address, address, now_s) or not self._dials.take(now_s):
+                return
+            self._dials.began(address, address)
+            self._hosts[host] += 1
+        try:
+            threading.Thread(
+                target=self._go, args=(invitation,), name="peer-invited-connect", daemon=True
+            ).start()
+        except RuntimeError:  # the system has no more threads
+            self._ended(invitation, failed=True)
+
+    def _go(self, invitation: ReceivedInvitation) -> None:
+        failed = True
+        try:
+            self._connect(invitation)
+            failed = False
+        except P2PError as error:
+            _log.debug("cannot follow the invitation to %s: %s", invitation.address, error)
+        except Exception as error:  # noqa: BLE001  # the thread's boundary
+            BOUNDARY.met("connecting where it was invited", error)
+        finally:
+            self._ended(invitation, failed=failed)
+
+    def _ended(self, invitation: ReceivedInvitation, *, failed: bool) -> None:
+        with self._lock:
+            host = invitation.address.host
+            self._hosts[host] -= 1
+            if not self._hosts[host]:
+                del self._hosts[host]
+            address = str(invitation.address)
+            self._dials.ended(address, time.monotonic(), failed=failed, fruitless=False)
+
+    def _connect(self, invitation: ReceivedInvitation) -> None:
+        limits = self._seeder.limits
+        link = PeerConnection.connect(
+            invitation.address,
+            connect_timeout_s=limits.connect_timeout_s,
+            progress_timeout_s=HELLO_TIMEOUT_S,
+            progress_bytes_min=limits.progress_bytes_min,
+            allowed=lambda host, _: not_to_be_dialled(host, named_locally=self._trackers_local()),
+        )
+        with contextlib.ExitStack() as undo:
+            undo.callback(link.close)
+            if self._seeder.tls is not None:
+                link.identify(self._seeder.tls)
+            ask = partial(_ask, link)
+            messages.parse_hello(ask(0, Hello(PEER_PROTOCOL_VERSION, self._seeder.peer)))
+            ask(1, Invited(invitation.token))
+            with self._lock:  # not after `close`, for the seeder is closed then
+                if not self._closing.is_set():
+                    self._seeder.serve(link.release())
+                    undo.pop_all()
+
+
+def _ask(link: PeerConnection, number: int, operation: Hello | Invited) -> messages.Result:
+    link.send(messages.encode_request(number, operation))
+    return messages.parse_reply(number, link.receive_frame())

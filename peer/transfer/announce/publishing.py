@@ -1,0 +1,220 @@
+"""Serves and publishes hashed files: one content, or each file of a directory.
+
+A content is served first, so that whoever looks up its name finds a peer. If publishing fails, it
+is withdrawn.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Self
+
+from peer.content.manifest import Kind, Manifest, content_id, piece_bytes_for
+from peer.files import hash_cache
+from peer.files.scan import HashProgress, Scanned, scan
+from peer.files.shared_files import SharedFiles
+from peer.transfer.announce.service import SharingService, Withdrawn
+from peer.transfer.announce.trackers import FileRegistry
+from peer.transfer.protocol.replies import checked_record
+from tracker_raft import deprecated
+from tracker_raft.config import Address
+from tracker_raft.errors import BadRequest, Conflict
+from tracker_raft.protocol.commands import (
+    BATCH_FILES_MAX,
+    ContentId,
+    FileRecord,
+    NewFile,
+    check_new_name,
+    split_reference,
+)
+
+
+class _SharedContent(ContentId):
+    """Also equal to its hexadecimal text, which ``Shared.content`` once was."""
+
+    __slots__ = ()
+    __hash__ = ContentId.__hash__
+
+    def __eq__(self, other: object) -> bool:
+        return self._is_text(other) if isinstance(other, str) else super().__eq__(other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self._is_text(other) if isinstance(other, str) else super().__ne__(other)
+
+    def _is_text(self, text: str) -> bool:
+        deprecated.warn("comparing Shared.content with text", "str(shared.content)", 3)
+        return text == self.hex()
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """A content that is served and published. :meth:`close` withdraws it. Also a context
+    manager."""
+
+    record: FileRecord
+    path: Path
+    address: Address
+    """Where other peers connect to fetch it."""
+    _withdraw: Callable[[bytes], object] = field(repr=False, compare=False, default=lambda _: None)
+
+    @property
+    def name(self) -> str:
+        return self.record.name
+
+    @property
+    def content(self) -> ContentId:
+        """``str()`` of it is 64 hexadecimal digits."""
+        return _SharedContent(self.record.content)
+
+    def close(self) -> None:
+        """Stop serving this content and leave its swarm. The peer keeps serving its other contents,
+        and the name stays published. Idempotent."""
+        self._withdraw(self.record.content)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # In another process there is nothing to close.
+        return type(self), (self.record, self.path, self.address)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()
+
+
+def hashed(
+    path: str | os.PathLike[str],
+    follow_links: bool,
+    rehash: bool,
+    progress: HashProgress | None,
+    piece_bytes: int | None = None,
+) -> Scanned:
+    """Scan ``path`` with the user's hash cache. See :func:`peer.files.scan.scan`."""
+    return scan(
+        path,
+        follow_links=follow_links,
+        piece_bytes=piece_bytes,
+        progress=progress,
+        cache=hash_cache.from_environment(),
+        rehash=rehash,
+    )
+
+
+def version_meant(trackers: FileRegistry, name: str) -> FileRecord | None:
+    """The record of ``name@vN`` or ``name@tag``; None for a bare name, which may be new.
+
+    Raises :class:`BadRequest` and what the trackers raise.
+    """
+    if "@" not in name:
+        check_new_name(name)
+        return None
+    split_reference(name)
+    return checked_record(trackers.lookup(name), name)
+
+
+def publish_one(
+    trackers: FileRegistry,
+    serving: SharingService,
+    name: str,
+    scanned: Scanned,
+    *,
+    version: FileRecord | None = None,
+    replace: bool,
+    on_withdrawn: Withdrawn | None,
+) -> FileRecord:
+    """Serve and publish one content. After an error it is neither, unless the outcome is unknown.
+
+    ``version``: an existing version that the content must match; else :class:`Conflict`.
+    """
+    if version is not None:
+        found = content_id(scanned.manifest.encode())
+        if found != version.content:
+            raise Conflict(
+                f"the path does not hold {version.versioned}: its content is {found.hex()}, "
+                f"expected {version.content.hex()}; nothing was shared"
+            )
+        serving.serve(scanned, on_withdrawn)
+        return version
+    content = serving.serve(scanned, on_withdrawn)
+    try:
+        published = trackers.publish(
+            name,
+            content=content.id,
+            size=content.manifest.size,
+            manifest_bytes=len(content.encoded),
+            piece_bytes=content.manifest.piece_bytes,
+            replace=replace,
+        )
+    except BaseException:
+        serving.withdraw(content.id)
+        raise
+    return published.file
+
+
+def publish_each(
+    trackers: FileRegistry,
+    serving: SharingService,
+    prefix: str,
+    tree: Scanned,
+    *,
+    replace: bool,
+    on_withdrawn: Withdrawn | None,
+) -> list[FileRecord]:
+    """Serve each file of a directory, and publish all of them or none in one operation."""
+    named, offered = _named(prefix, tree), list[SharedFiles]()
+    try:
+        for _, scanned in named:
+            offered.append(serving.serve(scanned, on_withdrawn))
+        files = [
+            NewFile(
+                name,
+                content.id,
+                content.manifest.size,
+                len(content.encoded),
+                content.manifest.piece_bytes,
+                replace=replace,
+            )
+            for (name, _), content in zip(named, offered, strict=True)
+        ]
+        return [published.file for published in trackers.publish_many(files)]
+    except BaseException:
+        for content in offered:
+            serving.withdraw(content.id)
+        raise
+
+
+def _named(prefix: str, tree: Scanned) -> list[tuple[str, Scanned]]:
+    """Each file of a directory with its name: ``prefix`` and the path inside.
+
+    Raises :class:`BadRequest` for links, for invalid names, and for more files than one operation
+    publishes.
+    """
+    manifest = tree.manifest
+    if manifest.kind is not Kind.TREE:
+        raise BadRequest("the path is a single file, expected a directory; nothing was shared")
+    if manifest.links:
+        raise BadRequest(
+            f"{manifest.links[0].path} is a link, which has no content of its own; nothing was "
+            f"shared. Use --follow-links to share the targets of links"
+        )
+    if not 1 <= len(manifest.files) <= BATCH_FILES_MAX:
+        raise BadRequest(
+            f"{len(manifest.files)} files, expected 1 to {BATCH_FILES_MAX}; nothing was shared"
+        )
+    return [(check_new_name(prefix + path), alone) for path, alone in _alone(tree)]
+
+
+def _alone(tree: Scanned) -> Iterator[tuple[str, Scanned]]:
+    """Each file as the content that it is when shared alone."""
+    piece_bytes = tree.manifest.piece_bytes
+    for entry, source in zip(tree.manifest.files, tree.sources, strict=True):
+        if (
+            piece_bytes_for(entry.size) != piece_bytes
+        ):  # the largest file of the directory decided its piece size
+            yield entry.path, scan(source.path)
+        else:
+            files = (replace(entry, path=""),)
+            yield entry.path, Scanned(Manifest(Kind.FILE, piece_bytes, files, (), ()), (source,))

@@ -1,0 +1,97 @@
+"""A base: the files of an old version, read as if they were joined in the order of a manifest."""
+
+from __future__ import annotations
+
+import os
+import stat
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from functools import partial
+from itertools import accumulate, pairwise
+from pathlib import Path
+
+from peer.files.scan import Scanned, SourceFile
+from peer.files.shared_files import Content
+from tracker_raft.errors import P2PError
+
+OpenFile = Callable[[int], AbstractContextManager[int]]
+
+
+class Base:
+    """Files by path and size. It keeps none open, so it holds no space. Any thread."""
+
+    def __init__(self, files: Sequence[tuple[str, int]], open_file: OpenFile) -> None:
+        self.files = files
+        self._open = open_file
+        self._starts = list(accumulate((size for _, size in files), initial=0))
+        self.size = self._starts[-1]
+
+    @classmethod
+    def served(cls, content: Content) -> Base:
+        files = [(entry.path, entry.size) for entry in content.manifest.files]
+        return cls(files, partial(_open_served, content))
+
+    @classmethod
+    def scanned(cls, found: Scanned) -> Base:
+        paths = (entry.path for entry in found.manifest.files)
+        return cls.of(list(zip(paths, found.sources, strict=True)))
+
+    @classmethod
+    def at(cls, top: Path) -> Base:
+        """A file or a tree, not hashed. Links are not followed."""
+        return cls.of(sorted(_files_below(os.fspath(top)), key=lambda one: os.fsencode(one[0])))
+
+    @classmethod
+    def of(cls, found: Sequence[tuple[str, SourceFile]]) -> Base:
+        """Files with their paths in the content, in the order of its manifest."""
+        sources = [source for _, source in found]
+        return cls([(path, source.size) for path, source in found], partial(_open_source, sources))
+
+    def extents(self) -> dict[str, tuple[int, int]]:
+        """The start and the end of each file, by path."""
+        return dict(zip((path for path, _ in self.files), pairwise(self._starts), strict=True))
+
+    def read(self, offset: int, length: int) -> bytes:
+        """Returns less at the end, and from a file on that is changed or gone."""
+        found, end = [], min(offset + length, self.size)
+        with suppress(OSError, P2PError):
+            while offset < end:
+                file = bisect_right(self._starts, offset) - 1
+                wanted = min(end, self._starts[file + 1]) - offset
+                with self._open(file) as fd:
+                    found.append(os.pread(fd, wanted, offset - self._starts[file]))
+                if len(found[-1]) < wanted:
+                    break
+                offset += wanted
+        return b"".join(found)
+
+
+def _open_served(content: Content, file: int) -> AbstractContextManager[int]:
+    content.check(file)  # it may be open from before a change
+    return content.open(file)
+
+
+@contextmanager
+def _open_source(sources: Sequence[SourceFile], file: int) -> Iterator[int]:
+    source = sources[file]
+    fd = os.open(source.path, source.flags)
+    try:
+        source.check(os.fstat(fd))
+        yield fd
+    finally:
+        os.close(fd)
+
+
+def _files_below(top: str) -> Iterator[tuple[str, SourceFile]]:
+    pending = [top]
+    while pending:
+        place = pending.pop()
+        try:
+            status = os.lstat(place)
+            if stat.S_ISDIR(status.st_mode):
+                pending.extend(f"{place}/{name}" for name in os.listdir(place))  # noqa: PTH208
+        except OSError:
+            continue
+        if stat.S_ISREG(status.st_mode):
+            yield place[len(top) + 1 :], SourceFile(place, status.st_size, status.st_mtime_ns)

@@ -1,0 +1,316 @@
+"""The base of one download, and what its connections have learned about it.
+
+Rules
+-----
+* **Probe**: one connection asks for the outlines of a few pieces from all over the content, and
+  only samples of the base are indexed. If they have too little in common, all pieces come plain.
+* **The index is paid for**: between related versions, each byte that is not found lets it grow by
+  :data:`INDEX_FACTOR` bytes. So few changes cost little reading, and little travels needlessly.
+* **The base is named late**: hashing it for its content id pays only where bytes are similar
+  without being equal. Peers learn that id only if it is a published one that this peer may read.
+* **A bad delta** makes its piece come plain. After :data:`BAD_MAX`, so do all from that peer. It is
+  not banned, because the base may have changed.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import cached_property
+from typing import Final
+
+from peer.content.manifest import content_id
+from peer.content.pieces import Run, Span
+from peer.content.ranges import Ranges
+from peer.files.scan import Scanned, scan
+from peer.files.store import Store
+from peer.limits import DELTA_BYTES_MAX
+from peer.transfer.delta.base import Base
+from peer.transfer.delta.matching import AnchorIndex, Plan, plan_piece
+from peer.transfer.delta.outline import Chunk, average_bytes
+from peer.transfer.delta.parts import apply_patch, bytes_of, reference_of
+from peer.transfer.delta.sending import DeltaSender
+from tracker_raft.errors import LocalError, P2PError
+
+MISSING_BYTES_MIN: Final = 32 * 1024
+"""Less than this takes no longer than the round trip for an outline."""
+PIECE_BYTES_MIN: Final = 4096
+"""The same for the average piece of a run."""
+PROBES_MIN: Final = 4
+PROBES_MAX: Final = 16
+PROBE_WAIT_S: Final = 1.0
+"""Other connections wait no longer for the probe."""
+UNPROBED_MAX: Final = 64
+"""Pieces that decide instead, while no peer has enough for a probe."""
+RELATED: Final = 1 / 32
+"""The part of a probe that must be equal or similar."""
+INDEX_FACTOR: Final = 256
+SIMILAR_MIN: Final = 1 / 500
+"""The part of the base that must be similar before it is named."""
+MAY_READ_S: Final = 60.0
+"""The trackers are asked again after this time, which also renews the ticket for the base."""
+RETRY_S: Final = 10.0
+BAD_MAX: Final = 3
+BUILDERS: Final = 2
+"""Pieces that are put together at a time; each takes a few times its size in memory."""
+
+
+class DeltaReceiver:
+    """Any thread.
+
+    ``previous``: the base; None: it is at the destination of ``store``. ``may_read``: see
+    :class:`~peer.transfer.download.interfaces.TrackerView`. ``sender``: of the seeder that serves
+    the download, if any.
+    """
+
+    works = False
+    """Whether the base is being hashed, which may take minutes."""
+
+    def __init__(
+        self,
+        store: Store,
+        previous: Scanned | None,
+        may_read: Callable[[bytes], bool],
+        sender: DeltaSender | None,
+        stopped: Callable[[], bool],
+    ) -> None:
+        self._store, self._previous, self._may_read = store, previous, may_read
+        self._sender, self._stopped = sender, stopped
+        self._pieces, self.piece_bytes = store.manifest.pieces, store.manifest.piece_bytes
+        self._missing = store.wanted.minus(store.verified)
+        self._missing_bytes = sum(self._pieces.bytes_of(a, b - a) for a, b in self._missing)
+        self._probes = min(max(self._missing.count // 8, PROBES_MIN), PROBES_MAX)
+        self._is_small = self._missing.count <= 2 * PROBES_MIN
+        """A probe would take as long as the outlines of all pieces."""
+        self._lock = threading.Lock()
+        """For the counts."""
+        self._reading = threading.Lock()
+        """Held while the base is listed, indexed or hashed."""
+        self._building = threading.Semaphore(BUILDERS)
+        self._probe: threading.Event | None = None
+        self._probed = False
+        self._seen = self._common_bytes = self._similar_bytes = self._saved_bytes = 0
+        self._last_shift: int | None = None
+        """From the joined files of the content to the base, in the piece that was planned last."""
+        self._is_hashed = False
+        self._published: tuple[bytes, Base] | None = None
+        self._named, self._ask_at_s = b"", 0.0
+        self._plain, self._built = Ranges(), Ranges()
+        self._bad = Counter[str]()
+
+    @property
+    def bytes_saved(self) -> int:
+        """What did not travel, less what outlines took."""
+        return max(self._saved_bytes, 0)
+
+    def spent(self, size: int) -> None:
+        """Count bytes that plain pieces would not have taken."""
+        with self._lock:
+            self._saved_bytes -= size
+
+    def close(self) -> None:
+        if self._sender is not None and self._named:
+            self._sender.lent.pop(self._named, None)
+
+    # -- whether to use deltas --------------------------------------------------------------------
+
+    @property
+    def _is_related(self) -> bool:
+        probe_bytes = self._missing_bytes * min(self._probes / max(self._missing.count, 1), 1.0)
+        return self._common_bytes >= RELATED * probe_bytes
+
+    @property
+    def _is_of_use(self) -> bool:
+        if self._missing_bytes < MISSING_BYTES_MIN:
+            return False
+        return self._is_related or (not self._probed and self._seen < UNPROBED_MAX)
+
+    def suits(self, peer: str, run: Run) -> bool:
+        """Whether to ask ``peer`` for the outline of ``run`` rather than for its bytes."""
+        size = self._pieces.bytes_of(run.first, run.count)
+        with self._lock:
+            is_plain = self._bad[peer] >= BAD_MAX or self._plain.within(run.first, run.end)
+        fits = PIECE_BYTES_MIN * run.count <= size <= DELTA_BYTES_MAX
+        return fits and not is_plain and self._is_of_use
+
+    @contextmanager
+    def probe(self, has: Ranges) -> Iterator[list[int]]:
+        """The pieces to :meth:`plan` as a probe, of those that a peer ``has``. None of them if it
+        has too few, or if another connection probes; that is waited for."""
+        offered = self._missing.overlap(has)
+        with self._lock:
+            other = self._probe
+            is_open = self._is_of_use and not self._is_related and not self._is_small
+            mine = None
+            if is_open and other is None and 2 * offered.count > self._missing.count:
+                mine = self._probe = threading.Event()
+        if mine is None:
+            if other is not None:
+                other.wait(PROBE_WAIT_S)
+            yield []
+            return
+        try:
+            yield self._spread(offered)
+            self._probed = True
+        finally:
+            self._probe = None
+            mine.set()
+
+    def _spread(self, offered: Ranges) -> list[int]:
+        """Pieces at equal distances in bytes, so that many small files do not outvote a large
+        one."""
+        sizes = [(a, b, self._pieces.bytes_of(a, b - a)) for a, b in offered]
+        step = sum(size for *_, size in sizes) / self._probes
+        chosen, ahead = dict[int, None](), step / 2
+        for first, end, size in sizes:
+            while ahead < size:
+                before = self._pieces.fitting(first, end - first, int(ahead))
+                is_first = ahead < self._pieces.bytes_of(first, 1)
+                chosen[first if is_first else min(first + before, end - 1)] = None
+                ahead += step
+            ahead -= size
+        return list(chosen)
+
+    # -- the base ---------------------------------------------------------------------------------
+
+    @cached_property
+    def _base(self) -> Base:
+        if self._previous is not None:
+            return Base.scanned(self._previous)
+        return Base.at(self._store.destination)
+
+    @cached_property
+    def _extents(self) -> dict[str, tuple[int, int]]:
+        return self._base.extents()
+
+    @cached_property
+    def _index(self) -> AnchorIndex:
+        index = AnchorIndex(self._base.read, self._base.size, average_bytes(self._store.manifest))
+        samples = min(index.sample_bytes, self._missing_bytes // 4)
+        self._grow(index, 4 * self._missing_bytes if self._is_small else samples)
+        return index
+
+    def _grow(self, index: AnchorIndex, budget: int) -> None:
+        until = index.bytes_read + budget
+        while index.bytes_read < until and not self._stopped() and index.grow():
+            pass
+
+    def plan(self, span: Span, chunks: Sequence[Chunk]) -> Plan:
+        """Find the chunks of a piece in the base."""
+        with self._reading:
+            index, extents = self._index, self._extents
+        position = self._pieces.bytes_of(0, span.piece) if span.piece else 0
+        path, shift = self._store.manifest.files[span.file].path, self._last_shift
+        guesses = [extents[path][0] + span.offset if path in extents else position]
+        if (in_place := self.in_place(span)) is not None:
+            guesses.append(in_place.lacking[0].source)
+        guesses += () if shift is None else (position + shift,)
+        indexed = index.bytes_read
+        plan = plan_piece(chunks, self._base.read, index, guesses)
+        with self._lock:
+            self._seen += 1
+            self._common_bytes += bytes_of(plan.here) + plan.similar_bytes
+        if self._is_related and plan.unexplained_bytes:
+            with self._reading:
+                self._grow(index, INDEX_FACTOR * plan.unexplained_bytes)
+            if index.bytes_read > indexed:
+                plan = plan_piece(chunks, self._base.read, index, guesses)
+        with self._lock:
+            self._similar_bytes += plan.similar_bytes
+        if plan.here:
+            self._last_shift = plan.here[-1].source - plan.here[-1].offset - position
+        return plan
+
+    def in_place(self, span: Span) -> Plan | None:
+        """The plan for a piece whose bytes have changed and stayed where they were in the file of
+        this path, counted from its end: a header may have grown. None: there was no such file."""
+        entry = self._store.manifest.files[span.file]
+        if (extent := self._extents.get(entry.path)) is None:
+            return None
+        return Plan.whole(span.length, max(extent[1] - entry.size + span.offset, 0))
+
+    def base_id(self) -> bytes:
+        """The content id to name in requests; empty: none."""
+        if self._similar_bytes <= SIMILAR_MIN * self._base.size:
+            return b""
+        with self._reading:
+            if not self._is_hashed:
+                self._is_hashed, self._published = True, self._hashed()
+            if self._published is not None and time.monotonic() >= self._ask_at_s:
+                content, base = self._published
+                try:
+                    may_read, again_s = self._may_read(content), MAY_READ_S
+                except P2PError:  # without trackers it stays as it was
+                    may_read, again_s = bool(self._named), RETRY_S
+                self.close()
+                self._named = content if may_read else b""
+                self._ask_at_s = time.monotonic() + again_s
+                if self._sender is not None and self._named:
+                    self._sender.lent[content] = base
+            return self._named
+
+    def _hashed(self) -> tuple[bytes, Base] | None:
+        """The content id of the base, and its files as they were hashed."""
+        found = self._previous
+        if found is None:
+            self.works = True
+            try:
+                found = scan(self._store.destination, progress=self._check_stop)
+            except P2PError:
+                return None
+            finally:
+                self.works = False
+        base = Base.scanned(found)
+        if base.files != self._base.files:
+            return None
+        return content_id(found.encoded or found.manifest.encode()), base
+
+    def _check_stop(self, done: int, total: int) -> None:
+        if self._stopped():
+            raise LocalError("stopped")
+
+    # -- pieces -----------------------------------------------------------------------------------
+
+    def spans(self, run: Run) -> list[Span]:
+        return list(self._pieces.spans(run.first, run.count))
+
+    def put(self, peer: str, span: Span, plan: Plan, named: bytes, payload: bytes) -> bool:
+        """Put a piece together from the base and the ``payload`` for its lacking parts, and store
+        it. False: that gave another piece. Raises :class:`LocalError`."""
+        is_new = not self._store.has(span.piece)
+        with self._building:
+            piece = self._build(span, plan, payload)
+            is_right = piece is not None and self._store.put([span], piece) == 1
+        with self._lock:
+            if not is_right:
+                self._plain.add(span.piece, span.piece + 1)
+                self._bad[peer] += 1
+                self._saved_bytes -= len(payload)
+            elif is_new and span.piece not in self._built:
+                self._built.add(span.piece, span.piece + 1)
+                self._saved_bytes += span.length - len(payload)
+        if is_right and self._sender is not None and len(payload) < bytes_of(plan.lacking):
+            self._sender.pass_on(self._store.id, span, plan.lacking, named, payload)
+        return is_right
+
+    def _build(self, span: Span, plan: Plan, payload: bytes) -> memoryview | None:
+        read, size = self._base.read, bytes_of(plan.lacking)
+        data: bytes | None = payload
+        if len(payload) < size:
+            data = apply_patch(payload, reference_of(plan.lacking, read), size)
+        if data is None:
+            return None
+        arrived = memoryview(data)
+        if not plan.here:
+            return arrived
+        piece, used = memoryview(bytearray(span.length)), 0
+        for offset, length, _ in plan.lacking:
+            piece[offset : offset + length] = arrived[used : used + length]
+            used += length
+        for offset, length, source in plan.here:
+            found = read(source, length)
+            piece[offset : offset + len(found)] = found
+        return piece

@@ -1,0 +1,129 @@
+"""Makes the outlines and patches that a seeder sends.
+
+Rules
+-----
+* Each is made once for all who ask while it is in the cache. A patch that arrived and gave a right
+  piece is in the cache as well, so it is passed on.
+* The work for a request is linear in the pieces that it names, and takes two cores at most.
+* Parts go as they are where there is no base, or a patch would save little.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import threading
+from collections import OrderedDict
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from peer.content.pieces import Span
+from peer.files.shared_files import Content
+from peer.transfer.delta.base import Base
+from peer.transfer.delta.outline import average_bytes, encode_outline
+from peer.transfer.delta.parts import (
+    NOWHERE,
+    Part,
+    bytes_of,
+    encode_parts,
+    make_patch,
+    reference_of,
+)
+
+CACHE_BYTES_MAX: Final = 16 * 1024 * 1024
+ENTRY_BYTES: Final = 200
+"""Memory of an entry beside its bytes."""
+WORKERS: Final = 2
+USEFUL: Final = 0.75
+"""The largest patch that is sent, beside its parts."""
+
+FindBase = Callable[[bytes], Base | None]
+
+
+class DeltaSender:
+    """Of one seeder. ``finders`` look for a base by content id, in this order. Any thread."""
+
+    def __init__(self, *finders: FindBase) -> None:
+        self.lent: dict[bytes, Base] = {}
+        """The bases of running downloads, by content id."""
+        self._finders: Sequence[FindBase] = (self.lent.get, *finders)
+        self._lock = threading.Lock()
+        self._cache: OrderedDict[bytes, bytes] = OrderedDict()
+        self._cache_bytes = 0
+        self._workers = [threading.Lock() for _ in range(WORKERS)]
+
+    def outline(self, content: Content, span: Span) -> bytes:
+        """Raises what :meth:`Content.read` raises."""
+        average = average_bytes(content.manifest)
+        key = _key(content.id, span, b"", ())
+        return self._once(key, lambda: encode_outline(_read(content, span), average))
+
+    def base(self, content: bytes) -> Base | None:
+        for find in self._finders:
+            if (found := find(content)) is not None:
+                return found
+        return None
+
+    def payload(
+        self, content: Content, span: Span, parts: Sequence[Part], named: bytes, base: Base | None
+    ) -> list[Span] | list[bytes]:
+        """What to send for ``parts``: a patch against the base ``named``, or their places in the
+        content. ``base``: that one, if it is here. Raises what :meth:`Content.read` raises."""
+        patch = None
+        if named and any(part.source < NOWHERE for part in parts):
+            key = _key(content.id, span, named, parts)
+            if base is None:
+                patch = self._cached(key)
+            else:
+                patch = self._once(key, lambda: _patch(content, span, parts, base))
+        if patch:
+            return [patch]
+        return [span._replace(offset=span.offset + one.offset, length=one.length) for one in parts]
+
+    def pass_on(
+        self, content: bytes, span: Span, parts: Sequence[Part], named: bytes, patch: bytes
+    ) -> None:
+        """Keep a patch that has given a verified piece."""
+        self._keep(_key(content, span, named, parts), patch)
+
+    def _once(self, key: bytes, make: Callable[[], bytes]) -> bytes:
+        if (found := self._cached(key)) is None:
+            with self._workers[key[0] % WORKERS]:  # equal requests wait for the first one
+                if (found := self._cached(key)) is None:
+                    self._keep(key, found := make())
+        return found
+
+    def _cached(self, key: bytes) -> bytes | None:
+        with self._lock:
+            if key in self._cache:
+                self._cache.move_to_end(key)
+            return self._cache.get(key)
+
+    def _keep(self, key: bytes, value: bytes) -> None:
+        with self._lock:
+            if key not in self._cache:
+                self._cache[key] = value
+                self._cache_bytes += len(value) + ENTRY_BYTES
+            while self._cache_bytes > CACHE_BYTES_MAX:
+                self._cache_bytes -= len(self._cache.popitem(last=False)[1]) + ENTRY_BYTES
+
+
+def _key(content: bytes, span: Span, base: bytes, parts: Sequence[Part]) -> bytes:
+    return hashlib.sha256(content + span.piece.to_bytes(8) + base + encode_parts(parts)).digest()
+
+
+def _read(content: Content, span: Span) -> memoryview:
+    piece = memoryview(bytearray(span.length))
+    content.read(span, piece)
+    return piece
+
+
+def _patch(content: Content, span: Span, parts: Sequence[Part], base: Base) -> bytes:
+    """Empty: it is of no use."""
+    reference = reference_of(parts, base.read)
+    expected = sum(min(part.length, max(base.size - part.source, 0)) for part in parts)
+    if not 0 < len(reference) == expected:  # else a file of the base has changed
+        return b""
+    piece = _read(content, span)
+    data = b"".join(piece[part.offset : part.offset + part.length] for part in parts)
+    patch = make_patch(data, reference)
+    return patch if len(patch) <= USEFUL * bytes_of(parts) else b""

@@ -1,0 +1,189 @@
+"""Reads a file of a download that goes on. Pieces that are read first are fetched first."""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from peer.content.manifest import Manifest
+from peer.content.pieces import Span
+from peer.files.partial import PartialChanged
+from tracker_raft.errors import Damaged, LocalError, NotFound, Unavailable
+
+if TYPE_CHECKING:
+    from peer.files.store import Store
+    from peer.transfer.download.downloader import Download
+
+AHEAD_PIECES = 8
+"""Preferred to all others when a read has to wait."""
+AHEAD_BYTES_MAX = 64 * 1024 * 1024
+"""Requested ahead of a reader, in a download on demand."""
+LOOK_S = 0.01
+"""Polling interval of a waiting read, for pieces that do not wake it."""
+
+
+def file_number(manifest: Manifest, path: str) -> int:
+    """The position of the file ``path`` in a content; ``""`` is the file of a content that is one.
+    Raises :class:`NotFound`."""
+    for file, entry in enumerate(manifest.files):
+        if entry.path == path:
+            return file
+    raise NotFound(f"the content has no file {path!r}: {manifest}")
+
+
+class Demand:
+    """The :class:`~peer.transfer.download.interfaces.PieceSource` of a download that requests a
+    piece only when a reader asks for it. While no reader waits, the silence of the peers is no
+    stall."""
+
+    encoded = b""
+
+    def __init__(self) -> None:
+        self.waiting = 0
+        """Readers. Changed under the lock of the download."""
+        self._pieces = 0
+
+    @property
+    def works(self) -> bool:
+        return not self.waiting
+
+    def opened(self, manifest: Manifest) -> Manifest:
+        self._pieces = manifest.pieces.count
+        return manifest
+
+    def unknown(self) -> Iterable[tuple[int, int]]:
+        return [(0, self._pieces)] if self._pieces else []
+
+    def check(self, store: Store) -> None: ...
+
+
+class ReadAhead:
+    """How many bytes one reader is likely to want. Pure.
+
+    It looks ahead by a quarter of what was read in sequence so far. So a scattered read costs
+    little more than it needs, and a long one keeps the peers busy.
+    """
+
+    def __init__(self) -> None:
+        self._start = self._last = self._end = 0
+
+    def wanted(self, position: int, count: int) -> int:
+        """The bytes to fetch from ``position`` on, for a read of up to ``count``."""
+        if not self._last <= position <= self._end:
+            self._start = position
+        self._last, self._end = position, position + count
+        return max(count, min((position - self._start) // 4, AHEAD_BYTES_MAX))
+
+
+class ArrivingFile:
+    """The file ``path`` of ``download``, which another thread runs. Any thread."""
+
+    def __init__(
+        self,
+        download: Download,
+        path: str,
+        until_s: float | None = None,
+        demand: Demand | None = None,
+    ) -> None:
+        """Waits for the manifest. ``demand``: the source of the download, if it is one. Raises the
+        error of the download if it ends before that, :class:`Unavailable` at the monotonic time
+        ``until_s``, and :class:`NotFound`."""
+        self._download, self._demand = download, demand
+        with self._waiting():
+            self._store = self._wait_for_store(until_s)
+        manifest = self._store.manifest
+        self._file = file_number(manifest, path)
+        self.entry = manifest.files[self._file]
+        self.piece_bytes = manifest.piece_bytes
+        self._pieces = manifest.pieces.pieces_of(self._file)
+        self.size = self.entry.size
+        self._last = -1, memoryview(b"")
+        """The piece that was read last, and its verified bytes."""
+
+    def read_into(self, view: memoryview, position: int, wanted: int = 0) -> int:
+        """Read up to the end of the piece at ``position``, and return the number of bytes; 0 at the
+        end of the file. Raises what :meth:`wait_for` raises, and :class:`PartialChanged` if the
+        piece has changed on disk."""
+        start = position - position % self.piece_bytes
+        end = min(start + self.piece_bytes, self.size)
+        view = view[: max(end - position, 0)]
+        if not view:
+            return 0
+        last, data = self._last
+        if last != start:
+            self.wait_for(position, wanted)
+            data = memoryview(bytearray(end - start))
+            self.fill(data, start)
+            if hashlib.sha256(data).digest() != self.hash_at(start):
+                raise self.changed()
+            self._last = start, data
+        view[:] = data[position - start :][: len(view)]
+        return len(view)
+
+    def fill(self, view: memoryview, position: int) -> None:
+        """Read from a piece that has arrived, without hashing. Raises :class:`PartialChanged`."""
+        piece = position // self.piece_bytes
+        span = Span(self._pieces.first + piece, self._file, piece, position, len(view))
+        try:
+            self._store.read(span, view)
+        except (Damaged, LocalError, NotFound, OSError) as error:  # gone, too short or unreadable
+            raise self.changed() from error
+
+    def hash_at(self, position: int) -> bytes:
+        """That of a piece that has arrived."""
+        return self._store.manifest.hash_of(self._file, position // self.piece_bytes)
+
+    def changed(self) -> PartialChanged:
+        return PartialChanged(
+            f"the fetched data for {self._store.destination} was changed or removed"
+        )
+
+    def wait_for(
+        self, position: int, wanted: int = 0, stopped: Callable[[], bool] = lambda: False
+    ) -> None:
+        """Wait for the piece at ``position``. A download on demand also requests the ``wanted``
+        bytes from there on. Raises the error of the download if the piece will not arrive, and
+        :class:`LocalError` once ``stopped`` returns True."""
+        store, download, pieces = self._store, self._download, self._pieces
+        piece = pieces.first + position // self.piece_bytes
+        if self._demand is not None:
+            end = pieces.first + -(-(position + max(wanted, 1)) // self.piece_bytes)
+            if not store.has(piece, count := min(end, pieces.end) - piece):
+                download.request(piece, count)
+        if store.has(piece, 1):
+            return
+        download.prefer(piece, min(AHEAD_PIECES, pieces.end - piece))
+        with self._waiting():
+            while not store.has(piece, 1):
+                if download.ended:
+                    raise download.error or LocalError("the download has ended")
+                if stopped():
+                    raise LocalError("the file is closed")
+                download.changed.wait(LOOK_S)
+
+    @contextmanager
+    def _waiting(self) -> Iterator[None]:
+        """Holds the lock of the download."""
+        with self._download.changed:
+            demand = self._demand or Demand()
+            demand.waiting += 1
+            try:
+                yield
+            finally:
+                demand.waiting -= 1
+
+    def _wait_for_store(self, until_s: float | None) -> Store:
+        download = self._download
+        while (store := download.store) is None and not download.ended:
+            if until_s is not None and time.monotonic() >= until_s:
+                raise Unavailable("deadline exceeded: no peer sent the manifest")
+            download.changed.wait(LOOK_S)
+        if store is None:
+            raise download.error or LocalError("the download ended before it began")
+        return store
+
+    def __repr__(self) -> str:
+        return f"<ArrivingFile {self.size} bytes of {self._download!r}>"

@@ -1,0 +1,631 @@
+"""One connection of a download: sends requests ahead, receives, verifies and writes in one thread.
+
+Without work it waits for an event of the download and for an announcement of the peer at the same
+time: ``poll`` on the socket and on an ``eventfd``.
+
+One thread does everything, with one buffer. Handing pieces to another thread cost up to one CPU
+second per GiB. ``recv``, SHA-256 and ``pwrite`` release the interpreter lock, so two such threads
+already overlap completely.
+
+The download appears here as a :class:`~peer.transfer.download.task.Task`.
+"""
+
+from __future__ import annotations
+
+import itertools
+import select
+import time
+from collections import deque
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from peer.content.pieces import Run, Span, batches
+from peer.content.ranges import Ranges
+from peer.files.store import Store
+from peer.limits import PEER_PROTOCOL_VERSION, PeerLimits
+from peer.transfer.download.task import Task
+from peer.transfer.protocol import messages
+from peer.transfer.protocol.connection import AddressCheck, Lost, PeerConnection, allow_all
+from peer.transfer.protocol.messages import (
+    Cancel,
+    GetManifest,
+    GetOutline,
+    GetPieces,
+    Greeting,
+    Have,
+    Hello,
+    Pass,
+    ShowTicket,
+)
+from peer.transfer.swarm.decisions import (
+    Decision,
+    Disconnect,
+    Done,
+    GiveUp,
+    RequestManifest,
+    RequestRun,
+    Wait,
+)
+from peer.transfer.swarm.rates import distance
+from tracker_raft.config import Address
+from tracker_raft.errors import BadRequest, Busy, NotFound
+from tracker_raft.protocol.commands import Operation, PeerRecord
+from tracker_raft.system import syscalls
+
+if TYPE_CHECKING:
+    from peer.transfer.delta.exchange import DeltaExchange, RunDelta
+
+BUFFER_BYTES_MIN = 256 * 1024
+"""Small pieces are received together, up to this size."""
+EARLY_BITMAP_BYTES = 4096
+"""A bitmap up to this size is parsed before the manifest has arrived: some 16,000 ranges at
+most."""
+EARLY_RUNS_MAX = 16_384
+"""The same limit for announcements."""
+MANIFEST_STEP_BYTES = 1024 * 1024
+"""Memory for a manifest is allocated as it arrives, not as announced."""
+REPORT_INTERVAL_S = 0.05
+"""Pieces that arrive within this time are reported to the swarm together."""
+BUSY_S = 1.0
+"""Pause for a busy peer that gave no time."""
+
+
+@dataclass(slots=True)
+class _Pending:
+    number: int
+    run: Run
+    cancelled: bool = False
+    is_outline: bool = False
+    """The outline of the run was requested; the request for what is lacking comes next."""
+    delta: RunDelta | None = None
+    """What was requested instead of whole pieces."""
+
+
+class DownloadConnection:
+    """A connection to one peer, from :meth:`open` to :meth:`close`; one thread uses it."""
+
+    def __init__(
+        self,
+        task: Task,
+        record: PeerRecord,
+        limits: PeerLimits,
+        link: PeerConnection | None = None,
+    ) -> None:
+        """``link``: a connection that an invited peer has opened."""
+        self._task = task
+        self._record = record
+        self._limits = limits
+        self.peer = record.peer
+        self._link = link
+        self.was_invited = link is not None
+        self._pending: deque[_Pending] = deque()
+        self._number = 0
+        self._buffer = memoryview(bytearray(0))
+        self._features: frozenset[str] = frozenset()
+        self._takes_turns = self._queued = self._has_turn = False
+        """Whether the peer may give back a request that would wait; whether it will say when it can
+        send; whether it has said so."""
+        self._announced_pieces = 0
+        self._announced_runs = 0
+        self._early_bitmap = b""
+        self._tickets: dict[bytes, bytes] = {}
+        """Those that the peer was shown, by content."""
+        self._exchange: DeltaExchange | None = None
+        """Once the manifest has arrived, if there is a base and the peer makes deltas."""
+        self.places: set[str] = set()
+        """The addresses dialled for it."""
+        self._waker: syscalls.Waker | None = None
+        self._retired = False
+        self.dialled_at_s = time.monotonic()
+        self.greeted = False
+        """Whether the peer sent a valid hello."""
+        self.distance = 1
+        """See :func:`~peer.transfer.swarm.rates.distance`."""
+        self.asked = False
+        """Whether any content was requested."""
+        self.bytes_verified = 0
+        self.wrong_pieces = 0
+        self.rested = False
+        """Whether it ended because the peer had nothing to give."""
+        self.missed_work = False
+        """Whether pieces were wanted after it last asked what to do."""
+        self.bytes_payload = 0
+        """Received bytes of manifest and pieces, right or wrong: the peer is alive."""
+
+    @property
+    def address(self) -> str:
+        """The address that it was created for."""
+        return self._record.address
+
+    @property
+    def stays_here(self) -> bool:
+        """Whether the peer is on this machine."""
+        return self._link is not None and self._link.stays_here
+
+    def open(self, allowed: AddressCheck = allow_all) -> None:
+        """Connect, unless the peer did. Raises :class:`Lost`,
+        :class:`~peer.transfer.protocol.connection.NotDialled`, and :class:`BadRequest` for an
+        invalid address."""
+        if self._link is not None:
+            return
+        limits = self._limits
+        self._link = PeerConnection.connect(
+            Address.parse(self._record.address),
+            connect_timeout_s=limits.connect_timeout_s,
+            progress_timeout_s=limits.progress_timeout_s,
+            progress_bytes_min=limits.progress_bytes_min,
+            allowed=allowed,
+        )
+        if self._task.tls is not None:
+            other = self._link.identify(self._task.tls)
+            if not self.peer.endswith(other.peer_suffix):
+                # Whatever it does would be held against the peer whose name it uses.
+                raise Lost(f"is not there: the address belongs to {other}")
+
+    def greet(self) -> Greeting:
+        """Exchange hellos, and ask for the peer's pieces and its announcements.
+
+        Until the peer has sent a valid hello, it gets no data that others chose: another kind of
+        server might take a content id for a command.
+
+        Raises :class:`Lost`, :class:`~peer.transfer.protocol.messages.Answered`,
+        :class:`BadRequest`.
+        """
+        hello = Hello(PEER_PROTOCOL_VERSION, self._task.own.peer)
+        begun_s = time.monotonic()
+        self._send(messages.encode_request(0, hello))
+        self._features = messages.parse_hello(messages.parse_reply(0, self._frame()))
+        greeted_s = time.monotonic()
+        # Within one machine there is no link to share, and waiting costs more than it gains.
+        self._takes_turns = "turns" in self._features and not self.stays_here
+        self.greeted = True
+        own = self._task.own
+        zone = own.zone if own.address else ""
+        have = Have(self._task.content, follow=True, address=own.address, zone=zone)
+        answer = messages.parse_have(self._ask(have), self._task.pieces_max)
+        if not self.stays_here:  # there, a late answer only shows a busy machine
+            round_trip_s = min(greeted_s - begun_s, time.monotonic() - greeted_s)
+            self.distance = distance(round_trip_s, self._task.swarm.former)
+        if answer.complete:
+            return Greeting(None, answer.start, answer.exchanged)
+        bitmap = bytearray(answer.bitmap_bytes)
+        self._receive(memoryview(bitmap))
+        if self._task.store is None and len(bitmap) > EARLY_BITMAP_BYTES:
+            # The number of pieces is unknown, so a long bitmap is parsed later.
+            self._early_bitmap = bytes(bitmap)
+            first = next((at for at, byte in enumerate(bitmap) if byte), None)
+            some = () if first is None else ((first * 8, first * 8 + 8),)
+            return Greeting(Ranges(*some), None, answer.exchanged)
+        return Greeting(Ranges.from_bitmap(bytes(bitmap), len(bitmap) * 8), None, answer.exchanged)
+
+    def _take_early_bitmap(self, store: Store) -> None:
+        bitmap, self._early_bitmap = self._early_bitmap, b""
+        count = store.manifest.pieces.count
+        if len(bitmap) > messages.bitmap_bytes(count):
+            raise BadRequest(f"sent a bitmap of {len(bitmap)} bytes for {count} pieces")
+        has = Ranges.from_bitmap(bitmap, count)
+        with self._task.changed:
+            self._task.swarm.connected(self.peer, has)
+
+    def transfer(self, depth: int) -> None:
+        """Follow the decisions of the swarm until it is done, gives up this peer, or the task
+        stops.
+
+        Raises :class:`Lost`, :class:`Answered`, :class:`BadRequest`, :class:`LocalError`;
+        undelivered pieces are then free again.
+        """
+        try:
+            while not self._task.stopped:
+                if self._early_bitmap and self._task.store is not None:
+                    self._take_early_bitmap(self._task.store)
+                if self._is_base_new:
+                    self._begin_deltas()
+                self.missed_work = False
+                decision = self._ask_ahead(0 if self._retired else depth)
+                if self._pending:
+                    self._receive_run()
+                elif self._retired:
+                    return
+                elif isinstance(decision, RequestManifest):
+                    self._fetch_manifest()
+                elif isinstance(decision, Wait):
+                    self._wait(decision.again_s)
+                elif isinstance(decision, Done | GiveUp | Disconnect):
+                    self.rested = isinstance(decision, Disconnect)
+                    return
+        finally:
+            with self._task.changed:
+                for pending in self._pending:
+                    self._task.swarm.ended(self.peer, pending.run)
+                self._pending.clear()
+                if self._queued:
+                    self._task.swarm.left_queue(self.peer)
+                self._task.waiting.discard(self)
+                self._task.wake()
+
+    @property
+    def is_same_zone(self) -> bool:
+        """Whether the peer is in the zone of this one."""
+        return bool(self._record.zone) and self._record.zone == self._task.own.zone
+
+    def retire(self) -> None:
+        """End after the outstanding requests. Under the lock of the download."""
+        self._retired = True
+        if self in self._task.waiting:
+            self.wake()
+
+    def abort(self) -> None:
+        """Make the thread end. Any thread."""
+        link = self._link
+        if link is not None:
+            link.abort()
+
+    @property
+    def is_open(self) -> bool:
+        """Whether it was ever connected."""
+        return self._link is not None
+
+    def wake(self) -> None:
+        """Make it ask for a new decision. Under the lock of the download."""
+        if self._waker is not None:
+            self._waker.wake()
+
+    def close(self) -> None:
+        """After :meth:`transfer`, when no other thread wakes it any more."""
+        if self._link is not None:
+            self._link.close()
+        if self._waker is not None:
+            self._waker.close()
+            self._waker = None
+
+    # -- asking -----------------------------------------------------------------------------------
+
+    def _ask_ahead(self, depth: int) -> Decision | None:
+        """Send requests until ``depth`` are outstanding; return the decision that ended it, if
+        any."""
+        asked: list[_Pending] = []
+        cancelled: list[int] = []
+        decision: Decision | None = None
+        with self._task.changed:
+            now_s = time.monotonic()
+            swarm = self._task.swarm
+            queue = swarm.in_crowd and self._takes_turns
+            if len(self._pending) > 1 and "cancel" in self._features:
+                cancelled = self._cancel_unneeded()
+            if self._is_base_new:
+                return None  # the manifest has arrived a moment ago
+            while len(self._pending) < depth:
+                decision = swarm.next(self.peer, now_s)
+                if not isinstance(decision, RequestRun):
+                    break
+                self._number += 1
+                asked.append(_Pending(self._number, decision.run))
+                self._pending.append(asked[-1])
+            if isinstance(decision, Wait) and not self._pending:
+                # Under the same lock as the decision, so no event is missed.
+                self._waker = self._waker or syscalls.Waker()
+                self._task.waiting.add(self)
+        frames = [self._new_ticket(self._task.content)]
+        for one in asked:
+            if self._exchange is not None and self._exchange.suits(one.run):
+                one.delta = self._exchange.guessed(one.run)
+                one.is_outline = one.delta is None
+            frames.append(self._request(one, queue))
+        if self._has_turn and not any(one.is_outline for one in self._pending):
+            frames.append(messages.encode_request(0, Pass()))
+            self._has_turn = False
+        if cancelled:
+            frames.append(messages.encode_request(0, Cancel(tuple(cancelled))))
+        if data := b"".join(frames):
+            self.asked = self.asked or bool(asked)
+            self._send(data)
+        return decision
+
+    def _request(self, pending: _Pending, queue: bool) -> bytes:
+        """The frames that ask for it. All but an outline use up a turn."""
+        content, run, delta = self._task.content, pending.run, pending.delta
+        if pending.is_outline:
+            return messages.encode_request(
+                pending.number, GetOutline(content, run.first, run.count)
+            )
+        self._has_turn = False
+        if delta is None:
+            plain = GetPieces(content, run.first, run.count, queue)
+            return messages.encode_request(pending.number, plain)
+        ticket = self._new_ticket(delta.base) if delta.base else b""
+        return ticket + messages.encode_request(pending.number, delta.request(content, queue))
+
+    def _cancel_unneeded(self) -> list[int]:
+        """Mark the requests that other peers have served; the oldest one is already in transit."""
+        numbers = []
+        for pending in itertools.islice(self._pending, 1, None):
+            if not pending.cancelled and self._task.swarm.unneeded(self.peer, pending.run):
+                pending.cancelled = True
+                numbers.append(pending.number)
+        return numbers
+
+    def _wait(self, seconds: float) -> None:
+        """Wait for an event, an announcement, or the time-out."""
+        link = self._connected()
+        poll = select.poll()
+        poll.register(link.fileno(), select.POLLIN)
+        assert self._waker is not None
+        poll.register(self._waker, select.POLLIN)
+        ready = {fd for fd, _ in poll.poll(0 if link.pending else seconds * 1000)}
+        if self._waker.fileno() in ready:
+            self._waker.clear()
+        if link.pending or link.fileno() in ready:
+            message = link.receive_frame()
+            if not self._take_announcement(message):
+                messages.parse_reply(0, message)  # raises an error that ends the connection
+                raise BadRequest("sent a reply without a request")
+
+    def _fetch_manifest(self) -> None:
+        self.asked = True
+        try:
+            result = self._ask(GetManifest(self._task.content))
+            size = self._task.manifest_size(result.get("bytes"))
+            encoded = bytearray()
+            while len(encoded) < size:
+                step = bytearray(min(size - len(encoded), MANIFEST_STEP_BYTES))
+                self._task.down.wait(len(step), self._task.pause)
+                self._receive(memoryview(step))
+                self.bytes_payload += len(step)
+                encoded += step
+            self._task.describe(encoded)
+        finally:
+            with self._task.changed:
+                self._task.swarm.manifest_ended(self.peer)
+                self._task.wake()
+
+    # -- receiving --------------------------------------------------------------------------------
+
+    def _receive_run(self) -> None:
+        """Receive the oldest outstanding run and report its verified pieces."""
+        pending, store = self._pending[0], self._task.store
+        if store is None:
+            raise AssertionError("a run was asked for before the content was described")
+        run, goes_on = pending.run, False
+        try:
+            result = messages.parse_reply(pending.number, self._frame())
+            spans = list(store.manifest.pieces.spans(run.first, run.count))
+            if pending.is_outline:
+                goes_on = self._take_outline(pending, result)
+                return
+            expected = sum(span.length for span in spans)
+            announced = result.get("bytes")
+            if result.get("queued") is True:
+                # Also if it was cancelled since: the turn comes all the same.
+                self._wait_for_turn(run)
+                return
+            if pending.cancelled and type(announced) is int and announced == 0:
+                return
+            if type(start := result.get("start")) is int:
+                with self._task.changed:
+                    self._task.swarm.proposed(self.peer, start)
+            if pending.delta is not None:
+                self._receive_deltas(run, pending.delta, pending.delta.sizes(result))
+                return
+            if type(announced) is not int or announced != expected:
+                raise BadRequest(f"announced {announced!a:.40} bytes for run {run} of {expected}")
+            self._receive_pieces(store, run, spans)
+        except messages.Answered as error:
+            if not isinstance(error.error, Busy):
+                raise messages.Answered(error.error, f"announced pieces {run} and ") from error
+            with self._task.changed:
+                until_s = time.monotonic() + (error.error.retry_after_s or BUSY_S)
+                self._task.swarm.busy(self.peer, until_s)
+        finally:
+            self._pending.popleft()
+            if not goes_on:
+                self._end_run(run)
+
+    def _wait_for_turn(self, run: Run) -> None:
+        """The peer sends to others now: until it is our turn, others may have what it was asked
+        for."""
+        self._queued = True
+        with self._task.changed:
+            self._task.swarm.queued(self.peer, run)
+            self._task.wake()
+
+    def _take_turn(self, message: messages.Result) -> bool:
+        """Whether the frame says that the peer can send now."""
+        turn = messages.parse_turn(message, self._task.content)
+        if turn is None:
+            return False
+        if not self._queued:
+            raise BadRequest("gave a turn that was not waited for")
+        self._queued, self._has_turn = False, True
+        with self._task.changed:
+            self._task.swarm.turn(self.peer, turn.start)
+        return True
+
+    def _receive_pieces(self, store: Store, run: Run, spans: list[Span]) -> None:
+        if not self._buffer:
+            size = max(store.manifest.piece_bytes, BUFFER_BYTES_MIN)
+            self._buffer = memoryview(bytearray(size))
+        first, right, right_bytes = run.first, 0, 0
+        report_at_s = time.monotonic() + REPORT_INTERVAL_S
+        try:
+            for batch, size in batches(spans, len(self._buffer)):
+                self._task.down.wait(size, self._task.pause)
+                self._receive(self._buffer[:size])
+                self.bytes_payload += size
+                written = store.put(batch, self._buffer[:size])
+                right += written
+                if written < len(batch):
+                    right_bytes += sum(span.length for span in batch[:written])
+                    self.wrong_pieces += 1
+                    raise BadRequest(f"sent wrong bytes for piece {batch[written].piece}")
+                right_bytes += size
+                if (now_s := time.monotonic()) >= report_at_s:
+                    report_at_s = now_s + REPORT_INTERVAL_S
+                    self._report(run, first, right, right_bytes)
+                    first, right, right_bytes = first + right, 0, 0
+        finally:
+            if right:
+                self._report(run, first, right, right_bytes)
+
+    def _report(self, run: Run, first: int, count: int, size: int) -> None:
+        """Report pieces of a run that are on disk. Fast ones are reported together: one event costs
+        as much as many."""
+        self.bytes_verified += size
+        with self._task.changed:
+            swarm = self._task.swarm
+            swarm.arrived(self.peer, run, first, count, time.monotonic())
+            if swarm.done:
+                self._task.wake()
+        self._task.gained(first, count)
+
+    def _end_run(self, run: Run) -> None:
+        """End a request; its missing pieces are free again."""
+        with self._task.changed:
+            free_before = self._task.swarm.free_count
+            self._task.swarm.ended(self.peer, run)
+            if self._task.swarm.free_count != free_before:
+                self._task.wake()
+
+    # -- deltas -----------------------------------------------------------------------------------
+
+    @property
+    def _is_base_new(self) -> bool:
+        return "delta" in self._features and self._exchange is None and bool(self._task.deltas)
+
+    def _begin_deltas(self) -> None:
+        """Learn whether the base has anything in common with the content. No request is
+        outstanding."""
+        from peer.transfer.delta.exchange import DeltaExchange  # most fetches have no base
+
+        with self._task.changed:
+            deltas, has = self._task.deltas, self._task.swarm.has_of(self.peer)
+        assert deltas is not None
+        exchange = self._exchange = DeltaExchange(deltas, self.peer, self._receive_bytes)
+        content, busy = self._task.content, None
+        with suppress(Busy), deltas.probe(has) as pieces:
+            asked = dict(enumerate(pieces, self._number + 1))
+            self._number += len(asked)
+            self.asked = self.asked or bool(asked)
+            frames = [messages.encode_request(n, GetOutline(content, asked[n], 1)) for n in asked]
+            self._send(self._new_ticket(content) + b"".join(frames))
+            for number, piece in asked.items():
+                try:
+                    result = messages.parse_reply(number, self._frame())
+                except messages.Answered as error:
+                    if not isinstance(busy := error.error, Busy):
+                        raise
+                else:
+                    self._take_probe(exchange, exchange.outlined(Run(piece, 1), result))
+            if busy is not None:
+                raise busy  # so that the probe does not count
+
+    def _take_probe(self, exchange: DeltaExchange, delta: RunDelta) -> None:
+        """Keep the piece if the base has all of it."""
+        for piece, size in exchange.put(delta, [0]) if delta.is_all_here else ():
+            self.bytes_payload += size
+            self.bytes_verified += size
+            with self._task.changed:
+                self._task.swarm.verified(piece, 1)
+                self._task.wake()
+            self._task.gained(piece, 1)
+
+    def _take_outline(self, pending: _Pending, result: messages.Result) -> bool:
+        """Request what the base lacks of a run. False: nothing is left to request."""
+        assert self._exchange is not None
+        delta = self._exchange.outlined(pending.run, result)
+        if pending.cancelled:
+            return False
+        if delta.is_all_here:
+            self._receive_deltas(pending.run, delta, [0] * pending.run.count)
+            return False
+        self._number += 1
+        rest = _Pending(self._number, pending.run, delta=self._exchange.to_request(delta))
+        with self._task.changed:
+            queue = self._task.swarm.in_crowd and self._takes_turns
+        self._send(self._request(rest, queue))
+        self._pending.append(rest)
+        return True
+
+    def _receive_deltas(self, run: Run, delta: RunDelta, sizes: Sequence[int]) -> None:
+        """A piece that comes out wrong is free again, with those after it."""
+        assert self._exchange is not None
+        for piece, size in self._exchange.put(delta, sizes):
+            self.bytes_payload += size
+            self._report(run, piece, 1, size)
+
+    def _receive_bytes(self, size: int) -> bytes:
+        self._task.down.wait(size, self._task.pause)
+        data = bytearray(size)
+        self._receive(memoryview(data))
+        return bytes(data)
+
+    # -- frames -----------------------------------------------------------------------------------
+
+    def _ask(self, operation: Operation) -> messages.Result:
+        self._number += 1
+        ticket = self._new_ticket(self._task.content)
+        self._send(ticket + messages.encode_request(self._number, operation))
+        return messages.parse_reply(self._number, self._frame())
+
+    def _new_ticket(self, content: bytes) -> bytes:
+        """The frame that shows the ticket for a content; empty if the peer has seen it."""
+        tls = self._task.tls
+        ticket = b"" if tls is None else tls.tickets.of(content)
+        if not ticket or ticket == self._tickets.get(content):
+            return b""
+        self._tickets[content] = ticket
+        return messages.encode_request(0, ShowTicket(content, ticket))
+
+    def ask_for_new_ticket(self, error: Exception) -> bool:
+        """If ``error`` may mean that the peer did not accept the ticket, get another one. Returns
+        whether it may."""
+        tls = self._task.tls
+        answered = error.error if isinstance(error, messages.Answered) else None
+        if tls is None or not isinstance(answered, NotFound):
+            return False
+        tls.tickets.refused(self._task.content, self._tickets.get(self._task.content, b""))
+        return True
+
+    def _connected(self) -> PeerConnection:
+        if self._link is None:
+            raise Lost("is not connected")
+        return self._link
+
+    def _send(self, data: bytes) -> None:
+        self._connected().send(data)
+
+    def _frame(self) -> messages.Result:
+        """The next frame that is no announcement."""
+        while self._take_announcement(message := self._connected().receive_frame()):
+            pass
+        return message
+
+    def _take_announcement(self, message: messages.Result) -> bool:
+        """Process an announcement of pieces or of a turn; False for any other frame. Each piece is
+        announced once, so a flood of them is a protocol violation."""
+        if self._take_turn(message):
+            return True
+        runs = messages.parse_new_pieces(message, self._task.content)
+        if runs is None:
+            return False
+        count = self._task.pieces_max
+        self._announced_pieces += sum(run.count for run in runs)
+        if self._announced_pieces > count or any(run.end > count for run in runs):
+            raise BadRequest(f"announced {self._announced_pieces} pieces of {count}")
+        self._announced_runs += len(runs)
+        if self._announced_runs > EARLY_RUNS_MAX and self._task.store is None:
+            raise Lost("announced too many pieces before the manifest arrived")
+        with self._task.changed:
+            for run in runs:
+                self._task.swarm.announced(self.peer, run.first, run.count)
+            for other in self._task.waiting:
+                if other.peer == self.peer:
+                    other.wake()
+        return True
+
+    def _receive(self, view: memoryview) -> None:
+        self._connected().receive_into(view)
+
+    def __repr__(self) -> str:
+        return f"<DownloadConnection {self.peer} at {self.address}, {len(self._pending)} pending>"

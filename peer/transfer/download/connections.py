@@ -1,0 +1,277 @@
+"""The connections of one download, each a thread of its own.
+
+:class:`~peer.transfer.download.peer_table.PeerTable` decides whom to dial. All tables are guarded
+by the lock of the download, ``task.changed``.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable
+from functools import partial
+
+from peer.counters import DownloadCounts
+from peer.former_limits import Former
+from peer.limits import PeerLimits
+from peer.transfer.download.connection import DownloadConnection
+from peer.transfer.download.outcome import Outcome
+from peer.transfer.download.peer_table import Entry, PeerTable
+from peer.transfer.download.task import Task
+from peer.transfer.protocol.channel import Channel
+from peer.transfer.protocol.connection import Lost, PeerConnection
+from peer.transfer.swarm import brain
+from peer.transfer.swarm.known_peers import FRUITLESS_MAX
+from peer.transfer.swarm.reach import not_to_be_dialled
+from tracker_raft.config import Address
+from tracker_raft.errors import LocalError, P2PError
+
+THREADS_MAX = 256
+CONNECTIONS_PER_PEER = 2
+"""Two overlap hashing with receiving; in a crowd one to each peer is enough."""
+JOIN_S = 0.1
+"""For all threads that still connect; they see the end before they do anything else."""
+
+
+class DownloadConnections:
+    """``trackers_local``: whether the trackers are on this machine; may take a while."""
+
+    def __init__(
+        self, task: Task, peers: PeerTable, limits: PeerLimits, trackers_local: Callable[[], bool]
+    ) -> None:
+        self._task = task
+        self.peers = peers
+        self._limits = limits
+        self._trackers_local = trackers_local
+        self._threads: dict[DownloadConnection, threading.Thread] = {}
+        self._ended_counts = DownloadCounts()
+        """Of the connections that are over."""
+        self._rechoose_at_s = time.monotonic() + limits.rechoose_s
+
+    # -- under the lock of the download -----------------------------------------------------------
+
+    def connect(self, now_s: float) -> None:
+        """Dial the peers that are wanted and may be tried now."""
+        peers = self.peers
+        candidates, usable = peers.usable(now_s)
+        wanted = _connections_wanted(usable, self._task.swarm.former) if self._task.store else 1
+        places = peers.free_places(now_s, any_payload=self._ended_counts.received_bytes > 0)
+        places = min(places, THREADS_MAX - len(self._threads))
+        for entry in peers.choose(candidates, places, now_s):
+            self._start(entry, usable)
+        for one in candidates:
+            entry = peers[one.peer]
+            connections = entry.connections
+            if any(connection.was_invited for connection in connections):
+                continue  # the peer cannot be dialled: this connection is all there is
+            while connections and len(connections) < wanted and now_s >= entry.retry_at_s:
+                self._start(entry, usable)
+            if len(connections) > wanted:
+                # Started before there was a crowd. Which of them end makes no difference.
+                for connection in list(connections)[wanted:]:
+                    connection.retire()
+        waiting = [one for one in candidates if not one.connected]
+        if waiting and places <= 0:
+            for entry in peers.busy(len(waiting), now_s):
+                for connection in entry.connections:
+                    connection.retire()
+        if now_s >= self._rechoose_at_s:
+            self._rechoose_at_s = now_s + self._limits.rechoose_s
+            if waiting and places <= 0 and (released := peers.release(waiting, now_s)) is not None:
+                for connection in released.connections:
+                    connection.abort()
+
+    def wake(self) -> None:
+        """Let idle connections ask again what to do."""
+        for connection in self._task.waiting:
+            connection.wake()
+        self._task.waiting.clear()
+
+    @property
+    def payload_bytes(self) -> int:
+        """Bytes of content that arrived, right or wrong: some peer is alive."""
+        return self._ended_counts.received_bytes + sum(one.bytes_payload for one in self._threads)
+
+    def counts(self) -> DownloadCounts:
+        """What the connections brought so far."""
+        return sum(map(_counts, self._threads), self._ended_counts)
+
+    def _start(self, entry: Entry, peers: int, link: PeerConnection | None = None) -> None:
+        """``peers``: how many the download can use; in a crowd a connection does it all."""
+        connection = DownloadConnection(self._task, entry.record, self._limits, link)
+        if link is None:
+            self._note_dial(connection, entry.record.address)
+        # Requests sent ahead, so that all connections to a peer together keep its limit.
+        former = self._task.swarm.former
+        in_flight_max = former.get("requests_in_flight_max", brain.REQUESTS_IN_FLIGHT_MAX)
+        depth = max(in_flight_max // _connections_wanted(peers, former), 1)
+        thread = threading.Thread(
+            target=self._use, args=(entry, connection, depth), name="fetch-source", daemon=True
+        )
+        try:
+            thread.start()
+        except RuntimeError as error:
+            raise LocalError(f"this machine has no thread for a connection: {error}") from error
+        entry.connections.add(connection)
+        self._threads[connection] = thread
+
+    def _note_dial(self, connection: DownloadConnection, address: str) -> None:
+        if address not in connection.places:
+            connection.places.add(address)
+            self.peers.dials.began(address, connection.peer)
+
+    # -- without it -------------------------------------------------------------------------------
+
+    def take_in(self, peer: str, accepted: Channel) -> None:
+        """Use the connection of a peer that was invited."""
+        limits = self._limits
+        with self._task.changed:
+            entry = self.peers.get(peer)
+            wanted = (
+                not self._task.stopped
+                and entry is not None
+                and entry.invitations > 0
+                and self.peers.useless(entry) is None
+                and not any(one.greeted or one.was_invited for one in entry.connections)
+                and len(self._threads) < THREADS_MAX
+            )
+            if entry is None or not wanted:
+                accepted.close()
+                return
+            link = PeerConnection(
+                accepted,
+                progress_timeout_s=limits.progress_timeout_s,
+                progress_bytes_min=limits.progress_bytes_min,
+            )
+            entry.invitations, entry.invite_at_s = 1, 0.0  # invite again at once if this one breaks
+            try:
+                self._start(entry, len(self.peers), link)
+            except LocalError:
+                link.close()
+                raise
+
+    def stop(self) -> None:
+        """End all connections; afterwards nothing is written. The task has stopped before."""
+        with self._task.changed:
+            threads = dict(self._threads)
+        for connection in threads:
+            connection.abort()
+        until_s = time.monotonic() + JOIN_S
+        for connection, thread in threads.items():
+            thread.join(None if connection.is_open else max(until_s - time.monotonic(), 0.0))
+
+    def _check_address(
+        self, entry: Entry, connection: DownloadConnection, host: str, port: int
+    ) -> str:
+        """Why a numeric address is not to be dialled (:mod:`peer.transfer.swarm.reach`); empty: it
+        is."""
+        local = entry.named_locally
+        if not_to_be_dialled(host, named_locally=False) and local is None:
+            local = self._trackers_local()
+        if reason := not_to_be_dialled(host, named_locally=bool(local)):
+            return reason
+        address = str(Address(host, port))
+        with self._task.changed:
+            if address not in connection.places:
+                if not self.peers.dials.may(address, connection.peer, time.monotonic()):
+                    raise Lost("is at the address of another peer")
+                self._note_dial(connection, address)
+        return ""
+
+    def _use(self, entry: Entry, connection: DownloadConnection, depth: int) -> None:
+        """The life of one connection, in its own thread."""
+        outcome = Outcome()
+        try:
+            connection.open(partial(self._check_address, entry, connection))
+            if not self._task.stopped and self._greet(entry, connection, outcome):
+                connection.transfer(depth * connection.distance)
+        except LocalError as error:
+            self._task.fail(error)
+        except Exception as error:  # noqa: BLE001  # whatever one connection raises ends that one
+            outcome.judge(error, asked=connection.asked)
+            if connection.ask_for_new_ticket(error):
+                outcome.refused = False
+        except BaseException as error:
+            self._task.fail(P2PError(f"ended in a connection to {entry.peer}: {error!r}"))
+            raise
+        finally:
+            connection.close()
+            with self._task.changed:
+                self._ended(entry, connection, outcome)
+                self._task.wake()
+
+    def _greet(self, entry: Entry, connection: DownloadConnection, outcome: Outcome) -> bool:
+        """Exchange hellos; False: other peers have taken all places meanwhile."""
+        outcome.fruitless = True
+        greeting = connection.greet()
+        outcome.fruitless = False
+        with self._task.changed:
+            entry.answered = entry.answered or not connection.was_invited
+            if self.peers.is_full(entry):
+                self.peers.rest(entry, time.monotonic())
+                return False
+            local = connection.stays_here
+            self._task.swarm.connected(
+                entry.peer, greeting.has, start_at=greeting.start_at, distance=connection.distance
+            )
+            if greeting.exchanged:
+                for record in greeting.exchanged:
+                    self.peers.learn_from_peer(record, named_locally=local)
+                self._task.changed.notify_all()
+        return True
+
+    def _ended(self, entry: Entry, connection: DownloadConnection, outcome: Outcome) -> None:
+        """Count a connection that is over, then decide about its peer."""
+        now_s, peers, trouble = time.monotonic(), self.peers, outcome.trouble
+        peers.measure(entry, now_s)
+        entry.connections.discard(connection)
+        self._threads.pop(connection, None)
+        self._ended_counts += _counts(connection)
+        entry.bytes_received += connection.bytes_verified
+        if not entry.connections:
+            self._task.swarm.lost(entry.peer)
+        if connection.bytes_verified:
+            peers.delivered(entry)
+        fruitless = outcome.fruitless and not connection.bytes_verified
+        failed = bool(trouble) and not connection.bytes_verified
+        for address in connection.places:
+            peers.dials.ended(address, now_s, failed=failed, fruitless=fruitless)
+        if trouble:
+            peers.broke(entry, trouble, now_s, fruitless=fruitless)
+            entry.retry_at_s = max(entry.retry_at_s, now_s + outcome.retry_s)
+        elif connection.rested and not connection.missed_work:
+            peers.rest(entry, now_s)
+        self._decide(entry, connection, outcome)
+
+    def _decide(self, entry: Entry, connection: DownloadConnection, outcome: Outcome) -> None:
+        """Ban or leave the peer, if the outcome says so."""
+        swarm, trouble = self._task.swarm, outcome.trouble
+        moved = connection.address != entry.record.address  # it may be another peer by now
+        if moved and (outcome.banned or outcome.refused):
+            swarm.lost(entry.peer)
+        elif outcome.banned:
+            swarm.ban(entry.peer, trouble)
+        elif outcome.refused:
+            swarm.refused(entry.peer, trouble)
+        elif entry.fruitless >= FRUITLESS_MAX:
+            swarm.refused(entry.peer, f"{trouble}, {FRUITLESS_MAX} times in a row")
+        if self.peers.useless(entry) is not None:
+            for other in entry.connections:
+                other.abort()
+
+    def __repr__(self) -> str:
+        return f"<DownloadConnections {len(self._threads)} threads, {self.peers!r}>"
+
+
+def _counts(connection: DownloadConnection) -> DownloadCounts:
+    received, is_same = connection.bytes_payload, connection.is_same_zone
+    return DownloadCounts(
+        same_zone_bytes=received if is_same else 0,
+        other_bytes=0 if is_same else received,
+        wrong_pieces=connection.wrong_pieces,
+    )
+
+
+def _connections_wanted(peers: int, former: Former) -> int:
+    is_crowd = peers >= former.get("many_peers", brain.MANY_PEERS)
+    return 1 if is_crowd else int(former.get("connections_per_peer", CONNECTIONS_PER_PEER))

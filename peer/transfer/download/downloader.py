@@ -1,0 +1,546 @@
+"""One download: finds peers, supervises connections, and ends with a complete file or a clear
+error.
+
+There are three kinds of threads: that of the caller, which starts connections, checks time limits
+and reports progress; one that talks to the trackers (:mod:`peer.transfer.download.peer_search`);
+and one for each connection (:mod:`peer.transfer.download.connection`). They share one lock, the
+condition ``changed``, for the swarm and the tables. Pieces are not handled under it.
+
+Every wait has a limit. A peer that sends too little is disconnected, retried with back-off, and
+given up after some fruitless connections. A download without a byte of content for
+``stall_timeout_s`` fails and says what is missing; it fails after :data:`GRACE_S` if every known
+peer was given up and the trackers name no other.
+
+A download with a :class:`~peer.transfer.download.partial_service.PartialService` serves its pieces
+while it runs, and is announced with its first piece.
+"""
+
+from __future__ import annotations
+
+import random
+import threading
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from peer.content.manifest import Manifest, content_id, decode
+from peer.content.pieces import Span
+from peer.content.ranges import Ranges
+from peer.counters import DownloadCounts, FetchCounters
+from peer.files.destination import FreeBytes, check_destination, exists, free_bytes
+from peer.files.resume import LocalPieces
+from peer.files.scan import Scanned
+from peer.files.store import Store
+from peer.limits import PeerLimits
+from peer.progress import Fetched, Progress, RateMeter
+from peer.throttle import Throttle
+from peer.transfer.download.arriving import Demand
+from peer.transfer.download.connections import DownloadConnections
+from peer.transfer.download.former_arguments import takes_former_arguments
+from peer.transfer.download.interfaces import PieceSource, TrackerView
+from peer.transfer.download.neighbours import Neighbours
+from peer.transfer.download.partial_service import PartialService
+from peer.transfer.download.peer_search import PeerSearch
+from peer.transfer.download.peer_table import PeerTable
+from peer.transfer.download.task import IdleConnection
+from peer.transfer.protocol import messages
+from peer.transfer.protocol.tls import PeerTls
+from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.peer_selection import (
+    FAR_PEERS_MIN,
+    AnsweringFirst,
+    NearFirst,
+    PeerSelection,
+    UcbSelection,
+)
+from tracker_raft import deprecated
+from tracker_raft.errors import BadRequest, P2PError, Unavailable
+from tracker_raft.protocol.commands import ContentId, PeerRecord
+
+if TYPE_CHECKING:
+    from peer.transfer.delta.receiving import DeltaReceiver
+
+TICK_S = 0.1
+"""Interval of time checks and progress reports."""
+TURN_S_MAX = 1.0
+"""Longer turns count as this much silence of the peers: the process was stopped or the machine
+suspended, and did not listen."""
+STALL_S = 1.0
+"""A longer silence of all peers is a stall."""
+GRACE_S = 1.0
+"""A download fails after this time if every known peer was given up."""
+TROUBLES_SHOWN_MAX = 5
+LISTEN = "with --insecure, peers behind a router could connect to this machine"
+NO_PEER = "the trackers know no peer that has the content; share it again"
+
+
+class NoSource(Unavailable):
+    """No peer served the missing pieces. Received pieces are kept for the next fetch."""
+
+    code = "no_source"
+
+
+class Cancelled(P2PError):
+    """The download was cancelled. Received pieces are kept for the next fetch."""
+
+    code = "cancelled"
+
+
+@dataclass(frozen=True, slots=True)
+class DownloadOptions:
+    """What the caller of a download asks for."""
+
+    include: Sequence[str] = ()
+    """Patterns of the files of a directory (:mod:`peer.content.file_filter`)."""
+    update: bool = False
+    """Replace what is at the destination."""
+    durable: bool = False
+    """Sync to disk before the final name is given."""
+    sequential: bool = False
+    """Fetch the pieces in order."""
+    until_s: float | None = None
+    """Monotonic time at which the download fails."""
+    only_manifest: bool = False
+    on_manifest: Callable[[Manifest], object] | None = None
+    """Called once, before anything is written. A :class:`P2PError` from it ends the download."""
+    local: LocalPieces | None = None
+    """What need not be fetched."""
+    free: FreeBytes | None = None
+    """Replaces what the file system reports as free."""
+    previous: Scanned | None = None
+    """An old version, as the base of deltas. With ``update``, the default is the destination."""
+
+
+DEFAULTS = DownloadOptions()
+
+
+class Download:
+    """One download; :meth:`run` is called once."""
+
+    ended = False
+    """Whether :meth:`run` has returned, or raised :attr:`error`."""
+    error: BaseException | None = None
+    deltas: DeltaReceiver | None = None
+    _failure: P2PError | None = None
+    _manifest: Manifest | None = None
+
+    @takes_former_arguments(DownloadOptions)
+    def __init__(
+        self,
+        content: bytes,
+        destination: Path,
+        trackers: TrackerView,
+        own: PeerRecord,
+        options: DownloadOptions = DEFAULTS,
+        *,
+        service: PartialService | None = None,
+        neighbours: Neighbours | None = None,
+        limits: PeerLimits | None = None,
+        tls: PeerTls | None = None,
+        progress: Callable[[Progress], None] | None = None,
+        counters: FetchCounters | None = None,
+        selection: PeerSelection | None = None,
+        random_source: random.Random | None = None,
+        source: PieceSource | None = None,
+    ) -> None:
+        """``own``: this peer, with the address where ``service`` is reached, or an empty one.
+        ``tls``: its identity; it then uses only peers of its cluster. ``neighbours``: other fetches
+        of the content on this machine; None: use the network at once. ``source``: brings pieces
+        that no peer has. ``progress`` is called in the thread of :meth:`run`, about ten times a
+        second."""
+        limits, chance = limits or PeerLimits(), random_source or random.Random()
+        self.content, self.own, self.tls, self.stopped = content, own, tls, False
+        self.changed = threading.Condition()
+        self.store: Store | None = None
+        self.swarm = Swarm(chance, sequential=options.sequential, former=limits.former)
+        self.down, self.waiting = Throttle(limits.down_bytes_s), set[IdleConnection]()
+        self._destination, self._options, self._limits = destination, options, limits
+        self._manifest_bytes, self._may_read = trackers.manifest_bytes, trackers.may_read
+        self._service = service or PartialService(content)
+        self._neighbours, self._progress, self._source = neighbours, progress, source
+        far_min = limits.former.get("far_peers_min", FAR_PEERS_MIN)
+        selection = AnsweringFirst(NearFirst(selection or UcbSelection(chance), far_min))
+        places = limits.fetch_peers_max
+        self._peers = PeerTable(own, self.swarm, selection, places, chance, neighbours)
+        self._connections = DownloadConnections(self, self._peers, limits, trackers.are_local)
+        self._search = PeerSearch(
+            self,
+            self._connections,
+            trackers.find_peers,
+            self._service,
+            neighbours,
+            limits.ask_interval_s,
+        )
+        self._counters = counters or FetchCounters()
+        self._stalled_s = self._reported_at_s = 0.0
+        self._checking = False
+        self._hopeless_since_s: float | None = None
+
+    @property
+    def served_at(self) -> tuple[str, str]:
+        """Deprecated: use ``own``."""
+        deprecated.warn("Download.served_at", "own")
+        return (self.own.address, self.own.zone) if self.own.address else ("", "")
+
+    def run(self) -> Fetched:
+        """Download. Afterwards the destination is complete, or an error is raised and it does not
+        exist.
+
+        Raises :class:`NoSource`, :class:`LocalError` (this machine), :class:`BadRequest` (invalid
+        content), :class:`Cancelled`.
+        """
+        try:
+            with self._counters.fetching(self):
+                return self._run()
+        except BaseException as error:
+            self.error = error
+            raise
+        finally:
+            with self.changed:
+                self.ended = True
+                self.changed.notify_all()
+
+    def _run(self) -> Fetched:
+        check_destination(self._destination, update=self._options.update)
+        started_s = time.monotonic()
+        seconds = None
+        self._service.begin(self._learn, self._connections.take_in)
+        if self._source is not None and (encoded := self._source.encoded):
+            self.describe(bytearray(encoded))
+        self._search.start()
+        try:
+            try:
+                self._supervise(RateMeter(started_s))
+            finally:
+                with self.changed:
+                    self.stopped = True
+                    self.wake()
+                self._connections.stop()
+                if self.deltas is not None:
+                    self.deltas.close()
+            store = self.store
+            if store is None:
+                raise AssertionError("a download is done before it is described")
+            if self._source is not None:
+                self._source.check(store)
+            store.finish(self._verifying)
+            seconds = time.monotonic() - started_s
+            if self._neighbours is not None:
+                self._neighbours.linger()
+        finally:
+            if self._neighbours is not None:
+                self._neighbours.close()
+            self._service.end(self.store, failed=seconds is None or self._failure is not None)
+            if self.store is not None:
+                self.store.close()
+            self._search.join(TICK_S)
+        saved = 0 if self.deltas is None else self.deltas.bytes_saved
+        return Fetched(
+            path=self._destination,
+            content=ContentId(self.content),
+            bytes=store.selected.size,
+            seconds=seconds,
+            peers=len(self._peers.bytes_by_peer),
+            banned=tuple(f"{peer} {reason}" for peer, reason in self.swarm.banned.items()),
+            bytes_by_peer=self._peers.bytes_by_peer,
+            bytes_resumed=store.bytes_at_start + saved,
+            bytes_saved=saved,
+            holes=store.zeros.made_bytes,
+        )
+
+    def list(self) -> Manifest:
+        """The manifest, for a download with ``only_manifest``. Raises what :meth:`run` raises."""
+        try:
+            self.run()
+        except Cancelled:
+            if self._manifest is not None:
+                return self._manifest
+            raise
+        raise AssertionError("a download of a manifest alone never ends by itself")
+
+    def cancel(self) -> None:
+        """Make :meth:`run` raise :class:`Cancelled` soon. Any thread."""
+        kept = self.store.what_is_kept() if self.store else ""
+        self.fail(Cancelled(f"cancelled; {self._destination} was not created{kept}"))
+
+    def prefer(self, first: int, count: int) -> None:
+        """Fetch these pieces before all others. Any thread, at any time."""
+        with self.changed:
+            self.swarm.prefer(first, count)
+            self.wake()
+
+    def request(self, first: int, count: int) -> None:
+        """Fetch these pieces, which the source has withheld. Any thread."""
+        with self.changed:
+            self._peers.end_rests()
+            self.learned(first, count)
+
+    def counts(self) -> DownloadCounts:
+        """What it did so far, for metrics. Any thread."""
+        with self.changed:
+            return replace(
+                self._connections.counts(),
+                banned=len(self.swarm.banned),
+                resumed_bytes=0 if self.store is None else self.store.bytes_at_start,
+                stalled_s=self._stalled_s,
+            )
+
+    def snapshot(self) -> dict[str, Any]:
+        """The present state: bytes, the rate and state of each peer, banned peers with reasons,
+        missing pieces. Any thread."""
+        with self.changed:
+            moment = self._moment()
+            return {
+                "content": self.content.hex(),
+                "destination": str(self._destination),
+                "bytes_done": moment.bytes_done,
+                "bytes_total": moment.bytes_total,
+                "peers": self._peers.snapshot(time.monotonic()),
+                "banned": dict(self.swarm.banned),
+                "missing": list(self.swarm.missing()),
+                "pieces_stolen": self.swarm.pieces_stolen,
+                "pieces_doubled": self.swarm.pieces_doubled,
+            }
+
+    # -- what connections need (peer.transfer.download.task.Task)
+    # ---------------------------------------------------
+
+    def wake(self) -> None:
+        self.changed.notify_all()
+        self._connections.wake()
+
+    def pause(self, seconds: float) -> None:
+        with self.changed:
+            self.changed.wait_for(lambda: self.stopped, seconds)
+
+    def gained(self, first: int, count: int) -> None:
+        self._service.gained(first, count)
+        if not self._service.is_announced:
+            with self.changed:
+                self.changed.notify_all()
+
+    @property
+    def pieces_max(self) -> int:
+        if self.store is not None:
+            return self.store.manifest.pieces.count
+        return messages.pieces_within(self._manifest_bytes)
+
+    def manifest_size(self, announced: object) -> int:
+        return messages.manifest_bytes(announced, self._manifest_bytes)
+
+    def describe(self, encoded: bytearray) -> None:
+        if content_id(encoded) != self.content:
+            raise BadRequest("sent a manifest that is not that of the content")
+        with self.changed:
+            if self._checking or self.store is not None:
+                return  # a second peer was asked because the first one was slow
+            self._checking = True
+        store = None
+        try:
+            # The hash is right, so every peer would send the same: errors from here on are final.
+            manifest = decode(encoded)
+            if self._options.only_manifest:
+                self._manifest = manifest
+                self.fail(Cancelled("only its manifest was wanted"))
+                return
+            if self._source is not None:
+                manifest = self._source.opened(manifest)
+            if self._options.on_manifest is not None:
+                self._options.on_manifest(manifest)
+            store = Store(
+                manifest,
+                self.content,
+                self._destination,
+                encoded=bytes(encoded),
+                include=self._options.include,
+                update=self._options.update,
+                durable=self._options.durable,
+                local=self._options.local,
+                free=self._options.free or free_bytes,
+                open_files_max=self._limits.former.get("open_files_max"),
+                stopped=lambda: self.stopped,
+                sparse=isinstance(self._source, Demand),
+            )
+        except P2PError as error:
+            self.fail(error)
+            return
+        finally:
+            if store is None:
+                self._checking = False
+        here, deltas = store.verified, self._deltas_for(store)
+        with self.changed:  # both at once: another peer may be sending the manifest now
+            self.store, self.deltas, self._checking = store, deltas, False
+            self.swarm.described(manifest.pieces, store.wanted)
+            for start, end in () if self._source is None else self._source.unknown():
+                self.swarm.withhold(start, end)
+            for start, end in here:
+                self.swarm.verified(start, end - start)
+            self.wake()
+        self._service.add(store, here, self._knows)
+
+    def _deltas_for(self, store: Store) -> DeltaReceiver | None:
+        previous = self._options.previous
+        replaces = self._options.update and exists(self._destination)
+        if self._source is not None or (previous is None and not replaces):
+            return None
+        from peer.transfer.delta.receiving import DeltaReceiver  # most fetches have no base
+
+        sender = self._service.deltas
+        return DeltaReceiver(store, previous, self._may_read, sender, lambda: self.stopped)
+
+    def learned(self, first: int, count: int) -> None:
+        """The hashes of these pieces are known now: peers may be asked for them. Any thread."""
+        with self.changed:
+            if self.store is not None:
+                self.swarm.release(first, count)
+                self.wake()
+
+    def unavailable(self) -> Ranges:
+        """The pieces that are missing here and at all connected peers, and have a known hash. Any
+        thread."""
+        with self.changed:
+            return self.swarm.unavailable()
+
+    def bring(self, span: Span, data: memoryview) -> None:
+        """Take a piece from elsewhere. Its hash is known. Any thread. Raises
+        :class:`LocalError`."""
+        assert self.store is not None  # whoever brings a piece knows the manifest
+        if self.store.put([span], data):
+            with self.changed:
+                self.swarm.verified(span.piece, 1)
+                if self.swarm.done:
+                    self.wake()
+            self.gained(span.piece, 1)
+
+    def _learn(self, record: PeerRecord, is_local: bool) -> None:
+        """Another peer that fetches the content has connected; ``is_local``: from this machine."""
+        with self.changed:
+            self._peers.learn_from_peer(record, named_locally=is_local)
+            self.changed.notify_all()
+
+    def _knows(self, peer: str) -> Ranges:
+        """The pieces of another peer, which need not be announced to it."""
+        with self.changed:
+            return self.swarm.has_of(peer)
+
+    # -- the caller's thread ----------------------------------------------------------------------
+
+    def _supervise(self, meter: RateMeter) -> None:
+        """Return when every piece is verified. Raises the error that ended the download."""
+        alive_at_s = self._reported_at_s = turned_at_s = time.monotonic()
+        payload_bytes = 0
+        while True:
+            with self.changed:
+                if self._failure is not None:
+                    raise self._failure
+                if not self.swarm.done:
+                    now_s = time.monotonic()
+                    self._connections.connect(now_s)
+                    self._service.invite(partial(self._peers.unreached, now_s))
+                    self.changed.wait(TICK_S)
+                done = self.swarm.done and self._failure is None
+                moment = self._moment()
+                now_payload_bytes = self._connections.payload_bytes
+                hopeless = self._is_hopeless(time.monotonic())
+            now_s = time.monotonic()
+            alive_at_s += max(now_s - turned_at_s - TURN_S_MAX, 0.0)
+            if turned_at_s - alive_at_s > STALL_S:
+                self._stalled_s += now_s - turned_at_s
+            turned_at_s = now_s
+            if done or now_s - self._reported_at_s >= TICK_S:
+                self._reported_at_s = now_s
+                self._report(moment, meter.update(now_s, moment.bytes_done))
+            if done:
+                return
+            if now_payload_bytes != payload_bytes or self._works():
+                payload_bytes, alive_at_s = now_payload_bytes, now_s
+            if now_s - alive_at_s > self._limits.progress_timeout_s:
+                self._peers.uses_network = (
+                    True  # the process that uses the network delivers nothing
+                )
+            self._check_deadline(now_s)
+            if hopeless or now_s - alive_at_s > self._limits.stall_timeout_s:
+                raise NoSource(self._what_is_missing(now_s - alive_at_s))
+
+    def _check_deadline(self, now_s: float) -> None:
+        if self._options.until_s is not None and now_s >= self._options.until_s:
+            kept = self.store.what_is_kept() if self.store else ""
+            raise Unavailable(f"deadline exceeded; {self._destination} was not created{kept}")
+
+    def _verifying(self) -> None:
+        """Keep reporting while the complete partial is hashed, and let that be stopped."""
+        if (now_s := time.monotonic()) - self._reported_at_s < TICK_S:
+            return
+        self._reported_at_s = now_s
+        with self.changed:
+            moment = self._moment()
+        self._report(replace(moment, phase="verifying"), 0.0)
+        if self._failure is not None:
+            raise self._failure
+        self._check_deadline(now_s)
+
+    def _works(self) -> bool:
+        """Whether this machine is hashing or reserving space, or reads elsewhere, so silence is no
+        fault of the peers."""
+        if self._source is not None and self._source.works:
+            return True
+        if self.deltas is not None and self.deltas.works:
+            return True
+        return self._checking or (self.store is not None and self.store.reserving)
+
+    def _is_hopeless(self, now_s: float) -> bool:
+        """Whether all peers were given up, and the trackers have named no other since."""
+        if not self._peers.hopeless or self._works():
+            self._hopeless_since_s = None
+            return False
+        if self._hopeless_since_s is None:
+            self._hopeless_since_s = now_s
+        asked_since = self._search.asked_at_s > self._hopeless_since_s
+        grace_s: float = self.swarm.former.get("grace_s", GRACE_S)
+        return asked_since and now_s - self._hopeless_since_s >= grace_s
+
+    def _moment(self) -> Progress:
+        return Progress(
+            bytes_done=self.swarm.bytes_verified,
+            bytes_total=self.store.selected.size if self.store else 0,
+            peers=self._peers.connected,
+            rate_bytes_s=0.0,
+            phase="hashing" if self._checking else "fetching",
+        )
+
+    def _report(self, moment: Progress, rate_bytes_s: float) -> None:
+        if self._progress is not None:
+            self._progress(replace(moment, rate_bytes_s=rate_bytes_s))
+
+    def fail(self, error: P2PError) -> None:
+        with self.changed:
+            self._failure = self._failure or error
+            self.stopped = True  # before the caller's thread runs: connections would ask again
+            self.wake()
+
+    # -- for people -------------------------------------------------------------------------------
+
+    def _what_is_missing(self, silent_s: float) -> str:
+        with self.changed:
+            kept = self.store.what_is_kept() if self.store else ""
+            if self.store is None:
+                missing = "all of it is missing"
+            else:
+                pieces, ranges = self.store.manifest.pieces, self.swarm.missing()
+                missing = f"{ranges.count} of {pieces.count} pieces are missing (numbers {ranges})"
+            troubles = self._peers.troubles()
+            if self._search.trouble:
+                troubles.append(f"trackers: {self._search.trouble}")
+            if self._peers.unanswered and not self._service.can_be_reached:
+                troubles.insert(0, LISTEN)
+        shown = "; ".join(troubles[:TROUBLES_SHOWN_MAX]) or NO_PEER
+        return (
+            f"no peer sent anything for {silent_s:.1f} s: {missing}; "
+            f"{self._destination} was not created{kept}; {shown}"
+        )
+
+    def __repr__(self) -> str:
+        return f"<Download {self.content.hex()[:8]} to {self._destination}, {self.swarm!r}>"

@@ -1,0 +1,83 @@
+"""What a download needs of the trackers and of the seeder."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from peer.content.manifest import Manifest
+from peer.content.ranges import Ranges
+from peer.files.shared_files import Content
+from peer.files.store import Store
+from peer.transfer.delta.sending import DeltaSender
+from peer.transfer.protocol.channel import Channel
+from tracker_raft.protocol.commands import PeerRecord
+
+FindPeers = Callable[[], Iterable[PeerRecord]]
+"""Asks the trackers for peers. May raise :class:`~tracker_raft.errors.P2PError`; it is called
+again."""
+
+
+@dataclass(frozen=True, slots=True)
+class TrackerView:
+    """What the trackers know of a content."""
+
+    find_peers: FindPeers
+    manifest_bytes: int | None = None
+    """Size of the manifest; None: not known."""
+    are_local: Callable[[], bool] = lambda: True
+    """Whether they are on this machine (:mod:`peer.transfer.swarm.reach`). May take a while."""
+    may_read: Callable[[bytes], bool] = lambda content: False
+    """Whether another content has a name that this peer may read; if so, it has a ticket for it.
+    May raise :class:`~tracker_raft.errors.P2PError`."""
+
+
+class PieceSource(Protocol):
+    """Brings pieces of a content from elsewhere while peers exchange them, and learns their hashes
+    (:mod:`peer.transfer.origin`)."""
+
+    @property
+    def works(self) -> bool:
+        """Whether it still tries, so that silence of the peers is no failure."""
+
+    @property
+    def encoded(self) -> bytes:
+        """The manifest, if it is known; empty: peers are asked for it."""
+
+    def opened(self, manifest: Manifest) -> Manifest:
+        """The manifest to use in place of the one that has arrived."""
+
+    def unknown(self) -> Iterable[tuple[int, int]]:
+        """The pieces whose hashes are not known yet, as (first, end)."""
+
+    def check(self, store: Store) -> None:
+        """Raise :class:`~tracker_raft.errors.P2PError` if the complete content must not get its
+        final name."""
+
+
+class PieceServer(Protocol):
+    """Serves the pieces of a download. :class:`~peer.transfer.upload.seeder.Seeder` implements
+    it."""
+
+    @property
+    def deltas(self) -> DeltaSender: ...
+    def expect(self, content: bytes, on_peer: Callable[[PeerRecord, bool], object]) -> None: ...
+    def add(
+        self, content: Content, here: Ranges | None, knows: Callable[[str], Ranges] | None = None
+    ) -> None: ...
+    def gained(self, content: bytes, first: int, count: int) -> None: ...
+    def remove(self, content: bytes) -> None: ...
+    def accept_invited(self, token: bytes, take: Callable[[str, Channel], object]) -> None: ...
+    def refuse_invited(self, token: bytes) -> None: ...
+
+
+class Announcer(Protocol):
+    """Announces that this peer serves a content. :class:`~peer.transfer.announce.lease.PeerLease`
+    implements it."""
+
+    def join(self, content: bytes, *, complete: bool) -> None: ...
+    def leave(self, content: bytes) -> None: ...
+    def invite(self, peers: Sequence[str], token: bytes) -> None:
+        """Ask peers to connect to this one and to present ``token``. Raises
+        :class:`~tracker_raft.errors.P2PError`."""

@@ -1,0 +1,63 @@
+"""Invites peers that do not answer to connect to this one: they may be behind a router.
+
+The trackers forward the invitation, to each peer with a token of its own. A peer that connects and
+presents it is handed to the download. :mod:`peer.transfer.announce.invited` is the other side.
+"""
+
+from __future__ import annotations
+
+import logging
+import secrets
+import threading
+from collections.abc import Callable, Sequence
+
+from peer.boundary import BOUNDARY
+from peer.transfer.download.interfaces import Announcer, PieceServer
+from peer.transfer.protocol.channel import Channel
+from tracker_raft.errors import P2PError, UnknownOperation
+from tracker_raft.protocol.commands import TOKEN_BYTES
+
+_log = logging.getLogger(__name__)
+
+
+class Inviter:
+    """Of one download, until :meth:`close`. ``take`` gets the name and the connection of each
+    invited peer that connects to ``seeder``."""
+
+    def __init__(
+        self, lease: Announcer, seeder: PieceServer, take: Callable[[str, Channel], object]
+    ) -> None:
+        self._lease = lease
+        self._seeder = seeder
+        self._token = secrets.token_bytes(TOKEN_BYTES)
+        self._asking: threading.Thread | None = None
+        self._in_vain = False
+        """The trackers do not support invitations."""
+        seeder.accept_invited(self._token, take)
+
+    @property
+    def is_free(self) -> bool:
+        """Whether :meth:`ask` may be called: one request to the trackers at a time."""
+        asking = self._asking is not None and self._asking.is_alive()
+        return not asking and not self._in_vain
+
+    def ask(self, peers: Sequence[str]) -> None:
+        """Invite these peers in the background."""
+        self._asking = threading.Thread(
+            target=self._ask, args=(tuple(peers),), name="fetch-invite", daemon=True
+        )
+        self._asking.start()
+
+    def _ask(self, peers: Sequence[str]) -> None:
+        try:
+            self._lease.invite(peers, self._token)
+        except UnknownOperation:
+            self._in_vain = True
+        except P2PError as error:  # they are invited again later
+            _log.debug("%d peers were not invited: %s", len(peers), error)
+        except Exception as error:  # noqa: BLE001  # a download does not depend on it
+            BOUNDARY.met("inviting peers", error)
+
+    def close(self) -> None:
+        """Refuse invited peers from now on."""
+        self._seeder.refuse_invited(self._token)

@@ -1,0 +1,186 @@
+"""Lets one of several fetches of the same content on one machine use the network; the others fetch
+from it.
+
+An abstract Unix socket, named after user and content, marks the one that uses the network. Linux
+keeps one socket per name and network namespace, and frees it with its process. So a container with
+its own network counts as its own machine, and a killed process leaves nothing behind. Other fetches
+connect to the socket and receive the address to fetch from. The connection ends when one side no
+longer needs the other.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import logging
+import os
+import socket
+import threading
+import time
+
+from peer.transfer.protocol.channel import close
+from peer.transfer.protocol.connection import is_this_machine
+from tracker_raft.config import Address
+from tracker_raft.errors import BadRequest
+from tracker_raft.net.dialling import is_number
+from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.system.syscalls import listening_user
+
+ANSWER_S = 1.0
+"""A holder that does not answer within this time, because it is stopped perhaps, is ignored."""
+ANSWER_BYTES_MAX = 4096
+WAITING_MAX = 256
+TRIES = 3
+LINGER_S = 1.0
+"""A finished fetch serves for this long while others on this machine still need it."""
+LOOK_S = 0.01
+
+_log = logging.getLogger(__name__)
+
+
+class Neighbours:
+    """The turn of one content. One thread calls :meth:`take`; :meth:`close` ends it.
+
+    ``record``: this peer, with its local address.
+    """
+
+    def __init__(self, content: bytes, record: PeerRecord) -> None:
+        self._name = f"\0p2p-cluster/{os.getuid()}/{content.hex()}"
+        self._record = record
+        self._listener: socket.socket | None = None
+        self._thread: threading.Thread | None = None
+        self._holder: socket.socket | None = None
+        self._holder_record = record
+        """The record that the holder sent."""
+        self._waiting = list[socket.socket]()
+        self._here = dict[str, bool]()
+        self._lock = threading.Lock()
+        self._closed = False
+
+    def is_here(self, address: str) -> bool:
+        """Whether ``address`` is on this machine. Resolves no name."""
+        here = self._here.get(address)
+        if here is None:
+            with contextlib.suppress(BadRequest):
+                host = Address.parse(address).host
+                here = is_number(host) and is_this_machine(host)
+            here = self._here[address] = bool(here)
+        return here
+
+    def take(self) -> PeerRecord | None:
+        """The peer to fetch from; None: use the network."""
+        if self._listener is not None:
+            return None
+        if self._holder is not None and not self.left_alone:
+            return self._holder_record
+        for _ in range(TRIES):
+            if self._listen():
+                return None
+            try:
+                return self._ask()
+            except ConnectionRefusedError:
+                continue  # gone a moment ago
+            except (OSError, ValueError, BadRequest) as error:
+                _log.debug("no process to fetch from on this machine: %s", error)
+                return None
+        return None
+
+    @property
+    def left_alone(self) -> bool:
+        """Whether the peer from :meth:`take` has ended."""
+        if self._holder is None:
+            return False
+        try:
+            return not self._holder.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            return False
+        except OSError:
+            return True
+
+    def linger(self) -> None:
+        """After a fetch: wait for others that still fetch from this one."""
+        until_s = time.monotonic() + LINGER_S
+        while time.monotonic() < until_s and any(map(_is_open, tuple(self._waiting))):
+            time.sleep(LOOK_S)
+
+    def close(self) -> None:
+        """Release the turn. Any thread."""
+        with self._lock:
+            self._closed = True
+            listener, holder = self._listener, self._holder
+        if listener is not None:
+            close(listener)
+        if self._thread is not None:
+            self._thread.join()
+        for one in (holder, *self._waiting):
+            if one is not None:
+                one.close()
+
+    def _listen(self) -> bool:
+        """Take the turn, if it is free."""
+        listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        try:
+            listener.bind(self._name)
+            listener.listen(WAITING_MAX)
+        except OSError:
+            listener.close()
+            return False
+        with self._lock:
+            if self._closed:
+                listener.close()
+                return True
+            self._listener = listener
+            self._thread = threading.Thread(
+                target=self._answer, args=(listener,), name="fetch-neighbours", daemon=True
+            )
+            self._thread.start()
+        return True
+
+    def _ask(self) -> PeerRecord:
+        """Connect to the holder. Raises :class:`OSError`, and :class:`ValueError` or
+        :class:`BadRequest` for an invalid answer."""
+        with contextlib.ExitStack() as ends:
+            holder = ends.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
+            holder.settimeout(ANSWER_S)
+            holder.connect(self._name)
+            if listening_user(holder) != os.getuid():
+                raise BadRequest("another user has taken the name")
+            record = PeerRecord.from_wire(json.loads(holder.recv(ANSWER_BYTES_MAX)))
+            holder.settimeout(None)  # with one, Python would wait in spite of MSG_DONTWAIT
+            with self._lock:
+                if self._closed:
+                    return record
+                before, self._holder, self._holder_record = self._holder, holder, record
+                ends.pop_all()
+        if before is not None:
+            before.close()
+        return record
+
+    def _answer(self, listener: socket.socket) -> None:
+        answer = json.dumps(self._record.to_wire()).encode()
+        while True:
+            try:
+                one, _ = listener.accept()
+                for gone in [other for other in self._waiting if not _is_open(other)]:
+                    self._waiting.remove(gone)
+                    gone.close()
+                self._waiting.append(one)
+                one.send(answer, socket.MSG_DONTWAIT)
+            except OSError:
+                if listener.fileno() < 0:
+                    return
+                time.sleep(LOOK_S)
+
+    def __repr__(self) -> str:
+        turn = "has the turn" if self._listener is not None else "waits"
+        return f"<Neighbours {turn}, {len(self._waiting)} wait for it>"
+
+
+def _is_open(connection: socket.socket) -> bool:
+    """Whether the other side is still connected; it never sends anything."""
+    try:
+        return bool(connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT))
+    except BlockingIOError:
+        return True
+    except OSError:
+        return False

@@ -1,0 +1,48 @@
+"""What the end of a connection says of its peer."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from peer.boundary import BOUNDARY
+from peer.transfer.protocol.connection import Lost, NotDialled
+from peer.transfer.protocol.messages import Answered
+from tracker_raft.errors import BadRequest, Unavailable
+from tracker_raft.system.descriptors import SHORT
+
+
+@dataclass(slots=True)
+class Outcome:
+    """How a connection ended. ``trouble`` continues a sentence that begins with the peer."""
+
+    trouble: str = ""
+    fruitless: bool = False
+    """It was established and brought nothing."""
+    refused: bool = False
+    """The peer is left alone for the rest of the download."""
+    banned: bool = False
+    """The peer sent wrong bytes or broke the protocol."""
+    retry_s: float = 0.0
+    """The peer asked for this pause."""
+
+    def judge(self, error: Exception, *, asked: bool) -> None:
+        """Note an error that ended the connection; ``asked``: after a request for content."""
+        self.trouble = str(error)
+        match error:
+            case Lost():
+                self.fruitless = self.fruitless or asked
+            case Answered():
+                self.fruitless = self.refused = not isinstance(error.error, Unavailable)
+                self.retry_s = error.error.retry_after_s or 0.0
+            case NotDialled():
+                self.refused = True
+            case BadRequest():
+                self.banned = True
+            case OSError(errno=errno) if errno in SHORT:
+                self.trouble = "was left: no free file descriptor here, raise 'ulimit -n'"
+            case _:
+                # A defect of this program. The peer caused it, so it is not asked again.
+                self.trouble = (
+                    f"caused an internal error: {BOUNDARY.met('a connection to a peer', error)}"
+                )
+                self.banned = True

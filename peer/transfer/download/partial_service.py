@@ -1,0 +1,102 @@
+"""Serves a content to other peers while it is being fetched."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+
+from peer.content.ranges import Ranges
+from peer.files.store import Store
+from peer.transfer.delta.sending import DeltaSender
+from peer.transfer.download.interfaces import Announcer, PieceServer
+from peer.transfer.download.inviting import Inviter
+from peer.transfer.protocol.channel import Channel
+from tracker_raft.errors import P2PError
+from tracker_raft.protocol.commands import PeerRecord
+
+
+class PartialService:
+    """Of one download, from :meth:`begin` to :meth:`end`. Without a ``seeder`` it does nothing.
+
+    ``lease`` announces the content to the trackers; None: only peers that already know this one
+    find it. ``seed``: go on once the content is complete.
+    """
+
+    def __init__(
+        self,
+        content: bytes,
+        seeder: PieceServer | None = None,
+        lease: Announcer | None = None,
+        *,
+        seed: bool = False,
+    ) -> None:
+        self._content = content
+        self._seeder = seeder
+        self._lease = lease
+        self._seed = seed
+        self._announced = False
+        self._inviter: Inviter | None = None
+
+    @property
+    def is_announced(self) -> bool:
+        """Whether the trackers know it, or never will."""
+        return self._announced or self._seeder is None or self._lease is None
+
+    @property
+    def can_be_reached(self) -> bool:
+        """Whether peers on other machines can connect to this one."""
+        return self._lease is not None
+
+    @property
+    def deltas(self) -> DeltaSender | None:
+        """Passes on the deltas of the download."""
+        return None if self._seeder is None else self._seeder.deltas
+
+    def begin(
+        self,
+        on_peer: Callable[[PeerRecord, bool], object],
+        take_in: Callable[[str, Channel], object],
+    ) -> None:
+        """``on_peer`` gets each peer that fetches from this one, and whether it is on this
+        machine; ``take_in`` the name and the connection of each peer that was invited."""
+        if self._seeder is not None:
+            self._seeder.expect(self._content, on_peer)
+            if self._lease is not None:
+                self._inviter = Inviter(self._lease, self._seeder, take_in)
+
+    def add(self, store: Store, here: Ranges, knows: Callable[[str], Ranges]) -> None:
+        """Serve the pieces that are ``here``. ``knows``: the pieces that a peer has."""
+        if self._seeder is not None:
+            self._seeder.add(store, here, knows)
+
+    def gained(self, first: int, count: int) -> None:
+        """Serve these pieces as well."""
+        if self._seeder is not None:
+            self._seeder.gained(self._content, first, count)
+
+    def announce(self) -> None:
+        """Tell the trackers, if they answer now; the download does not depend on it."""
+        if self._lease is not None:
+            with contextlib.suppress(P2PError):
+                self._lease.join(self._content, complete=False)
+                self._announced = True
+
+    def invite(self, unreached: Callable[[], Sequence[str]]) -> None:
+        """Ask peers that do not answer to connect here, one request to the trackers at a time."""
+        if self._inviter is not None and self._inviter.is_free and (peers := unreached()):
+            self._inviter.ask(peers)
+
+    def end(self, store: Store | None, *, failed: bool) -> None:
+        """The download has ended: go on as a seeder, if that was asked for, or leave the swarm."""
+        if self._inviter is not None:
+            self._inviter.close()
+        if self._seeder is None:
+            return
+        if self._seed and not failed and store is not None and store.complete:
+            if self._lease is not None:
+                with contextlib.suppress(P2PError):
+                    self._lease.join(self._content, complete=True)
+            return
+        self._seeder.remove(self._content)
+        if self._announced and self._lease is not None:
+            self._lease.leave(self._content)

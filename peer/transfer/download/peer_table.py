@@ -1,0 +1,240 @@
+"""The peers that one download knows, and which of them to dial next.
+
+The table decides and :mod:`peer.transfer.download.connections` acts. Call every method under the
+lock of the download.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from peer.transfer.download.connection import DownloadConnection
+from peer.transfer.download.neighbours import Neighbours
+from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.known_peers import KnownPeer, KnownPeers
+from peer.transfer.swarm.peer_selection import Candidate, PeerSelection
+from peer.transfer.swarm.reach import Dials
+from tracker_raft.protocol.commands import INVITED_MAX, PeerRecord
+
+UNANSWERED_S = 0.25
+"""A dialled peer that has not sent its hello after this time no longer holds a place."""
+DIALLED_MAX = 64
+"""Peers dialled at a time, in a swarm where many do not answer."""
+
+Entry = KnownPeer[DownloadConnection]
+
+
+class PeerTable(KnownPeers[DownloadConnection]):
+    """The peers of one download."""
+
+    def __init__(
+        self,
+        own: PeerRecord,
+        swarm: Swarm,
+        selection: PeerSelection,
+        places_max: int,
+        random_source: random.Random,
+        neighbours: Neighbours | None = None,
+    ) -> None:
+        """``places_max``: peers to be connected to at a time. ``neighbours``: other fetches of the
+        content on this machine; None: use the network at once."""
+        super().__init__(own.peer, own.zone, random_source, swarm.former)
+        self._swarm = swarm
+        self._selection = selection
+        self._places_max = places_max
+        self._neighbours = neighbours
+        self.uses_network = neighbours is None
+        """False: peers on other machines are not dialled yet."""
+        self.dials = Dials(swarm.former)
+
+    # -- learning ---------------------------------------------------------------------------------
+
+    def add(self, records: Iterable[PeerRecord]) -> bool:
+        """Add peers that the trackers named; whether any of them is new."""
+        before = len(self)
+        for record in records:
+            if self.learn(record):
+                self._swarm.forgive(record.peer)
+        return len(self) > before
+
+    def measure(self, entry: Entry, now_s: float) -> None:
+        """Note the rate of a peer; one without a measurement keeps its last rate."""
+        rate = self._swarm.rate_of(entry.peer, now_s)
+        entry.rate_bytes_s = entry.rate_bytes_s if rate is None else rate
+
+    # -- deciding ---------------------------------------------------------------------------------
+
+    def usable(self, now_s: float) -> tuple[list[Candidate], int]:
+        """The connected peers, with one for each address that may be dialled now; and how many
+        peers were not given up."""
+        useless = {entry.peer for entry in self if self.useless(entry)}
+        found, addresses = [], set[str]()
+        for one in self.candidates(useless, now_s):
+            address = self[one.peer].record.address
+            if not one.connected:
+                if address in addresses or not self.dials.may(address, one.peer, now_s):
+                    continue
+                if not self._may_reach(address):
+                    continue
+                addresses.add(address)
+            found.append(one)
+        return found, len(self) - len(useless)
+
+    def choose(self, candidates: list[Candidate], places: int, now_s: float) -> Iterator[Entry]:
+        """The peers to dial now, up to ``places``, as often as :class:`Dials` allows."""
+        for peer in self._selection.choose(candidates, places) if places > 0 else ():
+            if not self.dials.take(now_s):
+                return
+            yield self[peer]
+
+    def free_places(self, now_s: float, *, any_payload: bool) -> int:
+        """How many peers may be dialled now.
+
+        A peer that does not answer at once holds no place. Until content arrives, each silent peer
+        allows one more dial, so hundreds of dead peers hide a live one for a second or two.
+        """
+        held = dialled = silent = 0
+        for entry in self:
+            if any(connection.greeted for connection in entry.connections):
+                held += 1
+            elif entry.connections:
+                oldest_s = min(connection.dialled_at_s for connection in entry.connections)
+                if now_s - oldest_s < UNANSWERED_S:
+                    dialled += 1
+                else:
+                    silent += 1
+            elif entry.silent:
+                silent += 1
+        free = self._places_max - held
+        if free <= 0:
+            return 0
+        return (free if any_payload else min(free + silent, DIALLED_MAX)) - dialled
+
+    def release(self, waiting: list[Candidate], now_s: float) -> Entry | None:
+        """The connected peer that makes room for one of those ``waiting``; None: nobody."""
+        connected = [entry for entry in self if entry.connections]
+        for entry in connected:
+            self.measure(entry, now_s)
+        held = [self.candidate(entry) for entry in connected]
+        released = self._selection.release(held, waiting)
+        if released is None:
+            return None
+        self.rest(self[released], now_s)
+        return self[released]
+
+    def busy(self, waiting: int, now_s: float) -> list[Entry]:
+        """Connected peers that accept no requests now; each makes room for one of those
+        ``waiting``."""
+        busy = [self[peer] for peer in self._swarm.busy_peers(now_s)[:waiting]]
+        for entry in busy:
+            self.leave_busy(entry, now_s)
+        return busy
+
+    def end_rests(self) -> None:
+        """There is work again. If all peers were left for lack of it, dial them at once."""
+        for entry in self:
+            for connection in entry.connections:  # it may be ending for lack of work right now
+                connection.missed_work = True
+        if not self.connected:
+            for entry in self:
+                if not entry.trouble:
+                    entry.retry_at_s = 0.0
+
+    def is_full(self, newcomer: Entry) -> bool:
+        """Whether other peers took all places before ``newcomer`` answered."""
+        held = sum(
+            any(connection.greeted for connection in entry.connections)
+            for entry in self
+            if entry is not newcomer
+        )
+        return held >= self._places_max
+
+    def unreached(self, now_s: float) -> list[str]:
+        """Peers that do not answer and are to be invited now
+        (:mod:`peer.transfer.download.inviting`)."""
+        found: list[str] = []
+        for entry in self:
+            if len(found) == INVITED_MAX:
+                break
+            dialled = [connection.dialled_at_s for connection in entry.connections]
+            if any(
+                connection.greeted or connection.was_invited for connection in entry.connections
+            ):
+                continue
+            waited = bool(dialled) and now_s - min(dialled) >= UNANSWERED_S
+            if not (waited or entry.silent) or self.useless(entry) is not None:
+                continue
+            if self.invite(entry, now_s):
+                found.append(entry.peer)
+        return found
+
+    @property
+    def wants_network(self) -> bool:
+        """Whether there are peers that may not be dialled yet."""
+        return not self.uses_network and any(
+            not self._may_reach(entry.record.address) for entry in self
+        )
+
+    def _may_reach(self, address: str) -> bool:
+        neighbours = self._neighbours
+        return self.uses_network or neighbours is None or neighbours.is_here(address)
+
+    # -- what became of them ----------------------------------------------------------------------
+
+    def useless(self, entry: Entry) -> str | None:
+        """Why a peer is not to be asked again, or None."""
+        useless = self._swarm.useless(entry.peer)
+        if useless is None and not entry.connections:
+            useless = self.dials.useless(entry.record.address)
+        return useless
+
+    @property
+    def hopeless(self) -> bool:
+        """Whether there were peers, and all of them were given up."""
+        return len(self) > 0 and all(map(self.useless, self))
+
+    @property
+    def connected(self) -> int:
+        return sum(1 for entry in self if entry.connections)
+
+    @property
+    def unanswered(self) -> bool:
+        """Whether some peer never answered."""
+        return any(entry.silent for entry in self)
+
+    @property
+    def bytes_by_peer(self) -> tuple[tuple[str, int], ...]:
+        """Peers that sent at least one piece, with the bytes of each."""
+        return tuple((entry.peer, entry.bytes_received) for entry in self if entry.bytes_received)
+
+    def troubles(self) -> list[str]:
+        """What became of each peer, for an error message."""
+        return [
+            f"{entry.peer} at {entry.record.address} "
+            f"{self.useless(entry) or entry.trouble or 'sent nothing'}"
+            for entry in self
+        ]
+
+    def snapshot(self, now_s: float) -> list[dict[str, Any]]:
+        """One map for each peer."""
+        return [self._row(entry, now_s) for entry in self]
+
+    def _row(self, entry: Entry, now_s: float) -> dict[str, Any]:
+        self.measure(entry, now_s)
+        useless = self.useless(entry)
+        received = sum(connection.bytes_verified for connection in entry.connections)
+        return {
+            "peer": entry.peer,
+            "address": entry.record.address,
+            "zone": entry.record.zone,
+            "complete": entry.record.complete,
+            "state": "given up" if useless else "connected" if entry.connections else "waiting",
+            "bytes": entry.bytes_received + received,
+            "rate_bytes_s": entry.rate_bytes_s,
+            "trouble": useless or entry.trouble,
+        }
+
+    def __repr__(self) -> str:
+        return f"<PeerTable {self.connected} of {len(self)} peers connected>"

@@ -1,0 +1,75 @@
+"""What a caller asks of one fetch."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from peer.progress import Progress
+from peer.transfer.download.downloader import Download, DownloadOptions
+from tracker_raft.client.trust.decision import signers_of
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.commands import FileRecord
+
+
+@dataclass(frozen=True)
+class FetchRequest:
+    """The arguments of :meth:`peer.node.Peer.fetch`."""
+
+    name: str
+    """A name or a content id, as the caller wrote it."""
+    options: DownloadOptions
+    dest: str | os.PathLike[str] | None = None
+    signed_by: str | Sequence[str] = ()
+    link: bool = False
+    verify: bool = False
+    seed: bool = False
+    stall_timeout_s: float | None = None
+    cancel: threading.Event | None = None
+    progress: Callable[[Progress], None] | None = None
+    on_start: Callable[[Download], None] | None = None
+    on_withdrawn: Callable[[str], object] | None = None
+    fresh: bool = False
+    offline: bool = False
+    is_local: bool = False
+    """It was resolved without a tracker, so the store comes first in any case."""
+
+    def __post_init__(self) -> None:
+        """An empty text usually comes from an unset variable, and must not widen the request."""
+        if self.dest == "":
+            raise BadRequest("the destination is empty; the current directory is './'")
+        if "" in signers_of(self.signed_by):
+            raise BadRequest("signed_by is empty, expected a key or a name; nothing was fetched")
+        if self.offline and (self.fresh or self.seed):
+            needs = "a fresh answer" if self.fresh else "seeding"
+            raise BadRequest(f"{needs} needs the trackers, and offline none is asked")
+
+    @property
+    def left_s(self) -> float | None:
+        """The time until the deadline; None: there is none."""
+        until_s = self.options.until_s
+        return None if until_s is None else until_s - time.monotonic()
+
+    def cancelled(self) -> bool:
+        return self.cancel is not None and self.cancel.is_set()
+
+    def stopped(self) -> bool:
+        """Whether it is cancelled or past its deadline."""
+        return self.cancelled() or ((left_s := self.left_s) is not None and left_s <= 0)
+
+    def resolved(self, content: bytes, record: FileRecord | None, to: Path) -> ResolvedRequest:
+        return ResolvedRequest(**vars(self), content=content, record=record, destination=to)
+
+
+@dataclass(frozen=True, kw_only=True)
+class ResolvedRequest(FetchRequest):
+    """A request whose content and destination are known."""
+
+    content: bytes
+    record: FileRecord | None
+    """None: the trackers know no name for the content."""
+    destination: Path

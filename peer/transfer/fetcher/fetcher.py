@@ -1,0 +1,209 @@
+"""Runs the steps of a fetch (:mod:`peer.transfer.fetcher`)."""
+
+from __future__ import annotations
+
+import io
+import logging
+import os
+import tempfile
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, BinaryIO, Final
+
+from peer.agent.client.connection import AgentFailed
+from peer.agent.client.fetching import AgentFetch
+from peer.agent.client.reading import open_through
+from peer.agent.client.stored_file import StoredFileReader
+from peer.content.manifest import Manifest
+from peer.files.destination import place_for
+from peer.files.local_copy import LocalCopy
+from peer.files.partial import BeingFetched, PartialChanged
+from peer.files.scan import Scanned
+from peer.progress import Fetched
+from peer.store.local.linked import already_linked, looks_linked
+from peer.store.local.versions import VersionPaths
+from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
+from peer.transfer.download.interfaces import PieceSource
+from peer.transfer.download.reader import ContentReader, buffered
+from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.fetcher.resolver import Resolved, Resolver
+from peer.transfer.fetcher.sources import Sources
+from tracker_raft.errors import LocalError, NotFound, Unavailable
+from tracker_raft.protocol.commands import PIECE_BYTES_MIN, FileRecord, parse_content_hex
+
+if TYPE_CHECKING:
+    from peer.transfer.origin.fetching import Read
+
+REPAIRS_MAX: Final = 2
+"""How often a transfer is resumed because its partial was changed."""
+
+_log = logging.getLogger(__name__)
+
+PublishRead = Callable[[str, "Read", Scanned, Callable[[str], object] | None], None]
+"""See :meth:`peer.node.Peer.publish_read`."""
+
+
+class Fetcher:
+    """The fetches of one peer. Any thread. See the methods of :class:`~peer.node.Peer`."""
+
+    def __init__(self, resolver: Resolver, sources: Sources, publish_read: PublishRead) -> None:
+        self._resolver, self._sources, self._publish_read = resolver, sources, publish_read
+
+    def fetch(self, request: FetchRequest) -> Fetched:
+        def place(_: bytes, record: FileRecord | None = None) -> Path:
+            return place_for(request.dest, request.name, record, update=request.options.update)
+
+        try:
+            request, found = self._resolve(request)
+        except NotFound:
+            if (read := self.read_origin(request, place)) is not None:
+                if request.seed:
+                    self._publish_read(request.name, read, read.scanned(), request.on_withdrawn)
+                return read.fetched
+            request, found = self._resolve(request)  # it may be published by now
+        content, record = found.content, found.record
+        needs_name = request.dest is None or os.fspath(request.dest).endswith("/")
+        if needs_name and record is None and request.is_local and not request.offline:
+            record = self._resolver.record_of(request, content)
+        files, fetched = self._obtain(request.resolved(content, record, place(content, record)))
+        if request.seed and files is not None:
+            self._sources.service.serve(files, request.on_withdrawn)
+        self._sources.counters.found(already_there=fetched.already_there)
+        return replace(fetched, binding_age_s=found.age_s)
+
+    def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, Resolved]:
+        """After a binding has replaced the trackers, the rest of the request does without them."""
+        found = self._resolver.resolve(replace(request, fresh=request.fresh or request.seed))
+        offline = request.offline or found.age_s is not None
+        request = replace(request, name=found.asked, offline=offline, is_local=found.is_local)
+        return request, found
+
+    def _find(self, request: ResolvedRequest, copy: LocalCopy) -> tuple[Scanned, Fetched] | None:
+        """The content, if the destination has it. Links to the store are not read."""
+        if request.link and not request.verify and not request.seed:
+            store = self._sources.host.store_with(request.content)
+            if store and (there := already_linked(store, request.content, request.destination)):
+                return there
+            if request.options.update and looks_linked(request.destination):
+                return None  # linking again is cheaper than comparing
+        return copy.find()
+
+    def _obtain(self, request: ResolvedRequest) -> tuple[Scanned | None, Fetched]:
+        """Transfer the content, unless it is there or another process brings it. Returns also the
+        files to serve, if the request seeds."""
+        path, whole = request.destination, not request.options.include
+        copy = LocalCopy(path, request.content, request.record, request.stopped, request.progress)
+        repairs = 0
+        while True:
+            copy.wait_for_others()
+            if request.cancelled() and not os.path.lexists(path):
+                raise Cancelled(f"cancelled; {path} was not created")
+            if whole and (there := self._find(request, copy)) is not None:
+                return there
+            transfer = self._sources.choose(request)
+            try:
+                fetched = transfer.run()
+            except BeingFetched:  # another fetch began a moment before
+                if request.stopped():
+                    raise
+            except PartialChanged as error:
+                if (repairs := repairs + 1) > REPAIRS_MAX or request.stopped():
+                    raise
+                _log.warning("%s; fetching again what is damaged", error)
+            except LocalError:
+                if not whole or request.stopped() or (there := copy.find()) is None:
+                    raise
+                return there  # another fetch finished a moment before
+            else:
+                store = transfer.store if request.seed else None
+                # Without the files that are elsewhere on this machine, there is nothing to serve.
+                return store.scanned() if store and store.selected.whole else None, fetched
+
+    def open(
+        self,
+        request: FetchRequest,
+        path: str,
+        on_close: Callable[[], object] | None,
+        *,
+        on_demand: bool = False,
+    ) -> BinaryIO:
+        request, found = self._resolve(request)
+        content, record = found.content, found.record
+        # The deadline is for opening: the download lasts as long as the file is open.
+        lasting = replace(request, options=replace(request.options, until_s=None, update=True))
+
+        def start(to: Path, source: PieceSource | None) -> Download:
+            return self._sources.download(lasting.resolved(content, record, to), source=source)
+
+        def direct() -> ContentReader:
+            return ContentReader(start, path, request.options.until_s, on_demand=on_demand)
+
+        agent = None if request.offline else self._sources.agent()
+        if agent is not None:
+            return open_through(agent, content, path, direct, on_close, on_demand=on_demand)
+        if request.is_local and (store := self._sources.host.store_with(content)) is not None:
+            stored = StoredFileReader(store, content, path)
+            if on_close is not None:
+                on_close()  # the file needs nothing more
+            return io.BufferedReader(stored)
+        return buffered(direct(), on_close)
+
+    def path(self, request: FetchRequest) -> Path:
+        request, found = self._resolve(request)
+        content, record = found.content, found.record
+        if (store := self._sources.host.store_with(content)) is not None:
+            with suppress(NotFound):  # it has just left, or was found damaged
+                return VersionPaths(store).use(content)
+        missing = f"{request.name} is not in the store of this host"
+        if request.offline:
+            raise Unavailable(f"{missing}, and no tracker can be asked")
+        if (agent := self._sources.agent()) is None:
+            raise LocalError(f"{missing}, and no agent runs; 'p2p-cluster agent' starts one")
+        wanted = request.resolved(content, record, Path(f"the path of {request.name}"))
+        try:
+            store, _ = AgentFetch(
+                agent, wanted, partial(self._sources.download, wanted)
+            ).into_store()
+        except AgentFailed as error:
+            raise Unavailable(f"{missing}, and the agent did not fetch it: {error}") from error
+        return VersionPaths(store).use(content)
+
+    def list_files(self, request: FetchRequest) -> Manifest:
+        request = replace(request, options=replace(request.options, only_manifest=True))
+        request, found = self._resolve(request)
+        content, record = found.content, found.record
+        if (store := self._sources.host.store_with(content)) and (stored := store.find(content)):
+            return stored.manifest
+        with tempfile.TemporaryDirectory(prefix="p2p-list-") as place:
+            unused = Path(place, "content")
+            return self._sources.download(request.resolved(content, record, unused)).list()
+
+    def read_origin(
+        self, request: FetchRequest, place: Callable[[bytes], os.PathLike[str]]
+    ) -> Read | None:
+        name, sources = request.name, self._sources
+        if "@" in name or parse_content_hex(name) is not None:
+            return None
+        # Imported here: it loads libraries that others do not need.
+        from peer.transfer.origin.fetching import BoundFetch
+        from peer.transfer.origin.interfaces import OriginTrackers
+
+        if not isinstance(trackers := sources.trackers, OriginTrackers):
+            return None
+
+        def start(content: bytes, source: PieceSource) -> Download:
+            unsigned = FileRecord(name, 1, content, 0, 1, PIECE_BYTES_MIN)
+            self._resolver.check_unsigned(unsigned, request.signed_by)
+            sources.service.start()  # what is read here must reach the others
+            resolved = request.resolved(content, None, Path(place(content)))
+            return sources.download(resolved, source=source)
+
+        def final() -> Manifest:
+            options = DownloadOptions()
+            return self.list_files(FetchRequest(name, options, signed_by=request.signed_by))
+
+        peer, allowed = sources.peer, sources.settings.origins
+        return BoundFetch(name, trackers, peer, allowed, start, final, request.stopped).run()

@@ -1,0 +1,61 @@
+"""Compares the complete files of a draft with their hashes, before they get their names."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+
+from peer.files.store import Store
+from peer.transfer.origin.draft import digest_bytes, matches_digest
+from peer.transfer.origin.files import OriginError
+from tracker_raft.client import OriginState
+
+
+def check_expected(store: Store, state: OriginState) -> None:
+    """Raise :class:`OriginError` unless the content has the hash that its publisher gave."""
+    found = digest_of(store, 0)
+    if found != state.sha256:
+        raise OriginError(
+            f"{state.url} has SHA-256 {found.hex()}, expected {state.sha256.hex()}; "
+            f"nothing was published{store.what_is_kept()}. To correct the hash, remove the "
+            f"name (p2p-cluster rm {state.name}) and publish it again"
+        )
+
+
+def damaged_file(store: Store) -> str | None:
+    """The path of the first file that differs from the hash that the origin lists for it."""
+    for number, entry in enumerate(store.manifest.files):
+        run = store.manifest.pieces.pieces_of(number)
+        if (
+            (length := digest_bytes(entry))
+            and store.has(run.first, run.count)  # else it is not selected
+            and not any(matches_digest(entry, one) for one in _digests(store, number, length))
+        ):
+            return entry.path
+    return None
+
+
+def _digests(store: Store, file: int, length: int) -> Iterator[bytes]:
+    """A hub without git behind it may list the plain SHA-1, which pins the bytes as well."""
+    yield digest_of(store, file, length)
+    if length == 20:
+        yield _hashed(store, file, hashlib.sha1())
+
+
+def new_hash(length: int, size: int) -> hashlib._Hash:
+    """For a file of ``size`` bytes: SHA-256, or with a ``length`` of 20 the id of its git blob."""
+    return hashlib.sha1(b"blob %d\0" % size) if length == 20 else hashlib.sha256()
+
+
+def digest_of(store: Store, file: int, length: int = 32) -> bytes:
+    """The :func:`new_hash` of a complete file."""
+    return _hashed(store, file, new_hash(length, store.manifest.files[file].size))
+
+
+def _hashed(store: Store, file: int, digest: hashlib._Hash) -> bytes:
+    piece = memoryview(bytearray(store.manifest.piece_bytes))
+    run = store.manifest.pieces.pieces_of(file)
+    for span in store.manifest.pieces.spans(run.first, run.count) if run.count else ():
+        store.read(span, piece[: span.length])
+        digest.update(piece[: span.length])
+    return digest.digest()

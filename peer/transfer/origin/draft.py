@@ -1,0 +1,131 @@
+"""The manifest of a content whose piece hashes are still being found out. Pure.
+
+A *draft* is an ordinary manifest with a stand-in for each hash, made of the path and the version of
+its file. So peers that see the same files at an origin make the same draft, and a changed file
+makes another one. Its content id names the swarm in which they exchange pieces, with the protocol
+that they use for every content. Nobody mistakes a draft for a content: no bytes have such a hash.
+If the SHA-256 of a file or the id of its git blob is known, the stand-in is made of that instead,
+so that peers without access to the origin can check the file too.
+
+:class:`Draft` is that manifest with the hashes known so far. A piece without one matches no bytes.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final, Self
+
+from peer.content.manifest import FileEntry, Kind, Manifest, piece_bytes_for
+from peer.content.pieces import HASH_BYTES, Run
+from peer.content.ranges import Ranges
+from peer.transfer.origin.files import OriginFile
+from tracker_raft.config import MIB
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.origins import PARTS_MAX
+
+PART_BYTES_MIN: Final = 4 * MIB
+PART_BYTES_MAX: Final = 64 * MIB
+"""Larger only if there would be more than ``PARTS_MAX``."""
+PARTS_WANTED: Final = 64
+"""So many peers can read at a time, and a dead one holds up little."""
+_HAS_DIGEST: Final = {32: b"\0sha256\0", 20: b"\0git\0blob\0id"}
+"""By the length of a digest: begins a stand-in whose other bytes are the first ones of that."""
+
+
+def draft_of(files: Sequence[OriginFile]) -> Manifest:
+    """The draft of the files at an origin. Raises :class:`BadRequest` and
+    :class:`~tracker_raft.errors.TooLarge` for what a manifest cannot hold."""
+    piece_bytes = piece_bytes_for(max((file.size for file in files), default=0))
+    entries = [
+        FileEntry(file.path, file.size, file.executable, _stand_ins(file, piece_bytes))
+        for file in sorted(files, key=lambda file: file.path.encode())
+    ]
+    kind = Kind.FILE if [file.path for file in files] == [""] else Kind.TREE
+    return Manifest(kind, piece_bytes, tuple(entries))
+
+
+def _stand_ins(file: OriginFile, piece_bytes: int) -> bytes:
+    text = f"draft\0{file.path}\0{file.size}\0{file.version}"
+    digest = file.sha256 or file.git_blob
+    one = _of_digest(digest) if digest else hashlib.sha256(text.encode()).digest()
+    return one * -(-file.size // piece_bytes)
+
+
+def _of_digest(digest: bytes) -> bytes:
+    return (_HAS_DIGEST[len(digest)] + digest)[:HASH_BYTES]
+
+
+def digest_bytes(entry: FileEntry) -> int:
+    """The length of the known hash of this file of a draft; 0: none is known."""
+    return next((count for count, mark in _HAS_DIGEST.items() if entry.hashes.startswith(mark)), 0)
+
+
+def has_digest(entry: FileEntry) -> bool:
+    """Whether a hash of this whole file of a draft is known."""
+    return digest_bytes(entry) > 0
+
+
+def matches_digest(entry: FileEntry, digest: bytes) -> bool:
+    """Whether a file that :func:`has_digest` should have this one."""
+    return entry.hashes.startswith(_of_digest(digest))
+
+
+def part_pieces_for(size: int, pieces: int, piece_bytes: int) -> int:
+    """Pieces of a part, for a content of so many bytes and pieces."""
+    wanted = min(max(size // PARTS_WANTED, PART_BYTES_MIN), PART_BYTES_MAX)
+    return max(wanted // piece_bytes, -(-pieces // PARTS_MAX), 1)
+
+
+@dataclass(frozen=True)
+class Draft(Manifest):
+    """A draft with the hashes known so far. Any thread: a hash is stored before it is known."""
+
+    hashes: bytearray = field(default_factory=bytearray, compare=False, repr=False)
+    known: Ranges = field(default_factory=Ranges, compare=False, repr=False)
+
+    @classmethod
+    def of(cls, plain: Manifest) -> Self:
+        made = cls(plain.kind, plain.piece_bytes, plain.files, plain.directories, plain.links)
+        made.hashes.extend(bytes(HASH_BYTES * made.pieces.count))
+        return made
+
+    def hash_of(self, file: int, piece_of_file: int) -> bytes:
+        return self.hash_at(self.pieces.pieces_of(file).first + piece_of_file)
+
+    def hash_at(self, piece: int) -> bytes:
+        """Zeros if it is not known, which no bytes have."""
+        return bytes(self.hashes[piece * HASH_BYTES : (piece + 1) * HASH_BYTES])
+
+    def learn(self, first: int, hashes: bytes) -> list[Run]:
+        """Take the joined hashes of pieces from ``first`` on; return those that are new.
+
+        Raises :class:`BadRequest` if they differ from known ones, or for pieces that do not exist.
+        """
+        end = first + len(hashes) // HASH_BYTES
+        if end > self.pieces.count:
+            raise BadRequest(
+                f"hashes of pieces {first} to {end}, and there are {self.pieces.count}"
+            )
+        for start, stop in self.known.within(first, end):
+            there = slice((start - first) * HASH_BYTES, (stop - first) * HASH_BYTES)
+            if self.hashes[start * HASH_BYTES : stop * HASH_BYTES] != hashes[there]:
+                raise BadRequest(f"pieces {start} to {stop} have two different hashes")
+        new = self.known.gaps(first, end)
+        self.hashes[first * HASH_BYTES : end * HASH_BYTES] = hashes
+        self.known.add(first, end)
+        return [Run(start, stop - start) for start, stop in new]
+
+    def unknown(self) -> Iterable[tuple[int, int]]:
+        """The pieces without a hash, as (first, end)."""
+        return self.known.gaps(0, self.pieces.count)
+
+    def final(self) -> Manifest:
+        """The manifest of the content, once all hashes are known."""
+        files = []
+        for number, entry in enumerate(self.files):
+            run = self.pieces.pieces_of(number)
+            joined = bytes(self.hashes[run.first * HASH_BYTES : run.end * HASH_BYTES])
+            files.append(replace(entry, hashes=joined))
+        return Manifest(self.kind, self.piece_bytes, tuple(files), self.directories, self.links)

@@ -1,0 +1,182 @@
+"""Fetches a name that is bound to an origin and not published yet.
+
+The caller has an ordinary :class:`~peer.node.Peer`; :class:`BoundFetch` needs only
+:class:`DownloadStarter` of it. One after the other:
+
+1. The first peer describes the origin: it lists the files and gives the trackers the draft
+   (:mod:`peer.transfer.origin.draft`).
+2. Every peer downloads the draft like any content. Beside the download,
+   :mod:`peer.transfer.origin.work` reads the parts that this peer claims, and learns the hashes of
+   those that others read.
+3. When all pieces are here and verified, the hashes make the manifest of the content, and with it
+   the content id. A peer that goes on serving publishes the name; then the trackers forget the
+   origin.
+
+If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from typing import Final, Protocol
+
+from peer.content.manifest import Kind, Manifest, content_id
+from peer.files.scan import Scanned
+from peer.files.store import Store
+from peer.progress import Fetched
+from peer.transfer.download.downloader import Download
+from peer.transfer.origin.claims import LISTING_S, ClaimHolder
+from peer.transfer.origin.draft import draft_of, part_pieces_for
+from peer.transfer.origin.files import Origin, OriginChanged, OriginError, describe_all, reason_of
+from peer.transfer.origin.interfaces import OriginTrackers
+from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.work import FinalManifest, OriginWork
+from tracker_raft.client import OriginState, PartClaim
+from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.protocol.commands import ContentId
+
+ATTEMPTS_MAX: Final = 3
+DESCRIBED_POLL_S: Final = 0.1
+"""While another peer describes the origin."""
+
+
+class DownloadStarter(Protocol):
+    """Makes the download of a content id. It is run by the caller."""
+
+    def __call__(self, content: bytes, source: OriginWork) -> Download: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Read:
+    """What was fetched."""
+
+    fetched: Fetched
+    draft: bytes
+    """The encoded draft, under whose id others may still fetch."""
+    manifest: Manifest
+    """That of the content."""
+    encoded: bytes
+    store: Store
+
+    def scanned(self) -> Scanned:
+        """The content where it was written, to be served. Raises
+        :class:`~tracker_raft.errors.LocalError`."""
+        return Scanned(self.manifest, self.store.scanned().sources, self.encoded)
+
+
+class BoundFetch:
+    """One fetch of ``name``. ``allowed``: what this machine may read
+    (:mod:`peer.transfer.origin.opening`). ``stopped``: it is cancelled, or its time is over."""
+
+    def __init__(
+        self,
+        name: str,
+        trackers: OriginTrackers,
+        peer: str,
+        allowed: Sequence[str],
+        start: DownloadStarter,
+        final: FinalManifest,
+        stopped: Callable[[], bool],
+    ) -> None:
+        self._name, self._trackers, self._peer, self._allowed = name, trackers, peer, allowed
+        self._start, self._final, self._stopped = start, final, stopped
+
+    def run(self) -> Read | None:
+        """None: the name is published by now, or not bound; look it up again.
+
+        Raises :class:`OriginError`, and what :meth:`Download.run` raises.
+        """
+        for attempt in range(1, ATTEMPTS_MAX + 1):
+            try:
+                state, encoded = self._described()
+                return self._fetch(state, encoded)
+            except NotFound:
+                return None
+            except OriginChanged:
+                if attempt == ATTEMPTS_MAX or self._stopped():
+                    raise
+        raise AssertionError("the last attempt returns or raises")
+
+    def _fetch(self, state: OriginState, encoded: bytes) -> Read:
+        def opened() -> Origin:
+            return open_origin(state.url, self._allowed)
+
+        work = OriginWork(self._trackers, self._peer, state, opened, self._final, encoded)
+        download = self._start(state.draft, work)
+        work.start(download)
+        try:
+            fetched = download.run()
+        finally:
+            work.close()
+            if download.store is not None:  # also if `work` has described it a moment too late
+                download.store.close()
+        store, draft = download.store, work.draft
+        assert store is not None and draft is not None  # else it would not be complete
+        manifest = draft.final()
+        encoded = manifest.encode()
+        content = ContentId(content_id(encoded))
+        fetched = replace(fetched, content=content, bytes_read=work.bytes_read)
+        return Read(fetched, store.encoded, manifest, encoded, store)
+
+    # -- the description --------------------------------------------------------------------------
+
+    def _described(self) -> tuple[OriginState, bytes]:
+        """The state once somebody has described the origin; and the draft, if it was this peer.
+
+        Raises :class:`NotFound` and :class:`OriginError`.
+        """
+        encoded = b""
+        while not (state := self._trackers.origin(self._name).origin).draft:
+            claim = self._trackers.claim_part(self._name, self._peer)
+            if claim is None:
+                self._wait(DESCRIBED_POLL_S)
+            else:
+                encoded = self._describe(state, claim)
+        return state, encoded if encoded and content_id(encoded) == state.draft else b""
+
+    def _describe(self, state: OriginState, claim: PartClaim) -> bytes:
+        holder = ClaimHolder(self._trackers, self._peer, state, self._wait)
+        try:
+            with closing(holder), closing(open_origin(state.url, self._allowed)) as origin:
+                holder.hold(claim)
+                holder.alive(LISTING_S)
+                files = describe_all(origin, self._wait, holder.hold_fleet, state.sha256)
+                manifest = draft_of(files)
+                if state.sha256 and manifest.kind is not Kind.FILE:
+                    raise OriginError(
+                        f"{state.url} has {len(manifest.files)} files, and a SHA-256 is expected, "
+                        f"which is that of one file"
+                    )
+                in_parts = origin.has_ranges and all(file.is_pinned for file in files)
+        except P2PError as error:
+            reason = "" if self._stopped() else reason_of(error)
+            with suppress(P2PError):
+                self._trackers.release_part(self._name, self._peer, claim, reason=reason)
+            raise
+        encoded, pieces = manifest.encode(), manifest.pieces
+        part_pieces = part_pieces_for(manifest.size, pieces.count, manifest.piece_bytes)
+        self._trackers.describe_origin(
+            self._name,
+            self._peer,
+            claim.fence,
+            draft=content_id(encoded),
+            manifest_bytes=len(encoded),
+            size=manifest.size,
+            pieces=pieces.count,
+            part_pieces=part_pieces,
+            in_order=not in_parts,
+        )
+        return encoded
+
+    def _wait(self, seconds: float) -> None:
+        """Raises :class:`OriginError` if the fetch is stopped."""
+        until_s = time.monotonic() + seconds
+        while not self._stopped():
+            left_s = until_s - time.monotonic()
+            if left_s <= 0:
+                return
+            time.sleep(min(left_s, DESCRIBED_POLL_S))
+        raise OriginError(f"stopped before it was known what {self._name} has")

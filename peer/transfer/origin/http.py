@@ -1,0 +1,97 @@
+"""Files behind ``http://`` and ``https://``.
+
+One request for a byte range shows size, version and whether there are ranges. Each reply is
+compared with that, so a file that changes between two requests is noticed.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from typing import Final
+
+from urllib3 import BaseHTTPResponse as Reply
+
+from peer.transfer.origin.files import OriginChanged, OriginError, OriginFile
+from peer.transfer.origin.session import Session, chunks_of
+
+CLOCK_STEP_S: Final = 1.0
+"""Of ``Last-Modified``, and of the ETags that servers make of it."""
+_RANGE: Final = re.compile(r"bytes (?:(\d+)-(\d+)|\*)/(\d+)")
+
+
+class HttpOrigin:
+    """One file. ``credentials``: headers for its server (:meth:`Session.request`). :meth:`close`
+    closes the session; whoever shares one closes that instead."""
+
+    def __init__(
+        self, url: str, session: Session, credentials: Mapping[str, str] | None = None
+    ) -> None:
+        self.has_ranges = True
+        self._url, self._session, self._credentials = url, session, credentials
+
+    def describe(self) -> Sequence[OriginFile]:
+        with self._get(0, 1) as reply:
+            self.has_ranges = reply.status in (206, 416)
+            size, headers = _size_of(reply), reply.headers
+        if size is None:
+            raise OriginError(f"{self._url} does not say how large it is; it cannot be read")
+        if headers.get("Last-Modified", "") == headers.get("Date"):
+            time.sleep(CLOCK_STEP_S)  # until then, another write may keep the version
+        return [OriginFile("", size, _version_of(headers))]
+
+    def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
+        """The version is not compared if the file has none, or a hash: servers behind one address
+        often have different ETags for the same bytes."""
+        with self._get(start, end) as reply:
+            version, size = _version_of(reply.headers), _size_of(reply)
+            if reply.status == 416:
+                raise OriginChanged(f"{self._url} changed while it was read: it is shorter")
+            if size != file.size or (file.version not in ("", version) and not file.sha256):
+                raise OriginChanged(
+                    f"{self._url} changed while it was read: it has {size} bytes and version "
+                    f"{version!r}, before {file.size} and {file.version!r}"
+                    + (". If its servers differ, give --sha256" if size == file.size else "")
+                )
+            at = _start_of(reply)
+            if at > start:
+                raise OriginError(f"{self._url} sends other bytes than those asked for; not read")
+            for chunk in chunks_of(self._url, reply):
+                if wanted := chunk[max(start - at, 0) : end - at]:
+                    yield wanted
+                at += len(chunk)
+                if at >= end:
+                    return
+
+    def close(self) -> None:
+        self._session.close()
+
+    def _get(self, start: int, end: int) -> AbstractContextManager[Reply]:
+        """The reply to a request for these bytes, which may have all of them."""
+        wanted = {"Range": f"bytes={start}-{end - 1}"}
+        return self._session.request(self._url, wanted, credentials=self._credentials, accept=[416])
+
+
+def _version_of(headers: Mapping[str, str]) -> str:
+    """A weak ETag alone is no version: it may stay the same when the bytes change."""
+    etag, modified = headers.get("ETag", ""), headers.get("Last-Modified", "")
+    if etag.startswith("W/"):
+        return modified and f"{etag} {modified}"
+    return etag or modified
+
+
+def _size_of(reply: Reply) -> int | None:
+    """The size of the whole file; None: the server does not say."""
+    if reply.status in (206, 416):
+        found = _RANGE.fullmatch(reply.headers.get("Content-Range", ""))
+        return int(found[3]) if found else None
+    length = reply.headers.get("Content-Length", "")
+    return int(length) if length.isascii() and length.isdigit() else None
+
+
+def _start_of(reply: Reply) -> int:
+    """Where the bytes of the reply begin in the file."""
+    found = _RANGE.fullmatch(reply.headers.get("Content-Range", ""))
+    return int(found[1] or 0) if reply.status == 206 and found else 0

@@ -1,0 +1,168 @@
+"""Repositories of the Hugging Face Hub: ``hf://[datasets/]ORG/NAME[@REVISION][/PATH]``.
+
+The revision is resolved to a commit first. The listing and every read name that commit, so a push
+changes nothing for a reader.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, Self
+from urllib.parse import quote, unquote, urlencode, urlsplit
+
+from peer.transfer.origin.files import OriginError, OriginFile, OriginRefused
+from peer.transfer.origin.http import HttpOrigin
+from peer.transfer.origin.session import Session, chunks_of
+from peer.transfer.origin.urls import WEB, in_either_spelling
+from tracker_raft.config import MIB
+
+REPLY_BYTES_MAX: Final = 64 * MIB
+PAGES_MAX: Final = 10_000
+_URL: Final = re.compile(
+    r"hf://(?:(models|datasets|spaces|kernels)/)?+(\w[\w.-]*(?:/\w[\w.-]*)?+)"
+    r"(?:@(refs/pr/\d+|refs/convert/[\w.-]+|[^/]+))?(?:/(.*))?",
+    re.ASCII | re.DOTALL,
+)
+_NEXT: Final = re.compile(r'<([^>]*)>\s*;\s*rel="?next\b')
+
+
+@dataclass(frozen=True, slots=True)
+class HubPath:
+    """A file or folder in a repository."""
+
+    kind: str
+    """``models``, ``datasets``..."""
+    repository: str
+    revision: str = "main"
+    path: str = ""
+
+    @classmethod
+    def parse(cls, url: str) -> Self:
+        """The path stays encoded. Raises :class:`OriginError`."""
+        found = _URL.fullmatch(url)
+        if found is None:
+            raise OriginError(f"{url}: expected hf://[datasets/]ORG/NAME[@REVISION][/PATH]")
+        kind, repository, revision, path = found.groups("")
+        return cls(kind or "models", repository, unquote(revision) or "main", path.strip("/"))
+
+    def has(self, file: str) -> bool:
+        """Whether ``file`` is this path or lies below it. The path may be encoded or not."""
+        return not self.path or f"{file}/".startswith((f"{self.path}/", f"{unquote(self.path)}/"))
+
+
+class HubOrigin:
+    """``endpoint``: the address of the Hub. ``credentials`` and ``session``: as for
+    :class:`HttpOrigin`."""
+
+    has_ranges = True
+
+    def __init__(
+        self,
+        url: str,
+        endpoint: str,
+        session: Session,
+        credentials: Mapping[str, str] | None = None,
+    ) -> None:
+        if not endpoint.startswith(WEB):
+            raise OriginError("HF_ENDPOINT must begin with https:// or http://; nothing was read")
+        self._url, self._at = url, HubPath.parse(url)
+        self._endpoint, self._session, self._credentials = endpoint, session, credentials
+        self._api = f"{endpoint}/api/{self._at.kind}/{self._at.repository}"
+
+    def commit(self) -> str:
+        """That of the revision, now. Raises what :meth:`describe` raises."""
+        found, _ = self._ask(f"{self._api}/revision/{quote(self._at.revision, '')}")
+        commit = str(found.get("sha")) if isinstance(found, dict) else ""
+        if not re.fullmatch("[0-9a-f]{40}", commit):
+            raise OriginError(f"{self._endpoint} names no commit for {self._url}; nothing was read")
+        return commit
+
+    def describe(self) -> Sequence[OriginFile]:
+        return self.files_at(self.commit())
+
+    def files_at(self, commit: str) -> Sequence[OriginFile]:
+        """The version of each is the id of its git blob, and large ones have their SHA-256."""
+
+        def listed(url: str) -> Sequence[OriginFile]:
+            return self._list(commit, url.removeprefix("hf:///"))
+
+        try:
+            return in_either_spelling(f"hf:///{self._at.path}", listed)
+        except (AttributeError, KeyError, TypeError, ValueError):
+            raise OriginError(f"{self._endpoint} sends a malformed list of files") from None
+
+    def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
+        # The commit pins it. The ETag is that of whichever server the Hub redirects to.
+        one = HttpOrigin(file.place, self._session, self._credentials)
+        return one.read(replace(file, version=""), start, end)
+
+    def close(self) -> None:
+        self._session.close()
+
+    def _list(self, commit: str, path: str) -> list[OriginFile]:
+        if path:
+            rows, _ = self._ask(f"{self._api}/paths-info/{commit}", {"paths": path})
+            row = next((row for row in rows if row["path"] == path), None)
+            if row is None:
+                raise OriginRefused(f"{self._url} does not exist in commit {commit}", 404)
+            if row["type"] == "file":
+                return [self._file(commit, "", row)]
+        prefix = f"{path}/" if path else ""
+        tree = f"{self._api}/tree/{commit}/{quote(path, '')}".rstrip("/")
+        files, query = list[OriginFile](), "recursive=true&expand=false"
+        for _page in range(PAGES_MAX):
+            rows, query = self._ask(f"{tree}?{query}")
+            files += (
+                self._file(commit, row["path"].removeprefix(prefix), row)
+                for row in rows
+                if row["type"] == "file" and row["path"].startswith(prefix)
+            )
+            if not query:
+                if not files:
+                    raise OriginRefused(f"{self._url} has no files")
+                return files
+        raise OriginError(f"the list of {self._url} has more than {PAGES_MAX} pages; not read")
+
+    def _file(self, commit: str, path: str, row: Mapping[str, Any]) -> OriginFile:
+        kind = "" if self._at.kind == "models" else f"{self._at.kind}/"
+        place = (
+            f"{self._endpoint}/{kind}{self._at.repository}/resolve/{commit}/{quote(row['path'])}"
+        )
+        digest = (row.get("lfs") or {}).get("oid", "")  # masked in some gated repositories
+        sha256 = bytes.fromhex(digest) if re.fullmatch("[0-9a-f]{64}", digest) else b""
+        blob = row.get("oid") or ""
+        version = blob if re.fullmatch("[0-9a-f]{40}", blob) else commit
+        # The blob of a large file is its LFS pointer.
+        git_blob = bytes.fromhex(blob) if version == blob and not row.get("lfs") else b""
+        size = int(row["size"])
+        return OriginFile(path, size, version, sha256=sha256, place=place, git_blob=git_blob)
+
+    def _ask(self, url: str, form: Mapping[str, str] | None = None) -> tuple[Any, str]:
+        return ask_json(self._session, url, self._credentials, urlencode(form or {}).encode())
+
+
+def ask_json(
+    session: Session, url: str, credentials: Mapping[str, str] | None, form: bytes = b""
+) -> tuple[Any, str]:
+    """The JSON reply, and the query of the next page. Only that is taken from the link, so the
+    token stays with the endpoint. ``form``: the body of a POST."""
+    with session.request(
+        url,
+        {"Content-Type": "application/x-www-form-urlencoded"} if form else None,
+        credentials=credentials,
+        method="POST" if form else "GET",
+        body=form or None,
+    ) as reply:
+        text = bytearray()
+        for chunk in chunks_of(url, reply):
+            text += chunk
+            if len(text) > REPLY_BYTES_MAX:
+                raise OriginError(f"{url} answers with over {REPLY_BYTES_MAX} bytes; not read")
+        more = _NEXT.search(reply.headers.get("Link", ""))
+    try:
+        return json.loads(text), urlsplit(more[1]).query if more else ""
+    except (ValueError, RecursionError):
+        raise OriginError(f"{url} does not answer with JSON. Is HF_ENDPOINT right?") from None

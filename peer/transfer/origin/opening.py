@@ -1,0 +1,57 @@
+"""Chooses how to read a URL, and refuses what the owner of this machine does not allow.
+
+Whoever may publish can bind a name to any URL, and every machine that fetches the name reads it. So
+without a setting, only files that everybody could get are read: ``http`` and ``https`` at public
+addresses, without credentials. The setting ``origins`` lists the beginnings of further URLs.
+"""
+
+from __future__ import annotations
+
+import re
+import urllib.parse
+from collections.abc import Sequence
+
+from peer.transfer.origin.files import Origin, OriginError
+from peer.transfer.origin.urls import WEB, encoded_url
+
+_S3 = ("s3://", "s3a://")
+
+
+def open_origin(url: str, allowed: Sequence[str]) -> Origin:
+    """``allowed``: beginnings of URLs, from the settings of this machine. Raises
+    :class:`OriginError`."""
+    # Imported here: they load urllib3, which most commands and agents never need.
+    from peer.transfer.origin.credentials import hub_credentials, hub_endpoint, own_credentials
+    from peer.transfer.origin.http import HttpOrigin
+    from peer.transfer.origin.hub import HubOrigin
+    from peer.transfer.origin.local import LocalOrigin
+    from peer.transfer.origin.others import FsspecOrigin
+    from peer.transfer.origin.s3 import S3Origin
+    from peer.transfer.origin.session import Session
+
+    listed = is_listed(url, allowed)
+    if url.startswith(WEB):
+        return HttpOrigin(url, Session(guarded=not listed), own_credentials(url) if listed else {})
+    if not listed:
+        raise OriginError(
+            f"{url} would be read with the rights of this user, who does not list it; nothing was "
+            f"read. To allow it: origins = [{url!r}] in p2p.toml, or P2P_ORIGINS"
+        )
+    if url.startswith("file://"):
+        return LocalOrigin(url)
+    if url.startswith("hf://") and not url.startswith("hf://buckets/"):  # those have no commits
+        return HubOrigin(url, hub_endpoint(), Session(guarded=False), hub_credentials())
+    return S3Origin(url) if url.startswith(_S3) else FsspecOrigin(url)
+
+
+def is_listed(url: str, allowed: Sequence[str]) -> bool:
+    """Whether ``url`` is one of ``allowed``, or lies below it."""
+    path = url.partition("?")[0] if url.startswith(WEB) else url  # others have no queries
+    path = urllib.parse.unquote(path)
+    is_chain = "::" in path and not url.startswith((*WEB, *_S3, "file://"))  # to fsspec
+    if is_chain or ".." in re.split("[/@]", path):
+        return False  # it may lead anywhere
+    return any(
+        url == one or url.startswith(one if one.endswith("/") else f"{one}/")
+        for one in map(encoded_url, allowed)
+    )

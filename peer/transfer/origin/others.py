@@ -1,0 +1,242 @@
+"""Files behind all other URLs (``gs://``, ``abfs://``...), by ``fsspec``.
+
+Each kind needs its own package, such as ``gcsfs``, which also finds the credentials of this user.
+Their reads do not say which version they return, so it is looked up again after each one.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any, Final
+
+from peer.transfer.origin.files import (
+    Interrupted,
+    OriginChanged,
+    OriginError,
+    OriginFile,
+    OriginRefused,
+    without_markers,
+    without_queries,
+)
+from peer.transfer.origin.session import retry_after_s
+from peer.transfer.origin.urls import decoded_url, in_either_spelling
+from tracker_raft.config import MIB
+
+STEP_BYTES_MIN: Final = MIB // 4
+STEP_BYTES_MAX: Final = 8 * MIB
+"""Read by one request, which shows no progress until it is complete."""
+STEP_S: Final = 5.0
+"""Requests are sized to take this long at most."""
+_VERSIONS: Final = (
+    *("ETag", "etag", "generation", "md5Hash", "checksum", "xet_hash", "sha", "hex"),
+    *("LastModified", "last_modified", "mtime", "updated", "modify", "modificationTime"),
+)
+"""What file systems call the version of a file, the best first."""
+_FINAL: Final = (FileNotFoundError, PermissionError, IsADirectoryError, NotADirectoryError)
+_DENIED: Final = re.compile("Credential|Authenticat")
+"""In the class of an error without a status."""
+_AZURE: Final = ("az://", "abfs://", "abfss://")
+_GOOGLE: Final = ("gs://", "gcs://")
+_BARE_ACCOUNT: Final = re.compile(r"^(?:az|abfss?)://[^/@]+@[^/.]+(?=/|$)")
+_PACKAGES: Final = {"s3": "s3fs", "s3a": "s3fs", "gs": "gcsfs", "gcs": "gcsfs"} | {
+    **dict.fromkeys(("az", "abfs", "abfss"), "adlfs"),
+    "hf": "huggingface_hub",
+}
+
+
+class FsspecOrigin:
+    """A file, or everything below a directory or prefix."""
+
+    has_ranges = True
+
+    def __init__(self, url: str) -> None:
+        # Without the domain, adlfs ignores the account and takes that of the environment.
+        self._url = _BARE_ACCOUNT.sub(r"\g<0>.dfs.core.windows.net", url)
+        self._files = file_system(decoded_url(self._url))
+        self._step_bytes = 4 * STEP_BYTES_MIN
+
+    def describe(self) -> Sequence[OriginFile]:
+        return in_either_spelling(self._url, self._list)
+
+    def _list(self, url: str) -> Sequence[OriginFile]:
+        top = self._files._strip_protocol(url).rstrip("/")  # fsspec's way from URL to path
+        if "#" in url and "#" not in top:
+            raise OriginError(f"{url}: its package cannot read names with '#'; nothing was read")
+        alone = None
+        # With rights for a prefix only, the key without the slash is denied.
+        with suppress(OriginRefused), failures(self._url, self._files):
+            if not url.endswith("/") and (info := self._info(top))["type"] == "file":
+                is_folder = str(info["name"]).endswith("/")
+                alone = None if is_folder else self._file("", top, info)
+        if alone is not None and alone.size:
+            return [alone]
+        with failures(self._url, self._files):
+            self._files.invalidate_cache()
+            try:
+                below = [
+                    self._file(place.removeprefix(top).removeprefix("/"), place, info)
+                    for place, info in self._below(top)
+                ]
+            except (FileNotFoundError, NotADirectoryError):
+                if alone is None:
+                    raise
+                below = []
+        return without_markers(self._url, below) if below or alone is None else [alone]
+
+    def _below(self, top: str) -> Iterator[tuple[str, Mapping[str, Any]]]:
+        """Only gcsfs is asked to ``find``, which takes it one request. For most others that skips
+        directories which cannot be listed."""
+        if self._url.startswith(_AZURE):
+            from fsspec.asyn import sync
+
+            rows = sync(self._files.loop, _blobs_below, self._files, top)
+        elif self._url.startswith(_GOOGLE):
+            rows = self._files.find(top, detail=True).values()
+        else:
+            rows = self._files.ls(f"{top}/", detail=True)
+        for info in rows:
+            if (place := info["name"]) == top or (place == f"{top}/" and info["type"] != "file"):
+                continue
+            if info["type"] == "directory":
+                yield from self._below(place.rstrip("/"))
+            elif info["type"] == "file":
+                yield place, info
+            else:
+                raise OriginError(f"{self._url}: {place} is no regular file; nothing was read")
+
+    def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
+        if not file.is_pinned:
+            raise OriginError(
+                f"{self._url} gives no version or time for {file.path or 'the file'}, so a change "
+                f"would go unnoticed; nothing was read. Bind single files with --sha256"
+            )
+        while start < end:
+            size, begun_s = min(self._step_bytes, end - start), time.monotonic()
+            with failures(self._url, self._files):
+                chunk = self._step(file, start, size)
+            fitting = int(len(chunk) * STEP_S / max(time.monotonic() - begun_s, 0.001))
+            if size == self._step_bytes:
+                self._step_bytes = min(max(fitting, STEP_BYTES_MIN), STEP_BYTES_MAX)
+            start += len(chunk)
+            yield chunk
+
+    def _step(self, file: OriginFile, start: int, size: int) -> bytes:
+        name, problem, chunk = file.path or self._url, None, b""
+        try:
+            chunk = self._cat(file.place, start, size)
+        except Exception as error:  # noqa: BLE001  # raised below, unless a change explains it
+            problem = error
+        try:  # after the bytes were read: they may be those of a newer version
+            now = self._file(file.path, file.place, self._info(file.place))
+        except FileNotFoundError:
+            raise OriginChanged(f"{name} was removed while it was read") from None
+        if (now.size, now.version) != (file.size, file.version):
+            raise OriginChanged(f"{name} changed while it was read")
+        if problem is not None:
+            raise problem
+        if len(chunk) > size:
+            raise OriginError(f"{name} sends other bytes than those asked for; not read")
+        if len(chunk) < size:
+            raise Interrupted(f"{name}: {len(chunk)} of {size} bytes arrived")
+        return chunk
+
+    def _cat(self, place: str, start: int, size: int) -> bytes:
+        import fsspec
+
+        files, options = self._files, {}
+        if not files.async_impl and type(files).cat_file is fsspec.AbstractFileSystem.cat_file:
+            options["cache_type"] = "none"  # it opens a file, which would read megabytes ahead
+        return bytes(files.cat_file(place, start=start, end=start + size, **options))
+
+    def close(self) -> None:
+        """fsspec keeps its connections for the next one."""
+
+    def _info(self, place: str) -> Mapping[str, Any]:
+        self._files.invalidate_cache()  # some keep listings whatever use_listings_cache says
+        found: Mapping[str, Any] = self._files.info(place)
+        return found
+
+    def _file(self, path: str, place: str, info: Mapping[str, Any]) -> OriginFile:
+        version = next((str(info[key]) for key in _VERSIONS if info.get(key)), "")
+        if not version:
+            with suppress(NotImplementedError):
+                version = str(self._files.modified(place) or "")
+        return OriginFile(path, int(info["size"]), version.strip('"'), place=place)
+
+
+async def _blobs_below(files: Any, top: str) -> list[dict[str, Any]]:
+    """By Azure's own client. adlfs lists the marker ``a/`` as the file ``a``, and nothing below a
+    prefix that is the name of a blob too."""
+    container, _, key = top.partition("/")
+    rows = []
+    async with files.service_client.get_container_client(container=container) as client:
+        async for blob in client.list_blobs(key and f"{key}/", include=["metadata"]):
+            marks = {name.lower(): value for name, value in (blob.metadata or {}).items()}
+            if "true" not in (marks.get("hdi_isfolder"), marks.get("is_directory")):
+                name = f"{container}/{blob.name}"
+                rows.append({"name": name, "type": "file", "size": blob.size, "etag": blob.etag})
+    return rows
+
+
+def file_system(url: str) -> Any:
+    """That of fsspec for a URL. Raises :class:`OriginError`."""
+    package = _PACKAGES.get(url.partition(":")[0], "")
+    try:
+        import fsspec
+
+        return fsspec.core.url_to_fs(url, use_listings_cache=False)[0]
+    except ImportError as error:
+        hint = (
+            f"pip install fsspec {package}".strip() if package or error.name == "fsspec" else error
+        )
+        raise OriginError(f"{url} needs a further package; nothing was read: {hint}") from None
+    except Exception as error:  # each package raises its own
+        raise OriginError(f"{url} cannot be opened: {without_queries(str(error))}") from error
+
+
+@contextmanager
+def failures(url: str, files: Any) -> Iterator[None]:
+    """Raise the errors of a file system as this package says them."""
+    try:
+        yield
+    except (OriginError, Interrupted):
+        raise
+    except Exception as error:
+        found = _error_of(url, error)
+        if isinstance(found, OriginRefused):
+            files.clear_instance_cache()  # the next fetch looks for credentials again
+        raise found from error
+
+
+def _error_of(url: str, error: Exception) -> OriginError | Interrupted:
+    """Each file system raises its own errors, so all that are not known to last are retried."""
+    text = f"{url}: {without_queries(str(error)) or type(error).__name__}"
+    status, headers = _reply_of(error)
+    if isinstance(error, FileNotFoundError):
+        return OriginRefused(f"{url} does not exist", 404)
+    if (
+        isinstance(error, _FINAL)
+        or status in (401, 403, 404, 416)
+        or _DENIED.search(type(error).__name__)
+        or str(error).startswith("Forbidden")  # gcsfs
+    ):
+        return OriginRefused(text, status)
+    return Interrupted(text, retry_after_s=retry_after_s(headers))
+
+
+def _reply_of(error: Exception) -> tuple[int, Mapping[str, str]]:
+    """The HTTP status and headers behind an error, as far as its library keeps them."""
+    for one in (error, error.__cause__):
+        reply = getattr(one, "response", None)
+        if isinstance(reply, dict):  # botocore
+            meta = reply.get("ResponseMetadata", {})
+            headers = {key.title(): value for key, value in meta.get("HTTPHeaders", {}).items()}
+            return meta.get("HTTPStatusCode", 0), headers
+        for holder in (reply, one):
+            for name in ("status_code", "status", "code"):
+                if isinstance(status := getattr(holder, name, None), int):
+                    return status, getattr(holder, "headers", None) or {}
+    return 0, {}

@@ -1,0 +1,38 @@
+"""Serves and publishes a name whose files were read at its origin."""
+
+from __future__ import annotations
+
+import logging
+
+from peer.content.manifest import content_id
+from peer.files.scan import Scanned
+from peer.transfer.announce.publishing import publish_one
+from peer.transfer.announce.service import SharingService, Withdrawn
+from peer.transfer.announce.trackers import FileRegistry
+from peer.transfer.origin.fetching import Read
+from peer.transfer.origin.lingering import Lingering
+from tracker_raft.errors import Refused
+
+_log = logging.getLogger(__name__)
+
+
+def publish_read(
+    trackers: FileRegistry,
+    service: SharingService,
+    lingering: Lingering,
+    name: str,
+    read: Read,
+    scanned: Scanned,
+    on_withdrawn: Withdrawn | None = None,
+) -> None:
+    """Serve ``scanned``, which is the content that was ``read``, and publish it as ``name``.
+
+    A peer that may not publish serves it all the same, and others get it under the id of its draft.
+    Raises what trackers raise.
+    """
+    try:
+        publish_one(trackers, service, name, scanned, replace=False, on_withdrawn=on_withdrawn)
+    except Refused as error:
+        _log.info("%s was read and is served, but not published: %s", name, error)
+        service.serve(scanned, on_withdrawn)
+    lingering.serve(name, read.draft, content_id(read.encoded))

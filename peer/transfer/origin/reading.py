@@ -1,0 +1,206 @@
+"""Reads one claimed part at an origin: each piece is hashed, written and served, then reported."""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from typing import Final
+
+from peer.content.pieces import HASH_BYTES, Span
+from peer.throttle import Throttle
+from peer.transfer.origin.claims import RENEWALS, ClaimHolder
+from peer.transfer.origin.draft import Draft
+from peer.transfer.origin.files import (
+    Interrupted,
+    Origin,
+    OriginChanged,
+    OriginFile,
+    back_off,
+    read_all,
+)
+from peer.transfer.origin.interfaces import OriginTrackers, PieceTaker
+from tracker_raft.client import OriginState, PartClaim
+from tracker_raft.errors import P2PError
+
+REPORT_S: Final = 0.25
+"""Pieces that were read within this time are reported together."""
+REPORT_PIECES_MAX: Final = 64
+REPORT_SHARE: Final = 4
+"""Reports take up to one part in so many of a reader's time, also with slow trackers."""
+
+
+class PieceStream:
+    """Reads pieces of several files. Pieces that follow each other come from one request.
+
+    ``to_end``: a request is for the rest of the file, because the next one would begin at its
+    start again.
+    """
+
+    def __init__(
+        self,
+        origin: Origin,
+        files: Mapping[str, OriginFile],
+        draft: Draft,
+        holder: ClaimHolder,
+        *,
+        to_end: bool,
+    ) -> None:
+        self._origin, self._files, self._draft = origin, files, draft
+        self._holder, self._to_end = holder, to_end
+        self._place: tuple[int, int] | None = None
+        """The file and offset of the next byte."""
+        self._end = 0
+        """Where the running request ends."""
+        self._chunks: Iterator[bytes] = iter(())
+        self._rest = b""
+
+    def piece(self, span: Span, end: int, moved: Callable[[int], None]) -> memoryview:
+        """The bytes of ``span``. ``end``: the end of the last piece of its file that is wanted.
+        ``moved`` gets the size of each chunk. Raises what :func:`read_all` raises."""
+        file = self._files[self._draft.files[span.file].path]
+        if not file.is_pinned:
+            return self._unpinned(file, span, moved)
+        if self._place != (span.file, span.offset) or span.offset >= self._end:
+            self.close()
+            self._end = file.size if self._to_end else end
+            pauses = self._holder.pause, self._holder.hold_fleet
+            self._chunks = read_all(self._origin, file, span.offset, self._end, *pauses)
+        return self._next(span.file, span.offset, span.length, moved)
+
+    def _unpinned(self, file: OriginFile, span: Span, moved: Callable[[int], None]) -> memoryview:
+        """Without a version, only the bytes of one reply belong together. So each request begins
+        at the start of the file, and must repeat the pieces that were read before."""
+        size, failures = self._draft.piece_bytes, 0
+        while True:
+            if self._place is None or self._place[0] != span.file or self._place[1] > span.offset:
+                self.close()
+                self._chunks, self._place = self._origin.read(file, 0, file.size), (span.file, 0)
+            try:
+                for offset in range(self._place[1], span.offset, size):
+                    found = hashlib.sha256(self._next(span.file, offset, size, moved)).digest()
+                    known = self._draft.hash_of(span.file, offset // size)
+                    if not any(known):
+                        raise Interrupted("the hashes of earlier pieces have not arrived yet")
+                    if found != known:
+                        raise OriginChanged(f"{file.path or 'the file'} changed while it was read")
+                return self._next(span.file, span.offset, span.length, moved)
+            except Interrupted as trouble:
+                self.close()
+                failures += 1
+                back_off(failures, trouble, self._holder.pause, self._holder.hold_fleet)
+
+    def _next(self, file: int, at: int, length: int, moved: Callable[[int], None]) -> memoryview:
+        data = bytearray(self._rest)
+        while len(data) < length:
+            chunk = next(self._chunks, None)
+            if chunk is None:
+                raise Interrupted("the connection ended early")
+            moved(len(chunk))
+            data += chunk
+        self._rest = bytes(data[length:])
+        self._place = file, at + length
+        return memoryview(data)[:length]
+
+    def close(self) -> None:
+        """End the request."""
+        chunks, self._chunks, self._rest, self._place = self._chunks, iter(()), b"", None
+        if hasattr(chunks, "close"):
+            chunks.close()
+
+
+class PartReader:
+    """Reads parts for one thread. ``learn`` stores the hash of a piece."""
+
+    def __init__(
+        self,
+        trackers: OriginTrackers,
+        peer: str,
+        state: OriginState,
+        draft: Draft,
+        stream: PieceStream,
+        download: PieceTaker,
+        learn: Callable[[int, bytes], object],
+        holder: ClaimHolder,
+    ) -> None:
+        self._trackers, self._peer, self._state = trackers, peer, state
+        self._draft, self._stream, self._download = draft, stream, download
+        self._learn, self._holder = learn, holder
+        self.bytes_read = 0
+        self._throttle = Throttle(None)
+        self._rate = 0
+        self._reported_at_s = 0.0
+        self._pause_s = REPORT_S
+        self._unreported = b""
+
+    def read(self, claim: PartClaim, stopped: Callable[[], bool], *, lost: bool = False) -> None:
+        """Read a part, or less if ``stopped``. ``lost``: also the pieces that others have reported
+        and no connected peer has any more.
+
+        Raises :class:`~tracker_raft.errors.Conflict` or :class:`~tracker_raft.errors.NotFound` if
+        the claim is over, :class:`~peer.transfer.origin.files.OriginError`, and
+        :class:`~tracker_raft.errors.LocalError`.
+        """
+        first = (claim.part - 1) * self._state.part_pieces
+        count = min(self._state.part_pieces, self._state.pieces - first)
+        self._claim, self._unreported = claim, b""
+        self._holder.hold(claim)
+        self._reported_at_s = time.monotonic()
+        begin = 0 if lost else claim.done
+        gone = self._download.unavailable()
+        try:
+            for span in self._draft.pieces.spans(first + begin, count - begin):
+                if stopped():
+                    break
+                is_reported = span.piece - first < claim.done
+                if not is_reported or span.piece in gone:
+                    self._take(span, first + count, is_reported=is_reported)
+        finally:
+            # What was read must not be read again, whatever ended this.
+            if self._unreported:
+                with suppress(P2PError):
+                    self._report()
+        if self._claim.done < count or claim.done == count:
+            self._trackers.release_part(self._state.name, self._peer, self._claim)
+
+    def _take(self, span: Span, end: int, *, is_reported: bool) -> None:
+        store, draft = self._download.store, self._draft
+        assert store is not None  # a part is claimed once the manifest is here
+        if not store.has(span.piece):
+            run = draft.pieces.pieces_of(span.file)
+            last = min(end, run.end) - run.first
+            entry = draft.files[span.file]
+            file_end = min(last * draft.piece_bytes, entry.size)
+            data = self._stream.piece(span, file_end, self._moved)
+            self._learn(span.piece, hashlib.sha256(data).digest())
+            self._download.bring(span, data)
+        if not is_reported:
+            self._unreported += draft.hash_at(span.piece)
+        is_late = time.monotonic() - self._reported_at_s >= self._pause_s
+        if self._unreported and (
+            is_late or len(self._unreported) >= REPORT_PIECES_MAX * HASH_BYTES
+        ):
+            self._report()
+
+    def _moved(self, size: int) -> None:
+        """A chunk has arrived."""
+        self.bytes_read += size
+        if self._claim.bytes_s != self._rate:
+            self._rate = self._claim.bytes_s
+            self._throttle = Throttle(self._rate or None)
+        self._holder.alive()
+        self._throttle.wait(size, self._holder.rest)
+        if time.monotonic() - self._reported_at_s >= self._claim.lease_s / RENEWALS:
+            self._report()
+
+    def _report(self) -> None:
+        begun_s = time.monotonic()
+        self._claim = self._trackers.report_part(
+            self._state.name, self._peer, self._claim, self._unreported
+        )
+        self._unreported = b""
+        self._holder.hold(self._claim)
+        self._reported_at_s = time.monotonic()
+        took_s = self._reported_at_s - begun_s
+        self._pause_s = max(REPORT_S, (REPORT_SHARE - 1) * took_s)

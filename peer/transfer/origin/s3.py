@@ -1,0 +1,118 @@
+"""Objects behind ``s3://``, by the client of ``s3fs``, which finds endpoint and credentials.
+
+The calls are those of S3 itself. The file system above them hides the ETag of a read, returns a
+range only when it is complete, and needs rights outside a prefix.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from peer.transfer.origin.files import (
+    CHUNK_BYTES,
+    OriginChanged,
+    OriginError,
+    OriginFile,
+    OriginRefused,
+    without_markers,
+)
+from peer.transfer.origin.others import failures, file_system
+from peer.transfer.origin.urls import in_either_spelling
+
+_VERSION: Final = "?versionId="
+
+
+class S3Origin:
+    """An object, or all below a prefix. A URL that ends with a slash is always a prefix."""
+
+    has_ranges = True
+
+    def __init__(self, url: str) -> None:
+        self._url, _, version = url.partition(_VERSION)
+        self._version = {"VersionId": version} if version else {}
+        self._bucket = url.partition("://")[2].partition("/")[0]
+        self._files = file_system(f"s3://{self._bucket}")
+
+    def describe(self) -> Sequence[OriginFile]:
+        return in_either_spelling(self._url, self._list)
+
+    def _list(self, url: str) -> Sequence[OriginFile]:
+        key = url.partition("://")[2].partition("/")[2]
+        if not key or key.endswith("/"):
+            return without_markers(self._url, self._below(key))
+        try:
+            head = self._call("head_object", Key=key, **self._version)
+        except OriginRefused:  # 403 with rights for the prefix only
+            if self._version or not (below := self._below(f"{key}/")):
+                raise
+            return without_markers(self._url, below)
+        alone = OriginFile("", head["ContentLength"], head.get("ETag", ""), place=key)
+        if alone.size or self._version:
+            return [alone]
+        is_marker = head.get("ContentType", "").startswith("application/x-directory")
+        try:
+            below = self._below(f"{key}/")
+        except OriginRefused as error:
+            raise OriginError(
+                f"{self._url} is empty, and without the right to list {key}/ it cannot be told "
+                f"from the marker of a folder; nothing was read"
+            ) from error
+        return without_markers(self._url, below) if below or is_marker else [alone]
+
+    def _below(self, prefix: str) -> list[OriginFile]:
+        files, more = list[OriginFile](), dict[str, str]()
+        while True:
+            page = self._call("list_objects_v2", Prefix=prefix, **more)
+            for row in page.get("Contents", ()):
+                path = row["Key"].removeprefix(prefix)
+                files.append(OriginFile(path, row["Size"], row.get("ETag", ""), place=row["Key"]))
+            if not page.get("IsTruncated"):
+                return files
+            if not page.get("NextContinuationToken"):
+                raise OriginError(f"{self._url}: the server lists only some objects; not read")
+            more = {"ContinuationToken": page["NextContinuationToken"]}
+
+    def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
+        from fsspec.asyn import sync
+
+        name = file.path or self._url
+        try:
+            wanted = f"bytes={start}-{end - 1}"
+            reply = self._call("get_object", Key=file.place, Range=wanted, **self._version)
+        except OriginRefused as error:
+            if error.status in (404, 416):
+                raise OriginChanged(f"{name} changed or was removed while it was read") from None
+            raise
+        body = reply["Body"]
+        try:
+            sent, _, size = reply.get("ContentRange", "").partition("/")
+            if not sent and not start:  # the whole object
+                sent, size = f"bytes 0-{reply['ContentLength'] - 1}", str(reply["ContentLength"])
+            is_same = file.sha256 or file.version.strip('"') in (
+                "",
+                reply.get("ETag", "").strip('"'),
+            )
+            if not is_same or size not in ("", str(file.size)):
+                raise OriginChanged(f"{name} changed while it was read")
+            if sent != f"bytes {start}-{end - 1}":
+                raise OriginError(f"{name} sends other bytes than those asked for; not read")
+            with failures(self._url, self._files):
+                while chunk := sync(self._files.loop, body.read, min(end - start, CHUNK_BYTES)):
+                    start += len(chunk)
+                    yield chunk
+        finally:
+            sync(self._files.loop, _close, body)
+
+    def close(self) -> None:
+        """fsspec keeps its connections for the next one."""
+
+    def _call(self, method: str, **arguments: str) -> Any:
+        files = self._files
+        with failures(self._url, files):
+            return files.call_s3(method, Bucket=self._bucket, **files.req_kw, **arguments)
+
+
+async def _close(body: Any) -> None:
+    """In the thread of its loop. The connection of a body that was read to its end stays open."""
+    body.close()

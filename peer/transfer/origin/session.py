@@ -1,0 +1,207 @@
+"""HTTP requests to origins: redirects, credentials, and what each failure means.
+
+A session holds no credentials. Each request brings its own, and they go to the server of its URL
+only. So callers with different rights can share one session and its connections.
+"""
+
+from __future__ import annotations
+
+import http.client
+import re
+import ssl
+import string
+import threading
+from collections.abc import Container, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from email.utils import parsedate_to_datetime
+from typing import Final
+from urllib.parse import quote, urljoin, urlsplit
+
+import urllib3
+from urllib3 import BaseHTTPResponse as Reply
+
+from peer.transfer.origin.connections import NotPublic, new_pools, proxy_for
+from peer.transfer.origin.files import (
+    CHUNK_BYTES,
+    Interrupted,
+    OriginError,
+    OriginRefused,
+    without_queries,
+)
+from tracker_raft.versions import SOFTWARE
+
+TIMEOUT_S: Final = 30.0
+"""Without a byte."""
+REDIRECTS_MAX: Final = 10
+DRAIN_BYTES_MAX: Final = 16 * 1024
+"""An unread rest of a reply up to this size is read, to keep the connection."""
+_LATER: Final = {408, 425, 429, 500, 502, 503, 504}
+_PORTS: Final = {"http": 80, "https": 443}
+_BROKEN: Final = (OSError, http.client.HTTPException, urllib3.exceptions.HTTPError)
+
+
+class Session:
+    """Pooled connections, until :meth:`close`. Any thread. ``guarded``: to public addresses only,
+    also after a redirect."""
+
+    def __init__(self, *, guarded: bool) -> None:
+        self._guarded = guarded
+        self._lock = threading.Lock()
+        self._pools: dict[str, urllib3.PoolManager] = {}
+        """By proxy."""
+
+    @contextmanager
+    def request(
+        self,
+        url: str,
+        headers: Mapping[str, str] | None = None,
+        *,
+        credentials: Mapping[str, str] | None = None,
+        method: str = "GET",
+        body: bytes | None = None,
+        accept: Container[int] = (),
+    ) -> Iterator[Reply]:
+        """The reply after all redirects, with its body unread (:func:`chunks_of`).
+
+        ``credentials``: headers that follow a redirect only while it stays on the same server.
+        ``accept``: statuses to return besides 200, 203 and 206; such a redirect is not followed.
+        Raises :class:`Interrupted` if a later attempt may work, else :class:`OriginError`, for a
+        status :class:`OriginRefused`. No error has credentials or the target of a redirect.
+        """
+        plain = {"User-Agent": f"p2p-cluster/{SOFTWARE}", "Accept-Encoding": "identity"}
+        plain.update(headers or {})
+        at = url
+        for _ in range(REDIRECTS_MAX + 1):
+            with _failures(url):
+                reply = self._send(method, at, {**plain, **(credentials or {})}, body)
+            try:
+                if reply.status in (200, 203, 206) or reply.status in accept:
+                    yield reply
+                    return
+                if not (location := reply.get_redirect_location()):
+                    raise _refusal(url, reply)
+            finally:
+                _finish(reply)
+            with _failures(url):
+                before, at = at, _redirected(url, at, location)
+                if not is_same_server(before, at):
+                    credentials = None
+        raise OriginError(f"{url} redirects more than {REDIRECTS_MAX} times; not read")
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        with self._lock:
+            for pools in self._pools.values():
+                for key in pools.pools.keys():  # noqa: SIM118  # it cannot be iterated itself
+                    pools.pools[key].close()
+            self._pools.clear()
+
+    def _send(self, method: str, url: str, headers: dict[str, str], body: bytes | None) -> Reply:
+        proxy = proxy_for(url)
+        with self._lock:
+            if proxy not in self._pools:
+                self._pools[proxy] = new_pools(proxy, guarded=self._guarded)
+            pools = self._pools[proxy]
+        return pools.urlopen(
+            method,
+            url,
+            headers=headers,
+            body=body,
+            timeout=TIMEOUT_S,
+            redirect=False,
+            retries=False,
+            preload_content=False,
+            decode_content=False,
+        )
+
+
+def chunks_of(url: str, reply: Reply) -> Iterator[bytes]:
+    """The body as it arrives. Raises :class:`Interrupted`."""
+    with _failures(url):
+        while chunk := reply.read1(CHUNK_BYTES):
+            yield chunk
+
+
+def is_same_server(url: str, other: str) -> bool:
+    """Whether credentials for ``url`` may go to ``other``: the same scheme, host and port, or the
+    same host with the usual step from HTTP to HTTPS."""
+    try:
+        one, two = urllib3.util.parse_url(url), urllib3.util.parse_url(other)  # as it connects
+    except ValueError:
+        return False
+    ports = [(part.scheme, part.port or _PORTS.get(part.scheme or "")) for part in (one, two)]
+    return one.host == two.host and (ports[0] == ports[1] or ports == [*_PORTS.items()])
+
+
+def retry_after_s(headers: Mapping[str, str]) -> float | None:
+    """The pause that a refusal asks for; None: it does not say. Times are compared with the date
+    of the reply, not with the clock of this machine."""
+    text = headers.get("Retry-After", "").strip()
+    if re.fullmatch(r"[0-9]+(\.[0-9]+)?", text):
+        return float(text)
+    # Several quotas, each with the remaining requests and the whole seconds until it is renewed.
+    quotas = [
+        dict(re.findall(r";\s*([rt])=([0-9]+)", one))
+        for one in headers.get("RateLimit", "").split(",")
+    ]
+    spent = [float(one["t"]) + 1 for one in quotas if one.get("r") == "0" and "t" in one]
+    with suppress(TypeError, ValueError, OverflowError):
+        now_s = parsedate_to_datetime(headers.get("Date", "")).timestamp()
+        if text:
+            return max(parsedate_to_datetime(text).timestamp() - now_s, 0.0)
+        if headers.get("X-RateLimit-Remaining") == "0":
+            reset_s = int(headers.get("X-RateLimit-Reset", ""))  # a time, or seconds until then
+            spent.append(max(reset_s - now_s if reset_s > now_s / 2 else reset_s, 0) + 1)
+    return max(spent, default=None)
+
+
+def _redirected(url: str, at: str, location: str) -> str:
+    target = urljoin(at, quote(location, string.punctuation, encoding="latin-1"))
+    before, after = urlsplit(at).scheme, urlsplit(target).scheme
+    if after not in ("https", before):
+        raise OriginError(f"{url} redirects from {before}:// to {after}://; not read")
+    return target
+
+
+def _finish(reply: Reply) -> None:
+    left = reply.length_remaining
+    if left is not None and left <= DRAIN_BYTES_MAX:
+        reply.drain_conn()
+    reply.close()
+    reply.release_conn()
+
+
+def _refusal(url: str, reply: Reply) -> OriginRefused | Interrupted:
+    text, wait_s = f"{url} answers {reply.status} {reply.reason}", retry_after_s(reply.headers)
+    if reply.status in _LATER or (reply.status == 403 and wait_s is not None):  # as GitHub limits
+        return Interrupted(text, retry_after_s=wait_s)
+    if code := reply.headers.get("X-Error-Code"):
+        text += f" ({code})"
+    if reply.status in (401, 403):
+        text += ". A machine with access can read it for the others (docs/origins.md)"
+    return OriginRefused(text, reply.status, reply.headers)
+
+
+@contextmanager
+def _failures(url: str) -> Iterator[None]:
+    """Raise the errors of a connection as this package says them."""
+    try:
+        yield
+    except NotPublic:
+        raise OriginError(
+            f"{url} leads to an address that is not public, and this machine does not list it; "
+            f"nothing was read. To allow it: origins = [{url!r}] in p2p.toml, or P2P_ORIGINS"
+        ) from None
+    except (*_BROKEN, ValueError) as error:
+        cause: BaseException = error
+        while deeper := next((one for one in cause.args if isinstance(one, Exception)), None):
+            cause = deeper
+        text = f"{url}: {without_queries(str(cause)) or type(cause).__name__}"
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            hint = "For a private authority, set CURL_CA_BUNDLE or SSL_CERT_FILE to its certificate"
+            raise OriginError(f"{text}. {hint}") from None
+        if isinstance(error, ValueError):  # its text would repeat a token or a signed URL
+            raise OriginError(f"{url}: a URL, redirect or credential is malformed") from None
+        if re.search("Tunnel connection failed: 40[1357]", text):
+            raise OriginRefused(f"{text}; the proxy denies it") from None
+        raise Interrupted(text) from None

@@ -1,0 +1,414 @@
+"""The part of one download in reading its origin: learns what others read, and reads itself.
+
+One thread asks the trackers which pieces were read, and starts others that claim parts and read
+them. The download exchanges pieces with its peers meanwhile, as always.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing, suppress
+from functools import partial
+from typing import Final
+
+from peer.boundary import BOUNDARY
+from peer.content.manifest import Manifest, content_id
+from peer.files.store import Store
+from peer.transfer.origin.checking import check_expected, damaged_file
+from peer.transfer.origin.claims import LISTING_S, ClaimHolder
+from peer.transfer.origin.draft import Draft, draft_of
+from peer.transfer.origin.files import (
+    Interrupted,
+    Origin,
+    OriginChanged,
+    OriginError,
+    OriginFile,
+    describe_all,
+    reason_of,
+)
+from peer.transfer.origin.interfaces import OriginTrackers, PieceTaker
+from peer.transfer.origin.reading import PartReader, PieceStream
+from tracker_raft.client import OriginState, OriginUpdate, PartClaim
+from tracker_raft.errors import (
+    BadRequest,
+    Conflict,
+    LocalError,
+    NotFound,
+    OutcomeUnknown,
+    P2PError,
+    Unavailable,
+)
+from tracker_raft.protocol.commands import Level
+
+POLL_S: Final = 0.2
+"""Between two questions for new hashes."""
+DESCRIBE_S: Final = 2.0
+"""A peer that gets the draft from nobody for this long makes it itself."""
+LOST_S: Final = 6.0
+"""Pieces that no connected peer has for this long are read again."""
+LOST_ALONE_S: Final = 1.0
+"""The same if the trackers know no other peer. One that has just read something is not announced
+yet."""
+ALONE_S: Final = 5.0
+"""A peer that cannot read the origin waits this long for one that can."""
+IN_COMPANY: Final = 6
+"""It waits this many times longer if other peers have pieces: one of them may read slowly."""
+GIVE_UP_S: Final = 240.0
+"""A fetch fails if all its readers have been stalled for this long, and no other peer reads."""
+RESET_S: Final = 10.0
+"""The longest wait for the claim that is needed to tell the trackers of a change."""
+JOIN_S: Final = 10.0
+
+_log = logging.getLogger(__name__)
+
+FinalManifest = Callable[[], Manifest]
+"""That of the published name. Raises :class:`~tracker_raft.errors.P2PError`."""
+
+
+class OriginWork:
+    """From :meth:`start` to :meth:`close`. It is the
+    :class:`~peer.transfer.download.interfaces.PieceSource` of the download."""
+
+    def __init__(
+        self,
+        trackers: OriginTrackers,
+        peer: str,
+        state: OriginState,
+        open_origin: Callable[[], Origin],
+        final: FinalManifest,
+        encoded: bytes = b"",
+    ) -> None:
+        """``encoded``: the draft, if this peer has made it."""
+        self.draft: Draft | None = None
+        """Once the download has its manifest."""
+        self.bytes_read = 0
+        """At the origin, without broken requests."""
+        self._trackers, self._peer, self._state = trackers, peer, state
+        self._open_origin, self._final, self.encoded = open_origin, final, encoded
+        self._lock, self._listing = threading.Lock(), threading.Lock()
+        self._closing = threading.Event()
+        self._seen, self._known = 0, state.known
+        self._readers: dict[threading.Thread, ClaimHolder] = {}
+        self._is_describing = False
+        self._missing: dict[int, float] = {}
+        """Since when no peer had all known pieces of a part."""
+        self._lost: list[int] = []
+        """Those of them to read again."""
+        self._files: Mapping[str, OriginFile] | None = None
+        self._trouble: OriginError | None = None
+        self._alive_at_s = self._asked_at_s = time.monotonic()
+        self._download: PieceTaker
+        self._thread = threading.Thread(target=self._run, name="origin-follow", daemon=True)
+
+    def start(self, download: PieceTaker) -> None:
+        """``download``: that of the draft, which is about to run."""
+        self._download = download
+        self._thread.start()
+
+    def close(self) -> None:
+        """Stop reading. What was read is reported first."""
+        self._closing.set()
+        for thread in (self._thread, *[*self._readers]):
+            thread.join(JOIN_S)
+
+    # -- what the download asks -------------------------------------------------------------------
+
+    @property
+    def works(self) -> bool:
+        if self._readers or self._is_describing:
+            return True
+        # With trouble a little longer than `_give_up_alone`, whose error says more.
+        patience_s = ALONE_S if self._trouble is None else (IN_COMPANY + 1) * ALONE_S
+        return time.monotonic() - self._alive_at_s < patience_s
+
+    def opened(self, manifest: Manifest) -> Manifest:
+        draft = Draft.of(manifest)
+        with suppress(P2PError):  # then nothing of an earlier fetch can be recognized
+            while (update := self._ask()).parts:
+                self._learn_parts(draft, update)
+        self.draft = draft
+        return draft
+
+    def unknown(self) -> Iterable[tuple[int, int]]:
+        assert self.draft is not None
+        with self._lock:
+            return self.draft.unknown()
+
+    def check(self, store: Store) -> None:
+        """Compare the files with the hashes that the publisher or the origin has given."""
+        if self._state.sha256:
+            check_expected(store, self._state)
+        elif (path := damaged_file(store)) is not None:
+            error = OriginChanged(
+                f"{path or 'the file'} at {self._state.url} has another hash than the origin "
+                f"lists: it is damaged or has changed; nothing was published"
+            )
+            self.close()  # the last pieces are reported
+            self._reset(error, only_complete=True)
+            raise error
+
+    # -- following what others read ---------------------------------------------------------------
+
+    def _run(self) -> None:
+        try:
+            while not self._closing.wait(POLL_S) and self._follow():
+                pass
+        except Interrupted:
+            pass  # closed during a pause
+        except P2PError as error:
+            self._download.fail(error)
+        except Exception as error:  # noqa: BLE001  # the fetch must not wait for a dead thread
+            self._download.fail(BOUNDARY.met("reading an origin", error))
+
+    def _follow(self) -> bool:
+        """Take what is new; False: there will be nothing more."""
+        try:
+            update = self._ask()
+        except NotFound:
+            self._learn_all(self._final())
+            return False
+        except (Unavailable, OutcomeUnknown):
+            return True  # the pieces that are known go on being exchanged
+        now_s = time.monotonic()
+        if update.origin.draft != self._state.draft:
+            raise OriginChanged(f"{self._state.url} changed while it was read")
+        others_read = not update.is_free and update.origin.known < update.origin.pieces
+        if update.origin.known > self._known or (others_read and not self._readers):
+            self._alive_at_s = now_s
+        self._known = update.origin.known
+        if self.draft is None or self._download.store is None:
+            if others_read and not update.peers:  # they will send it, or wait for a rate limit
+                self._asked_at_s = now_s
+            elif self._trouble is not None:
+                self._give_up_alone(self._trouble, update, now_s)
+            elif not update.peers or now_s - self._asked_at_s >= DESCRIBE_S:
+                self._asked_at_s = now_s
+                self._describe()
+            return True
+        if update.parts:
+            self._learn_parts(self.draft, update)
+        self._read_more(update, now_s)
+        return True
+
+    def _give_up_alone(self, trouble: OriginError, update: OriginUpdate, now_s: float) -> None:
+        """Raise why this peer cannot read, unless others go on.
+
+        That includes a peer that sees newer files than the draft has: the others may still reach
+        the old ones, as with a commit, and else they notice the change themselves.
+        """
+        patience_s = ALONE_S if self._is_alone(update) else IN_COMPANY * ALONE_S
+        if now_s - self._alive_at_s >= patience_s:
+            if isinstance(trouble, OriginChanged):
+                self._reset(trouble)
+            raise trouble
+
+    def _is_alone(self, update: OriginUpdate) -> bool:
+        store = self._download.store
+        return update.peers <= (store is not None and bool(store.verified))
+
+    def _reset(self, why: OriginError, *, only_complete: bool = False) -> None:
+        """Have the trackers forget what was read. ``only_complete``: not if another peer has done
+        that already, which the id of the draft does not show."""
+        name, draft, until_s = self._state.name, self._state.draft, time.monotonic() + RESET_S
+        with suppress(P2PError):
+            while time.monotonic() < until_s:
+                state = self._ask().origin
+                if state.draft != draft or (only_complete and state.known < state.pieces):
+                    return
+                if claim := self._trackers.claim_part(name, self._peer, draft=draft, lost=1):
+                    self._give_back(claim, why)
+                    return
+                time.sleep(POLL_S)
+
+    def _ask(self) -> OriginUpdate:
+        return self._trackers.origin(self._state.name, self._seen, level=Level.SESSION)
+
+    def _learn_parts(self, draft: Draft, update: OriginUpdate) -> None:
+        for part, hashes in update.parts:
+            self._learn(draft, (part - 1) * self._state.part_pieces, hashes)
+        self._seen = update.revision
+
+    def _learn_all(self, final: Manifest) -> None:
+        """The name is published, and the trackers have forgotten the hashes."""
+        draft = self.draft
+        if draft is None or _shape(final) != _shape(draft):
+            raise OriginChanged(f"{self._state.name} was published with other content")
+        self._learn(draft, 0, b"".join(entry.hashes for entry in final.files))
+
+    def _learn(self, draft: Draft, first: int, hashes: bytes) -> None:
+        """Raises :class:`OriginChanged` if a known hash was another one."""
+        try:
+            with self._lock:
+                new = draft.learn(first, hashes)
+        except BadRequest as error:
+            raise OriginChanged(f"{self._state.url} changed while it was read: {error}") from None
+        if self.draft is not None:
+            for run in new:
+                self._download.learned(run.first, run.count)
+
+    def _describe(self) -> None:
+        """Make the draft that no peer sends."""
+        self._is_describing = True
+        try:
+            with closing(self._holder()) as holder:
+                encoded = self._list(holder)
+        except OriginError as error:
+            self._trouble = error
+        else:
+            self._download.describe(bytearray(encoded))
+        finally:
+            self._is_describing, self._alive_at_s = False, time.monotonic()
+
+    def _holder(self) -> ClaimHolder:
+        return ClaimHolder(self._trackers, self._peer, self._state, self._pause)
+
+    def _pause(self, seconds: float) -> None:
+        if self._closing.wait(seconds):
+            raise Interrupted("this peer stops reading")
+
+    def _list(self, holder: ClaimHolder) -> bytes:
+        """The encoded draft of what is there now. Raises :class:`OriginChanged` if it is another
+        one, and :class:`OriginError`."""
+        holder.alive(LISTING_S)
+        with closing(self._open_origin()) as origin:
+            files = describe_all(origin, holder.pause, holder.hold_fleet, self._state.sha256)
+        encoded = draft_of(files).encode()
+        if content_id(encoded) != self._state.draft:
+            raise OriginChanged(f"{self._state.url} changed since it was described")
+        self._files = {file.path: file for file in files}
+        return encoded
+
+    # -- reading ----------------------------------------------------------------------------------
+
+    def _read_more(self, update: OriginUpdate, now_s: float) -> None:
+        """Start a reader if there is a part to read, and this peer can."""
+        self._find_lost(update, now_s)
+        stalled_s = min((one.stalled_s for one in [*self._readers.values()]), default=0)
+        if min(stalled_s, now_s - self._alive_at_s) > GIVE_UP_S:
+            raise OriginError(f"{self._state.url} has sent nothing for over {GIVE_UP_S:.0f} s")
+        if not (update.is_free or self._lost):
+            return
+        if self._trouble is not None:
+            self._give_up_alone(self._trouble, update, now_s)
+            return
+        # Shared fairly, so that a killed peer holds up little and its uplink is not the limit.
+        own_max = max(self._state.readers // max(update.peers, 1), 1)
+        if len(self._readers) < (1 if self._state.in_order else own_max):
+            holder = self._holder()
+            read = partial(self._read, holder)
+            thread = threading.Thread(target=read, name="origin-read", daemon=True)
+            self._readers[thread] = holder
+            thread.start()
+
+    def _find_lost(self, update: OriginUpdate, now_s: float) -> None:
+        """Find the parts of which known pieces are missing here and at all connected peers."""
+        size = self._state.part_pieces
+        patience_s = LOST_ALONE_S if self._is_alone(update) else LOST_S
+        missing = self._download.unavailable()
+        parts = {part for run in missing for part in range(run[0] // size, -(-run[1] // size))}
+        self._missing = {part + 1: self._missing.get(part + 1, now_s) for part in sorted(parts)}
+        self._lost = [part for part, at_s in self._missing.items() if now_s - at_s >= patience_s]
+
+    def _claim(self) -> tuple[PartClaim | None, bool]:
+        """A part that nobody has any more, else the next one; and whether known pieces of it are
+        lost. None: there is none now, or this peer stops."""
+        if self._closing.is_set():
+            return None, False
+        name, draft = self._state.name, self._state.draft
+        while self._lost:
+            lost = self._lost.pop()
+            claim = self._trackers.claim_part(name, self._peer, draft=draft, lost=lost)
+            if claim is not None:
+                return claim, True
+            self._missing[lost] = time.monotonic()  # not yet: ask again after a while
+        claim = self._trackers.claim_part(name, self._peer, draft=draft)
+        if claim is None:
+            return None, False
+        # Its last reader may have died with the pieces, so they need not be waited for again.
+        now_s = time.monotonic()
+        return claim, now_s - self._missing.get(claim.part, now_s) >= LOST_ALONE_S
+
+    def _read(self, holder: ClaimHolder) -> None:
+        """Read parts until there is none."""
+        try:
+            self._find_files(holder)
+            claim, lost = self._claim()
+            if claim is not None:  # many peers ask for each part, and opening costs some 30 ms
+                self._read_from(claim, holder, lost=lost)
+        except OriginError as error:
+            self._trouble = error
+        except (Conflict, NotFound, Unavailable, OutcomeUnknown) as error:
+            # The part is somebody else's by now, or no tracker answers: the next question tells.
+            _log.info("reading %s stopped: %s", self._state.url, error)
+        except LocalError as error:  # such as a full disk
+            self._download.fail(error)
+        except Exception as error:  # noqa: BLE001  # the fetch must not wait for a dead thread
+            self._download.fail(BOUNDARY.met("reading an origin", error))
+        finally:
+            holder.close()
+            self._alive_at_s = time.monotonic()
+            del self._readers[threading.current_thread()]
+
+    def _find_files(self, holder: ClaimHolder) -> None:
+        """Make sure that the origin has the files of the draft. Not during a claim: a peer that
+        cannot reach the origin would hold up a part. Raises :class:`OriginError`, which the
+        trackers then know, unless it is a change."""
+        with self._listing:  # once, for all readers
+            if self._trouble is not None:
+                raise self._trouble
+            if self._files is not None:
+                return
+            try:
+                self._list(holder)
+            except OriginError as error:
+                self._trouble = error
+                if not isinstance(error, OriginChanged) and (claim := self._claim()[0]):
+                    self._give_back(claim, error)
+                raise
+
+    def _read_from(self, first: PartClaim, holder: ClaimHolder, *, lost: bool) -> None:
+        """Read this part, and then others."""
+        draft, files = self.draft, self._files
+        assert draft is not None and files is not None  # no reader starts before
+
+        def learn(piece: int, digest: bytes) -> None:
+            self._learn(draft, piece, digest)
+
+        claim: PartClaim | None = first
+        holder.hold(first)
+        try:
+            with closing(self._open_origin()) as origin:
+                to_end = self._state.in_order
+                stream = PieceStream(origin, files, draft, holder, to_end=to_end)
+                parts = self._trackers, self._peer, self._state, draft, stream, self._download
+                reader = PartReader(*parts, learn, holder)
+                try:
+                    while claim is not None:
+                        reader.read(claim, self._closing.is_set, lost=lost)
+                        claim, lost = self._claim()
+                finally:
+                    stream.close()
+                    with self._lock:
+                        self.bytes_read += reader.bytes_read
+        except Interrupted:  # closed during a pause
+            if claim is not None:
+                holder.release(claim)
+        except LocalError as error:
+            if claim is not None:
+                self._give_back(claim, error)
+            raise
+
+    def _give_back(self, claim: PartClaim, error: LocalError) -> None:
+        changed = isinstance(error, OriginChanged)
+        with suppress(P2PError):
+            self._trackers.release_part(
+                self._state.name, self._peer, claim, reason=reason_of(error), changed=changed
+            )
+
+
+def _shape(manifest: Manifest) -> tuple[int, list[tuple[str, int]]]:
+    """What a content has in common with its draft."""
+    return manifest.piece_bytes, [(entry.path, entry.size) for entry in manifest.files]

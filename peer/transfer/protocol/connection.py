@@ -1,0 +1,222 @@
+"""The requesting side of a connection between peers, with exact reads and a progress deadline."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import ssl
+import time
+from collections.abc import Callable
+
+from peer.limits import FRAME_BYTES_MAX, HELLO_TIMEOUT_S
+from peer.transfer.protocol.channel import Channel
+from peer.transfer.protocol.tls import PeerTls
+from tracker_raft import wire
+from tracker_raft.config import Address, is_loopback
+from tracker_raft.errors import Forbidden, Unavailable
+from tracker_raft.identity.principal import Principal
+from tracker_raft.net import blocking_tls, dialling
+from tracker_raft.net.same_machine import stays_here
+from tracker_raft.system import syscalls
+
+LOOK_UP_S = 3.0
+"""Default limit for resolving a name."""
+
+
+class Lost(Unavailable):
+    """The peer closed the connection, broke it or stalled; ``str()`` says which."""
+
+    code = "lost"
+
+
+class NotDialled(Unavailable):
+    """An address that must not be dialled (:mod:`peer.transfer.swarm.reach`); ``str()`` says
+    why."""
+
+    code = "not_dialled"
+
+
+AddressCheck = Callable[[str, int], str]
+"""Returns why a numeric address and port must not be dialled; empty: it may be."""
+
+
+def allow_all(host: str, port: int) -> str:
+    return ""
+
+
+def tune(endpoint: socket.socket, host: str) -> None:
+    """Disable the delay of small frames, and the pacing of loopback connections.
+
+    Call it before ``listen`` or ``connect``; accepted connections inherit it. ``host`` is the
+    address of either end. Where bbr is the default congestion control, it slows loopback to a
+    fraction of what cubic reaches, and a connection that started under bbr stays paced. reno is
+    available to every process. Connections to other machines keep the default, because pacing helps
+    there.
+    """
+    endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    if not is_loopback(host):
+        return
+    for name in (b"cubic", b"reno"):
+        if syscalls.set_tcp_option(endpoint, "TCP_CONGESTION", name):
+            return
+
+
+def is_this_machine(host: str) -> bool:
+    """Whether a host name or address belongs to this machine. Resolves the name; sends nothing."""
+    if is_loopback(host):
+        return True
+    try:
+        places = dialling.places(Address(host, 9), LOOK_UP_S)
+    except OSError:
+        return False
+    for family, place in places:
+        with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.connect(place)  # for datagrams this only selects a route
+            if stays_here(probe):
+                return True
+    return False
+
+
+class PeerConnection:
+    """The requesting side of a connection. All reads are exact; one thread uses it.
+
+    Every method raises :class:`Lost` when the peer closes or breaks the connection, or sends less
+    than ``progress_bytes_min`` in ``progress_timeout_s`` while it is being read.
+    """
+
+    def __init__(
+        self, channel: Channel, *, progress_timeout_s: float, progress_bytes_min: int
+    ) -> None:
+        """``channel`` now belongs to this object."""
+        channel.set_timeouts(progress_timeout_s, progress_timeout_s)
+        self._channel = channel
+        self._timeout_s = progress_timeout_s
+        self._bytes_min = progress_bytes_min
+        self._header = memoryview(bytearray(wire.HEADER_BYTES))
+
+    @classmethod
+    def connect(
+        cls,
+        address: Address,
+        *,
+        connect_timeout_s: float,
+        progress_timeout_s: float,
+        progress_bytes_min: int,
+        allowed: AddressCheck = allow_all,
+    ) -> PeerConnection:
+        """Raises :class:`NotDialled` if ``allowed`` refuses all addresses of the name."""
+        return cls(
+            Channel(_connect(address, connect_timeout_s, allowed)),
+            progress_timeout_s=progress_timeout_s,
+            progress_bytes_min=progress_bytes_min,
+        )
+
+    def identify(self, tls: PeerTls) -> Principal:
+        """Who is at the other end of a new connection. Raises :class:`Lost`."""
+        try:
+            self._channel = tls.open(self._channel, HELLO_TIMEOUT_S)
+        except TimeoutError:
+            raise Lost(f"showed no certificate within {HELLO_TIMEOUT_S:g} s") from None
+        except OSError as error:
+            raise Lost(f"showed no certificate: {error.strerror or error}") from error
+        except Forbidden as error:
+            raise Lost(str(error)) from error
+        self._channel.set_timeouts(self._timeout_s, self._timeout_s)
+        assert self._channel.principal is not None
+        return self._channel.principal
+
+    def send(self, data: bytes) -> None:
+        try:
+            self._channel.send(data)
+        except (BlockingIOError, TimeoutError):
+            raise Lost(f"accepted no data for {self._timeout_s:g} s") from None
+        except OSError as error:
+            raise _broken(error) from error
+
+    def receive_frame(self, frame_bytes_max: int = FRAME_BYTES_MAX) -> wire.Message:
+        """The next frame. Also raises what :mod:`tracker_raft.wire` raises for a malformed one."""
+        self.receive_into(self._header)
+        body = memoryview(bytearray(wire.frame_length(self._header, frame_bytes_max)))
+        self.receive_into(body)
+        return wire.decode_body(body, wire.VALUES_MAX)
+
+    def receive_into(self, view: memoryview) -> None:
+        """Fill ``view``."""
+        filled, size = 0, len(view)
+        while filled < size:
+            started_s = time.monotonic()
+            try:
+                got = self._channel.receive_into(view[filled:])
+            except BlockingIOError:
+                raise Lost(f"sent nothing for {self._timeout_s:g} s") from None
+            except OSError as error:
+                raise _broken(error) from error
+            if got == 0:
+                raise Lost("closed the connection")
+            filled += got
+            # A short read means a time-out or a signal; only the first is a stall.
+            if filled < size and got < self._bytes_min:
+                waited_s = time.monotonic() - started_s
+                if waited_s >= self._timeout_s * 0.9:
+                    raise Lost(f"sent {got} bytes in {waited_s:.1f} s")
+
+    @property
+    def principal(self) -> Principal | None:
+        """Who is at the other end; None: no identity was asked for."""
+        return self._channel.principal
+
+    @property
+    def stays_here(self) -> bool:
+        """Whether the peer is on this machine."""
+        return self._channel.stays_here
+
+    def release(self) -> Channel:
+        """Hand the connection to another owner. This object must not be used afterwards."""
+        return self._channel
+
+    @property
+    def pending(self) -> bool:
+        """Whether there is data that polling does not report."""
+        return self._channel.pending
+
+    def fileno(self) -> int:
+        """For polling."""
+        return self._channel.fileno()
+
+    def abort(self) -> None:
+        """Make every call fail, now and later. Any thread."""
+        self._channel.abort()
+
+    def close(self) -> None:
+        self._channel.close()
+
+
+def _broken(error: OSError) -> Lost:
+    if refusal := blocking_tls.refusal(error):  # of this certificate: it comes with the first read
+        return Lost(refusal)
+    if isinstance(error, ssl.SSLError):
+        return Lost(f"connection broke: somebody changed data on the way ({error.reason})")
+    return Lost(f"connection broke: {error.strerror or error}")
+
+
+def _connect(address: Address, timeout_s: float, allowed: AddressCheck) -> socket.socket:
+    """A tuned, connected, blocking socket. Tries every address of the name.
+
+    ``allowed`` checks the resolved address that is then dialled, so a name cannot resolve to
+    another address between the check and the connection.
+    """
+    refused, targets = "", []
+    try:
+        for family, place in dialling.places(address, timeout_s):
+            if reason := allowed(str(place[0]), address.port):
+                refused = f"{place[0]} {reason}"
+            else:
+                targets.append((family, place))
+        if refused and not targets:
+            raise NotDialled(f"cannot be dialled at {address}: {refused}")
+        return dialling.connect_first(
+            targets, timeout_s, lambda connection, place: tune(connection, str(place[0]))
+        )
+    except OSError as error:
+        text = error.strerror or str(error)
+        raise Lost(f"cannot connect to {address}: {text}") from error

@@ -1,0 +1,450 @@
+"""The operations between peers (``docs/peer-protocol.md``). Pure.
+
+::
+
+    {"op": "hello", "id": 0, "protocol": 1, "peer": "a", "features": []}
+    {"op": "request", "id": 7, "content": <32 bytes>, "first": 40, "count": 4}
+    {"id": 7, "ok": {"bytes": 2097152}}                    and then 2097152 raw bytes
+    {"id": 7, "error": "not_found", "message": "..."}
+    {"id": 7, "ok": {"bytes": 0, "queued": true}}          others are sent to now
+    {"turn": <content>, "start": 12}                       later, when it is your turn
+    {"op": "have", "id": 8, "content": <32 bytes>, "follow": true, "address": "10.0.0.7:4711"}
+    {"news": [[40, 4], [99, 1]], "content": <32 bytes>}    later, whenever pieces arrived
+
+Frames are those of :mod:`tracker_raft.wire`, errors those of :mod:`tracker_raft.errors`. Replies
+have the order of the requests of a connection. Unknown keys are ignored, unknown operations
+refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, ClassVar, NamedTuple
+
+from peer.content.pieces import HASH_BYTES, Run
+from peer.content.ranges import Ranges
+from peer.limits import FRAME_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_PIECES_MAX, ManifestLimits
+from peer.transfer.delta.parts import PART_BYTES
+from tracker_raft import wire
+from tracker_raft.config import Address
+from tracker_raft.errors import (
+    BadRequest,
+    P2PError,
+    TooLarge,
+    UnknownOperation,
+    Unsupported,
+    from_wire,
+)
+from tracker_raft.protocol.commands import (
+    INTEGER_MAX,
+    LABEL_BYTES_MAX,
+    Operation,
+    PeerRecord,
+    check_bool,
+    check_content,
+    check_int,
+    check_peer,
+    check_text,
+    check_token,
+)
+
+CANCELS_MAX = 1024
+FEATURES_MAX = 64
+PARTS_MAX = 2048
+"""In one request for deltas: half a frame."""
+EXCHANGED_MAX = 32
+"""Peers named in one reply."""
+ADDRESS_BYTES_MAX = 300
+ERROR_CHARS_MAX = 300
+"""Characters of a peer's error message that are shown."""
+MANIFEST_BYTES_MAX = ManifestLimits().manifest_bytes_max
+PIECES_MAX = MANIFEST_BYTES_MAX // HASH_BYTES
+"""A content has no more pieces than a manifest has room for hashes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Hello(Operation):
+    """The first frame of a connection. Reply: the same keys without ``op``."""
+
+    op: ClassVar[str] = "hello"
+    protocol: int
+    peer: str
+    features: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        if type(self.protocol) is not int or self.protocol != PEER_PROTOCOL_VERSION:
+            raise Unsupported(
+                f"peer protocol {self.protocol!a:.40}, supported: {PEER_PROTOCOL_VERSION}"
+            )
+        check_peer(self.peer)
+        if not isinstance(self.features, list | tuple) or len(self.features) > FEATURES_MAX:
+            raise BadRequest(
+                f"features is {type(self.features).__name__}, expected up to {FEATURES_MAX} words"
+            )
+        for word in self.features:
+            check_text("feature", word, LABEL_BYTES_MAX)
+
+
+@dataclass(frozen=True, slots=True)
+class GetManifest(Operation):
+    """Reply: ``{"bytes": n}``, then the encoded manifest. ``not_found`` if the peer does not have
+    it."""
+
+    op: ClassVar[str] = "manifest"
+    content: bytes
+
+    def __post_init__(self) -> None:
+        check_content("content", self.content)
+
+
+@dataclass(frozen=True, slots=True)
+class Have(Operation):
+    """Asks which pieces the peer has. Reply: ``{"complete": true, "start": piece}``, or
+    ``{"complete": false, "bytes": n}`` followed by a bitmap of n bytes, highest bit first. (The
+    bitmap of a million pieces does not fit into a frame.)
+
+    ``start`` proposes where to begin. With ``follow`` the peer announces new pieces from then on,
+    between any two replies (:func:`encode_new_pieces`).
+
+    ``address``: where the requesting side serves what it fetches; empty: nowhere. The reply then
+    names other peers that sent the same request and are still connected (:func:`encode_exchange`),
+    so fetching peers find each other with one request.
+    """
+
+    op: ClassVar[str] = "have"
+    content: bytes
+    follow: bool = False
+    address: str = ""
+    zone: str = ""
+    """Zone of the requesting side."""
+
+    def __post_init__(self) -> None:
+        check_content("content", self.content)
+        check_bool("follow", self.follow)
+        check_text("zone", self.zone, LABEL_BYTES_MAX)
+        if check_text("address", self.address, ADDRESS_BYTES_MAX):
+            Address.parse(self.address)
+
+
+@dataclass(frozen=True, slots=True)
+class GetPieces(Operation):
+    """Requests consecutive pieces. Reply: ``{"bytes": n}``, then the pieces without separators.
+
+    ``not_found`` if one of them is missing, ``damaged`` if the file has changed.
+
+    With ``queue`` a request that would have to wait is answered at once, with ``{"bytes": 0,
+    "queued": true}``. When its turn has come, the requesting side is notified
+    (:func:`encode_turn`), and sends another request or :class:`Pass`. So it decides as late as
+    possible.
+    """
+
+    op: ClassVar[str] = "request"
+    content: bytes
+    first: int
+    count: int
+    queue: bool = False
+
+    def __post_init__(self) -> None:
+        check_content("content", self.content)
+        check_int("first", self.first, 0, INTEGER_MAX)
+        check_int("count", self.count, 1, RUN_PIECES_MAX)
+        check_bool("queue", self.queue)
+
+
+@dataclass(frozen=True, slots=True)
+class GetOutline(Operation):
+    """Requests the outlines of consecutive pieces (:mod:`peer.transfer.delta.outline`). Reply:
+    ``{"bytes": n}``, then the outlines without separators. It neither waits for a turn nor ends
+    one."""
+
+    op: ClassVar[str] = "outline"
+    content: bytes
+    first: int
+    count: int
+
+    def __post_init__(self) -> None:
+        check_content("content", self.content)
+        check_int("first", self.first, 0, INTEGER_MAX)
+        check_int("count", self.count, 1, RUN_PIECES_MAX)
+
+
+@dataclass(frozen=True, slots=True)
+class GetDelta(GetPieces):
+    """Requests only ``parts`` of each piece (:mod:`peer.transfer.delta.parts`); otherwise as
+    :class:`GetPieces`. Reply: ``{"bytes": n, "sizes": [...]}``, then a payload for each piece: its
+    parts, or a shorter patch against the content ``base``."""
+
+    op: ClassVar[str] = "delta"
+    parts: tuple[bytes, ...] = ()
+    base: bytes = b""
+
+    def __post_init__(self) -> None:
+        GetPieces.__post_init__(self)
+        if self.base != b"":
+            check_content("base", self.base)
+        is_list = isinstance(self.parts, list | tuple) and len(self.parts) == self.count
+        if not is_list or any(type(one) is not bytes for one in self.parts):
+            raise BadRequest(f"parts is {self.parts!a:.40}, expected bytes for {self.count} pieces")
+        if sum(map(len, self.parts)) > PARTS_MAX * PART_BYTES:
+            raise BadRequest(f"over {PARTS_MAX} parts in one request")
+
+
+@dataclass(frozen=True, slots=True)
+class Pass(Operation):
+    """There is nothing to request in this turn. It has no reply."""
+
+    op: ClassVar[str] = "pass"
+
+
+@dataclass(frozen=True, slots=True)
+class Cancel(Operation):
+    """Cancels requests of this connection.
+
+    It has no reply of its own. Each of ``requests`` that was not started gets an empty reply in its
+    turn; the others are answered normally.
+    """
+
+    op: ClassVar[str] = "cancel"
+    requests: tuple[int, ...]
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.requests, list | tuple) or len(self.requests) > CANCELS_MAX:
+            raise BadRequest(
+                f"requests is {type(self.requests).__name__}, expected up to {CANCELS_MAX} ids"
+            )
+        for number in self.requests:
+            check_int("id", number, 1, INTEGER_MAX)
+
+
+@dataclass(frozen=True, slots=True)
+class ShowTicket(Operation):
+    """Shows the sender's ticket for ``content`` (:mod:`tracker_raft.identity.tickets`).
+
+    It has no reply. Without a valid one, later requests for the content get ``not_found``.
+    """
+
+    op: ClassVar[str] = "ticket"
+    content: bytes
+    ticket: bytes
+
+    def __post_init__(self) -> None:
+        check_content("content", self.content)
+        if type(self.ticket) is not bytes:
+            raise BadRequest(f"ticket is {type(self.ticket).__name__}, expected bytes")
+
+
+@dataclass(frozen=True, slots=True)
+class Invited(Operation):
+    """The sender was invited by the receiver, which could not connect to it, and presents
+    ``token``.
+
+    Reply: ``{}``. From then on the receiver sends the requests, beginning with its hello, as if it
+    had opened the connection. ``not_found``: no invitation has this token.
+    """
+
+    op: ClassVar[str] = "invited"
+    token: bytes
+
+    def __post_init__(self) -> None:
+        check_token(self.token)
+
+
+BY_OPERATION: dict[str, type[Operation]] = {
+    cls.op: cls
+    for cls in (
+        *(Hello, GetManifest, Have, GetPieces, GetOutline, GetDelta),
+        *(Pass, Cancel, ShowTicket, Invited),
+    )
+}
+
+
+def parse(message: Mapping[str, Any]) -> tuple[int, Operation]:
+    """The id and the operation of a request frame. Raises :class:`BadRequest`."""
+    number = check_int("id", message.get("id"), 0, INTEGER_MAX)
+    word = message.get("op")
+    cls = BY_OPERATION.get(word) if isinstance(word, str) else None
+    if cls is None:
+        raise UnknownOperation(f"operation {word!a:.80} is not known to peers")
+    return number, cls.from_wire(message)
+
+
+def encode_request(number: int, operation: Operation) -> bytes:
+    return wire.encode({"id": number, **operation.to_wire()}, FRAME_BYTES_MAX)
+
+
+def encode_ok(number: int, result: Mapping[str, Any]) -> bytes:
+    return wire.encode({"id": number, "ok": result}, FRAME_BYTES_MAX)
+
+
+def encode_error(number: int, error: P2PError) -> bytes:
+    reply = error.to_wire()
+    reply["message"] = error.message[:2048]  # an error must fit its frame, whatever it quotes
+    return wire.encode({"id": number, **reply}, FRAME_BYTES_MAX)
+
+
+def encode_new_pieces(content: bytes, runs: Sequence[Run]) -> bytes:
+    """An announcement of new pieces. The frame is no reply, so it has no id."""
+    pieces = [[run.first, run.count] for run in runs]
+    return wire.encode({"news": pieces, "content": content}, FRAME_BYTES_MAX)
+
+
+def parse_new_pieces(message: Mapping[str, Any], content: bytes) -> list[Run] | None:
+    """The runs of an announcement; None for any other frame. Raises :class:`BadRequest`."""
+    if "news" not in message:
+        return None
+    found = message["news"]
+    if message.get("content") != content:
+        raise BadRequest("announced pieces of a content that was not requested")
+    if not isinstance(found, list | tuple) or not found:
+        raise BadRequest("sent an announcement without a piece")
+    runs = []
+    for pair in found:
+        if not isinstance(pair, list | tuple) or len(pair) != 2:
+            raise BadRequest(f"announced {pair!a:.80}, expected first piece and count")
+        first = check_int("first", pair[0], 0, PIECES_MAX)
+        runs.append(Run(first, check_int("count", pair[1], 1, PIECES_MAX - first)))
+    return runs
+
+
+def encode_turn(content: bytes, start: int | None) -> bytes:
+    """It is the turn of the other side. ``start`` proposes a piece. The frame is no reply."""
+    proposed = {} if start is None else {"start": start}
+    return wire.encode({"turn": content, **proposed}, FRAME_BYTES_MAX)
+
+
+class Turn(NamedTuple):
+    """The peer can send now."""
+
+    start: int | None
+    """Where it proposes to begin."""
+
+
+def parse_turn(message: Mapping[str, Any], content: bytes) -> Turn | None:
+    """None for any other frame. Raises :class:`BadRequest`."""
+    if "turn" not in message:
+        return None
+    if message["turn"] != content:
+        raise BadRequest("gave a turn for a content that was not requested")
+    start = message.get("start")
+    return Turn(None if start is None else check_int("start", start, 0, PIECES_MAX))
+
+
+def encode_exchange(exchanged: Sequence[PeerRecord]) -> list[list[str]]:
+    """Peers that fetch the same content, for the reply to :class:`Have`."""
+    return [[one.peer, one.address, one.zone] for one in exchanged[-EXCHANGED_MAX:]]
+
+
+def parse_exchange(found: object) -> list[PeerRecord]:
+    """The reverse; None means no peers. Raises :class:`BadRequest`."""
+    if found is None:
+        return []
+    if not isinstance(found, list | tuple) or len(found) > EXCHANGED_MAX:
+        raise BadRequest(f"named {found!a:.80}, expected up to {EXCHANGED_MAX} peers")
+    records = []
+    for one in found:
+        if not isinstance(one, list | tuple) or len(one) != 3:
+            raise BadRequest(f"named {one!a:.80}, expected peer, address and zone")
+        peer, address, zone = one
+        check_text("address", address, ADDRESS_BYTES_MAX)
+        check_text("zone", zone, LABEL_BYTES_MAX)
+        Address.parse(address)
+        records.append(PeerRecord(check_peer(peer), address, False, zone))
+    return records
+
+
+Result = Mapping[str, Any]
+
+
+def parse_hello(result: Result) -> frozenset[str]:
+    """The features in a peer's reply to :class:`Hello`. Raises :class:`BadRequest`."""
+    check_int("protocol", result.get("protocol"), PEER_PROTOCOL_VERSION, PEER_PROTOCOL_VERSION)
+    check_peer(result.get("peer"))
+    features = result.get("features", ())
+    if not isinstance(features, list | tuple) or len(features) > FEATURES_MAX:
+        raise BadRequest(f"features is {type(features).__name__}, expected up to {FEATURES_MAX}")
+    return frozenset(check_text("feature", word, LABEL_BYTES_MAX) for word in features)
+
+
+class HaveAnswer(NamedTuple):
+    """The reply to :class:`Have`."""
+
+    complete: bool
+    start: int | None
+    """Where a complete peer proposes to begin."""
+    bitmap_bytes: int
+    """Size of the bitmap that follows, from a partial peer."""
+    exchanged: list[PeerRecord]
+
+
+def bitmap_bytes(pieces: int) -> int:
+    return (pieces + 7) // 8
+
+
+def parse_have(result: Result, pieces_max: int) -> HaveAnswer:
+    """``pieces_max``: the most pieces that the content can have. Raises :class:`BadRequest`."""
+    exchanged = parse_exchange(result.get("others"))
+    if check_bool("complete", result.get("complete")):
+        start = result.get("start")
+        if start is not None:
+            check_int("start", start, 0, PIECES_MAX)
+        return HaveAnswer(True, start, 0, exchanged)
+    size = check_int("bytes", result.get("bytes"), 0, bitmap_bytes(pieces_max))
+    return HaveAnswer(False, None, size, exchanged)
+
+
+class Greeting(NamedTuple):
+    """What a peer reports when a connection begins."""
+
+    has: Ranges | None
+    """Its pieces; None: all."""
+    start_at: int | None
+    """Where it proposes to begin."""
+    exchanged: list[PeerRecord]
+    """Other peers that fetch from it."""
+
+
+def manifest_bytes(announced: object, known: int | None) -> int:
+    """The size of a manifest as announced by a peer; ``known``: as the trackers know it, or None.
+    Raises :class:`BadRequest`."""
+    size = check_int("bytes", announced, 1, INTEGER_MAX)
+    if known not in (None, size):
+        raise BadRequest(f"a manifest of {size} bytes announced, the trackers know {known}")
+    if size > MANIFEST_BYTES_MAX:
+        raise TooLarge(f"manifest of {size} bytes, limit {MANIFEST_BYTES_MAX}")
+    return size
+
+
+def pieces_within(manifest_bytes: int | None) -> int:
+    """The most pieces that a content with a manifest of this size can have. None: unknown size."""
+    if manifest_bytes is None:
+        return PIECES_MAX
+    return min(max(manifest_bytes, 0) // HASH_BYTES, PIECES_MAX)
+
+
+class Answered(P2PError):
+    """A peer replied to a request with an error: :attr:`error`. That is no protocol violation."""
+
+    def __init__(self, error: P2PError, before: str = "") -> None:
+        """``before``: what the peer did until then, ending in "and "."""
+        super().__init__(f"{before}answered {error.code}: {str(error)[:ERROR_CHARS_MAX]}")
+        self.error = error
+
+
+def parse_reply(number: int, message: Mapping[str, Any]) -> Result:
+    """The result in the reply to request ``number``.
+
+    Raises :class:`Answered` with the error in the reply, and :class:`BadRequest` if it is no reply
+    to that request. An error with the id 0 ends the connection, whatever was requested.
+    """
+    found = message.get("id")
+    if type(found) is not int:  # false and 0.0 are equal to 0
+        raise BadRequest(f"reply has the id {found!a:.40}, expected {number}")
+    if "error" in message and found in (0, number):
+        raise Answered(from_wire(dict(message)))
+    if found != number:
+        raise BadRequest(f"reply has the id {found!a:.40}, expected {number}")
+    result = message.get("ok")
+    if type(result) is not dict:
+        raise BadRequest(f"reply {number} has neither a result nor an error")
+    return result

@@ -1,0 +1,95 @@
+"""Each side of a new connection learns who the other is, and both agree on how pieces travel.
+
+Both show a certificate of the cluster in a TLS handshake. In it they also agree whether the
+connection stays encrypted (ALPN): it does, unless both allow to go on in the clear. The handshake
+covers what was offered and chosen, so nobody on the network can change that.
+
+In the clear, both end TLS again, and the same TCP connection goes on, with pieces at full speed by
+``sendfile``. Wrong bytes are refused by their hash.
+"""
+
+from __future__ import annotations
+
+import time
+
+from peer.transfer.protocol.channel import Channel, TlsChannel
+from tracker_raft.errors import BadRequest, Forbidden
+from tracker_raft.identity.credentials import Credentials, Trust
+from tracker_raft.identity.tickets import Tickets
+from tracker_raft.net import blocking_tls
+from tracker_raft.net.local_users import LocalUsers
+from tracker_raft.net.same_machine import CLEAR, ends_tls, offers
+from tracker_raft.settings import PieceEncryption
+
+EVERYBODY = Trust.CLIENTS, Trust.TRACKERS
+
+
+class PeerTls:
+    """The identity of one peer. Thread-safe.
+
+    ``pieces``: whether connections stay encrypted. ``tickets``: what its client of the trackers
+    learns; None: it exchanges pieces only with peers of its own key.
+    """
+
+    def __init__(
+        self,
+        credentials: Credentials,
+        pieces: PieceEncryption = PieceEncryption.AUTO,
+        tickets: Tickets | None = None,
+    ) -> None:
+        """Raises as :meth:`Credentials.client`."""
+        self._credentials = credentials
+        self._pieces = pieces
+        self.tickets = tickets or Tickets(credentials.principal)
+        credentials.client(*EVERYBODY)
+
+    def _offers(self, channel: Channel, *, accepted: bool) -> tuple[str, ...]:
+        """The accepting side takes the first one that the other offers too."""
+        if self._pieces is PieceEncryption.TLS:
+            return offers(False)
+        if self._pieces is PieceEncryption.CLEAR:
+            return CLEAR, *offers(True)
+        # Another user of this machine may pass on what two peers say, and would read along. Only
+        # the accepting side can ask: the system does not know yet who will accept a connection.
+        return offers(channel.stays_here and (not accepted or _is_by_this_user(channel)))
+
+    def open(self, channel: Channel, timeout_s: float, *, accepted: bool = False) -> Channel:
+        """Learn who is at the other end of a new connection:
+        :attr:`~peer.transfer.protocol.channel.Channel.principal` of the result, which replaces
+        ``channel``.
+
+        ``accepted``: the other side opened it. Any thread may abort ``channel`` meanwhile. After an
+        error the caller closes it. Raises :class:`Forbidden` if one side does not accept the other,
+        and :class:`OSError`.
+        """
+        until_s = time.monotonic() + timeout_s
+        # Asked for each connection: the authorities may have changed.
+        make = self._credentials.server if accepted else self._credentials.client
+        context = make(*EVERYBODY, offers=self._offers(channel, accepted=accepted))
+        connection = channel.connection
+        try:
+            # TLS works on a duplicate, so `connection` stays valid for other threads.
+            secure, principal = blocking_tls.handshake(
+                connection.dup(), context, timeout_s, server_side=accepted
+            )
+            if not ends_tls(secure):
+                return TlsChannel(connection, secure, principal)
+            with secure:
+                blocking_tls.end(secure, until_s - time.monotonic(), accepted=accepted)
+        except BadRequest as error:
+            raise Forbidden(f"has an invalid certificate: {error}") from error
+        except OSError as error:
+            if refusal := blocking_tls.refusal(error):
+                raise Forbidden(refusal) from error
+            raise
+        connection.setblocking(True)  # both descriptors share that mode
+        return Channel(connection, principal)
+
+    def __repr__(self) -> str:
+        return f"<PeerTls {self._credentials!r}>"
+
+
+def _is_by_this_user(channel: Channel) -> bool:
+    """Whether a process of this user opened an accepted connection on this machine."""
+    with LocalUsers() as users:
+        return users.is_own(channel.connection)

@@ -1,0 +1,516 @@
+"""The state and the decisions of a download. Pure; the file to read first.
+
+It knows no socket, thread, clock or file. Its shell (:mod:`peer.transfer.download.downloader`)
+calls it under one lock: it reports events with their time, and asks what a connection with room
+should do next.
+
+Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_brain.py``,
+``tests/property/test_swarm_properties.py``):
+
+* **manifest first**: one peer is asked for the manifest. The next one is asked if that fails, or
+  takes longer than :data:`MANIFEST_WAIT_S`.
+* **withheld**: pieces without a known hash are not requested, though they are wanted. There are
+  some while a content is still being read at its origin (:mod:`peer.transfer.origin`).
+* **once**: no piece is requested while another request for it is outstanding, nor after it is
+  verified. The two exceptions below are counted.
+* **stealing**: an idle peer takes over what another one would deliver later by
+  :data:`~peer.transfer.swarm.stealing.STEAL_FACTOR`: the end of its last run first, and never the
+  piece in transit, unless that peer is silent.
+* **endgame, the last resort**: if no piece is free and none can be stolen, a piece may be requested
+  from a second peer, up to :data:`~peer.transfer.swarm.stealing.ENDGAME_BYTES_MAX` at any moment.
+* **nothing is lost**: pieces that a peer did not deliver, for whatever reason, are free again at
+  once, except those that were verified or stolen.
+* **eight in flight**: a peer has at most :data:`REQUESTS_IN_FLIGHT_MAX` requests over all
+  connections, :data:`REQUESTS_IN_FLIGHT_CROWD` in a crowd, and beyond the second no more than it
+  delivers in :data:`AHEAD_S`.
+* **more to a far peer**: outside a crowd, both limits grow with the round trip once the peer's rate
+  is known. A rate alone would not do: a first burst makes a near, limited peer look fast.
+* **late choice**: a request that would have to wait in the queue of a peer ends at once, and its
+  pieces are free. The next piece is chosen when the peer says that it can send, one at a time.
+* **receivers take turns, too**: while :data:`DELIVERING_MAX` crowded peers deliver, another one of
+  them gets no request, unless it is much faster or a reader waits. Otherwise some peers receive
+  from many at a time, and others from few.
+* **the seeder is spared**: while enough partial peers have requests, a complete peer gets one
+  request at a time. Many peers ask it, so its uplink stays busy, and the partial peers do the rest.
+* **runs by rate and time**: a run is what the peer delivers in
+  :data:`~peer.transfer.swarm.rates.RUN_S`.
+* **wrong bytes ban a peer**: it gets no further request in this download, and the reason is kept.
+* **false announcements**: announcing a piece that does not exist is a protocol violation.
+* **a refusal ends a source**: a peer that answers a request with an error gets no further requests,
+  but is not reported as banned. A busy peer is asked again at the time that it gave.
+* **idle peers are disconnected** after :data:`IDLE_CLOSE_S` without a piece to give, for a while.
+* **progress**: a connected peer with a free piece and room gets a request.
+* **done**: the download is done when every wanted piece is verified; a content without pieces is
+  done from the start.
+
+:mod:`peer.transfer.swarm.picker` chooses the pieces. When you change something, run the property
+test: it compares every step with a model of the outstanding requests.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Mapping
+from types import MappingProxyType
+
+from peer.content.pieces import PieceMap, Run
+from peer.content.ranges import Ranges
+from peer.former_limits import NONE, Former
+from peer.limits import RUN_PIECES_MAX
+from peer.transfer.swarm.availability import Availability
+from peer.transfer.swarm.decisions import (
+    Decision,
+    Disconnect,
+    Done,
+    GiveUp,
+    RequestManifest,
+    RequestRun,
+    Wait,
+)
+from peer.transfer.swarm.picker import PickerPeer, Priorities, pick
+from peer.transfer.swarm.rates import run_bytes
+from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
+from peer.transfer.swarm.stealing import StealContext, duplicate, steal
+from tracker_raft.errors import BadRequest
+
+PREFERENCES_MAX = 8
+REQUESTS_IN_FLIGHT_MAX = 8
+"""To one peer, over all connections to it."""
+REQUESTS_IN_FLIGHT_CROWD = 3
+"""The same in a swarm of :data:`MANY_PEERS` or more: pieces requested now from the only peer that
+has them are available from others a moment later."""
+REQUESTS_IN_FLIGHT_SPARED = 1
+"""The same for a complete peer while ``MANY_PEERS - 1`` partial peers have requests."""
+MANY_PEERS = 4
+AHEAD_S = 0.4
+"""A peer gets another request while it needs less than this time for those it has. Two at least."""
+DELIVERING_MAX = 4
+"""As many as a seeder sends to at a time (:mod:`peer.transfer.upload.send_queue`)."""
+DELIVERING_S = 0.2
+"""A peer that has sent no piece for this long does not count: it is slow."""
+MUCH_FASTER = 4
+"""Nor does one for a peer that is as many times as fast."""
+MANIFEST_WAIT_S = 1.0
+"""After this time the next peer is asked for the manifest as well."""
+IDLE_CLOSE_S = 20.0
+"""A peer that had nothing to give for this long is disconnected."""
+
+
+class Swarm:
+    """The state of one download. All chance comes from ``random_source``."""
+
+    def __init__(
+        self, random_source: random.Random, *, sequential: bool = False, former: Former = NONE
+    ) -> None:
+        self.former = former
+        self._random = random_source
+        self._sequential = sequential
+        self._pieces: PieceMap | None = None
+        self._manifest_asked: dict[str, float] = {}
+        self._wanted = Ranges()
+        self._free = Ranges()
+        self._withheld = Ranges()
+        self._started = Ranges()
+        self._preferred: list[Run] = []
+        self._verified = Ranges()
+        self._availability = Availability(0)
+        self._peers: dict[str, PeerState] = {}
+        self._given_up: dict[str, str] = {}
+        self._banned: dict[str, str] = {}
+        self.bytes_verified = 0
+        """Of wanted pieces."""
+        self.pieces_stolen = 0
+        """Taken over from slow peers."""
+        self.pieces_doubled = 0
+        """Requested from a second peer in the endgame."""
+
+    # -- facts ------------------------------------------------------------------------------------
+
+    def connected(
+        self,
+        peer: str,
+        has: Ranges | None = None,
+        *,
+        start_at: int | None = None,
+        distance: int = 1,
+    ) -> None:
+        """``peer`` accepts requests. ``has``: its pieces, None for all.
+
+        A second connection can only add to its pieces.
+        """
+        state = self._peers.get(peer)
+        if state is None:
+            state = self._peers[peer] = PeerState(self._clipped(has), start_at, distance=distance)
+            self._count_in(state.has)
+        elif state.has is not None:
+            before, now = state.has, self._clipped(has)
+            self._count_out(before)
+            state.has = None if now is None else self._clipped(before.plus(now))
+            self._count_in(state.has)
+
+    def announced(self, peer: str, first: int, count: int) -> None:
+        """``peer`` has these pieces as well. Raises :class:`BadRequest` if they do not exist. Peers
+        with two connections announce everything twice."""
+        state = self._peers.get(peer)
+        if state is None:
+            return
+        if self._pieces is not None and first + count > self._pieces.count:
+            raise BadRequest(f"announced pieces {Run(first, count)} of {self._pieces.count}")
+        if state.has is None:
+            return
+        new = Ranges(*state.has.gaps(first, first + count))
+        self._count_in(new)
+        state.has.add(first, first + count)
+        if self._pieces is not None and state.has.count == self._pieces.count:
+            self._count_out(state.has)
+            state.has = None
+            self._count_in(None)
+
+    def described(self, pieces: PieceMap, wanted: Ranges | None = None) -> None:
+        """The manifest has arrived and is valid. Called once. ``wanted``: None for all pieces."""
+        self._pieces = pieces
+        self._manifest_asked.clear()
+        self._wanted = Ranges((0, pieces.count)) if wanted is None else wanted.copy()
+        self._free = self._wanted.copy()
+        self._availability = Availability(pieces.count)
+        for state in self._peers.values():
+            state.has = self._clipped(state.has)
+            self._count_in(state.has)
+
+    def withhold(self, first: int, end: int) -> None:
+        """Do not request these pieces before :meth:`release`. Directly after :meth:`described`."""
+        self._withheld.add(first, end)
+        self._free.remove(first, end)
+
+    def release(self, first: int, count: int) -> None:
+        """The hashes of these pieces are known now."""
+        for start, end in self._withheld.within(first, first + count):
+            self._withheld.remove(start, end)
+            for missing in self._verified.gaps(start, end):
+                self._free.add(*missing)
+
+    def unavailable(self) -> Ranges:
+        """The pieces that could be requested, but no connected peer has them."""
+        return self._free.overlap(self._availability.nowhere())
+
+    def manifest_ended(self, peer: str) -> None:
+        """``peer`` did not deliver the manifest."""
+        self._manifest_asked.pop(peer, None)
+
+    def lost(self, peer: str) -> None:
+        """The last connection to ``peer`` has ended. It may connect again."""
+        self.manifest_ended(peer)
+        state = self._peers.pop(peer, None)
+        if state is not None:
+            self._count_out(state.has)
+            for request in state.outstanding:
+                self._free_again(request)
+
+    def verified(self, first: int, count: int) -> None:
+        """These pieces are verified and on disk."""
+        self._free.remove(first, first + count)
+        self._started.remove(first, first + count)
+        for start, end in self._wanted.within(first, first + count):
+            new = self._verified.gaps(start, end)
+            self._verified.add(start, end)
+            if self._pieces is not None:
+                self.bytes_verified += sum(self._pieces.bytes_of(a, b - a) for a, b in new)
+
+    def arrived(self, peer: str, run: Run, first: int, count: int, now_s: float) -> None:
+        """``peer`` delivered these pieces of a requested run; they are verified."""
+        self.verified(first, count)
+        state = self._peers.get(peer)
+        if state is None or self._pieces is None:
+            return
+        size = self._pieces.bytes_of(first, count)
+        state.bytes += size
+        state.rate.delivered(size, now_s)
+        if (request := state.request_for(run)) is not None:
+            request.got = first + count - run.first
+            state.is_crowded = state.is_crowded and request.in_turn
+
+    def ended(self, peer: str, run: Run) -> None:
+        """A request has ended, complete or not. Its unverified pieces are free again."""
+        state = self._peers.get(peer)
+        request = state.request_for(run) if state is not None else None
+        if state is None or request is None:
+            return
+        state.outstanding.remove(request)
+        if not state.outstanding:
+            state.rate.rested()
+        self._free_again(request)
+
+    def busy(self, peer: str, until_s: float) -> None:
+        """``peer`` accepts no requests before ``until_s``."""
+        if (state := self._peers.get(peer)) is not None:
+            state.busy_until_s = max(state.busy_until_s, until_s)
+
+    def queued(self, peer: str, run: Run) -> None:
+        """``peer`` sends to others now, and will say when it can send to this one. Until then the
+        pieces of the request are free."""
+        self.ended(peer, run)
+        if (state := self._peers.get(peer)) is not None:
+            state.queued = state.takes_turns = state.is_crowded = True
+
+    def turn(self, peer: str, start_at: int | None = None) -> None:
+        """``peer`` can send now, and proposes a piece that it has sent to few others."""
+        if (state := self._peers.get(peer)) is not None:
+            state.queued, state.has_turn = False, True
+        self.proposed(peer, start_at)
+
+    def left_queue(self, peer: str) -> None:
+        """The connection that waited for a turn at ``peer`` has ended: no turn will come."""
+        if (state := self._peers.get(peer)) is not None:
+            state.queued = False
+
+    def proposed(self, peer: str, start_at: int | None) -> None:
+        """``peer`` has sent this piece to nobody, and proposes it for the next request."""
+        if start_at is not None and (state := self._peers.get(peer)) is not None:
+            state.start_at, state.go_on_at = start_at, None
+
+    def ban(self, peer: str, reason: str) -> None:
+        """``peer`` sent wrong bytes or broke the protocol. ``reason`` continues a sentence that
+        begins with its name."""
+        self._banned.setdefault(peer, reason)
+        self.lost(peer)
+
+    def refused(self, peer: str, reason: str) -> None:
+        """``peer`` does not serve what it announced. ``reason`` as in :meth:`ban`."""
+        self._given_up.setdefault(peer, reason)
+        self.lost(peer)
+
+    def forgive(self, peer: str) -> None:
+        """The trackers report ``peer`` at another address: what happened at the old one no longer
+        counts."""
+        self._banned.pop(peer, None)
+        self._given_up.pop(peer, None)
+
+    def prefer(self, first: int, count: int) -> None:
+        """A reader waits for these pieces: fetch them before all others, the latest call first."""
+        run = Run(first, count)
+        self._preferred = [run, *(old for old in self._preferred if old != run)][:PREFERENCES_MAX]
+
+    # -- decisions --------------------------------------------------------------------------------
+
+    def next(self, peer: str, now_s: float) -> Decision:
+        """What a connection to ``peer`` with room for one more request should do now."""
+        if self.done:
+            return Done()
+        if (reason := self.useless(peer)) is not None:
+            return GiveUp(reason)
+        state = self._peers.get(peer)
+        if state is None:
+            return Wait()
+        if now_s < state.busy_until_s:
+            return Wait(min(state.busy_until_s - now_s, 1.0))
+        if self._pieces is None:
+            return self._next_for_manifest(peer, now_s)
+        if state.queued:
+            return self._rest_or_wait(state, now_s)
+        if not self._has_room(state, now_s, self._pieces):
+            return Wait()
+        request = self._pick(state, now_s, self._pieces) or self._steal_or_duplicate(
+            peer, now_s, self._pieces
+        )
+        if request is None:
+            return self._rest_or_wait(state, now_s)
+        request.in_turn, state.has_turn = state.has_turn, False
+        state.outstanding.append(request)
+        state.rate.asked(now_s)
+        state.idle_since_s = None
+        return RequestRun(request.run)
+
+    def useless(self, peer: str) -> str | None:
+        """Why ``peer`` gets no further requests, or None."""
+        return self._banned.get(peer) or self._given_up.get(peer)
+
+    def busy_peers(self, now_s: float) -> list[str]:
+        """Connected peers that accept no requests now."""
+        return [peer for peer, state in self._peers.items() if now_s < state.busy_until_s]
+
+    def unneeded(self, peer: str, run: Run) -> bool:
+        """Whether a requested run is no longer needed from ``peer``."""
+        state = self._peers.get(peer)
+        request = state.request_for(run) if state is not None else None
+        if request is None or request.got:
+            return False
+        return self._verified.covers(request.run.first, request.end)  # checked before every request
+
+    @property
+    def in_crowd(self) -> bool:
+        """Whether there are enough peers to request from others what one cannot send now."""
+        return len(self._peers) >= int(self.former.get("many_peers", MANY_PEERS))
+
+    @property
+    def done(self) -> bool:
+        return self._pieces is not None and self._verified.count == self._wanted.count
+
+    def _next_for_manifest(self, peer: str, now_s: float) -> Decision:
+        newest_s = max(self._manifest_asked.values(), default=None)
+        waiting = newest_s is not None and now_s - newest_s < self.former.get(
+            "manifest_wait_s", MANIFEST_WAIT_S
+        )
+        has = self._peers[peer].has
+        nothing = has is not None and not has  # a peer without a piece has no manifest yet
+        if waiting or nothing or peer in self._manifest_asked:
+            return Wait()
+        self._manifest_asked[peer] = now_s
+        return RequestManifest()
+
+    def _has_room(self, state: PeerState, now_s: float, pieces: PieceMap) -> bool:
+        flight_max = self.former.get("requests_in_flight_max", REQUESTS_IN_FLIGHT_MAX)
+        if self.in_crowd:
+            flight_max = min(
+                flight_max, self.former.get("requests_in_flight_crowd", REQUESTS_IN_FLIGHT_CROWD)
+            )
+            if state.outstanding and state.has is None:
+                partial = sum(1 for one in self._peers.values() if one.outstanding and one.has)
+                if partial >= self.former.get("many_peers", MANY_PEERS) - 1:
+                    flight_max = min(
+                        flight_max,
+                        self.former.get("requests_in_flight_spared", REQUESTS_IN_FLIGHT_SPARED),
+                    )
+        if state.takes_turns:  # more than one would choose the next piece too early
+            return not state.outstanding and self._may_take_turn(state, now_s)
+        rate = state.rate.bytes_s(now_s)
+        times = 1 if rate is None or self.in_crowd else state.distance
+        if len(state.outstanding) >= times * flight_max:
+            return False
+        if len(state.outstanding) < 2 or rate is None:
+            return True
+        return state.bytes_ahead(pieces) < times * rate * float(self.former.get("ahead_s", AHEAD_S))
+
+    def _may_take_turn(self, asked: PeerState, now_s: float) -> bool:
+        """Whether fewer than :data:`DELIVERING_MAX` other crowded peers deliver now."""
+        known = asked.rate.bytes_s(now_s)
+        if known is None or not asked.is_crowded or self._preferred:
+            return True
+        crowded = [one.rate for one in self._peers.values() if one.is_crowded and one.outstanding]
+        delivering = sum(
+            rate.silent_s(now_s) < DELIVERING_S
+            and (rate.bytes_s(now_s) or 0.0) * MUCH_FASTER >= known
+            for rate in crowded
+        )
+        return delivering < DELIVERING_MAX
+
+    def _pick(self, state: PeerState, now_s: float, pieces: PieceMap) -> OutstandingRequest | None:
+        bytes_max = run_bytes(state.rate.bytes_s(now_s), self.former)
+        pieces_max = self.former.get("run_pieces_max", RUN_PIECES_MAX)
+        asked = PickerPeer(state.has, state.go_on_at, state.start_at, bytes_max, pieces_max)
+        preferred = [Ranges((preferred.first, preferred.end)) for preferred in self._preferred]
+        priorities = Priorities(preferred, self._started, self._sequential)
+        run = pick(self._free, asked, self._availability, pieces, self._random, priorities)
+        if run is None:
+            return None
+        self._free.remove(run.first, run.end)
+        self._started.remove(run.first, run.end)
+        state.go_on_at = run.end
+        return OutstandingRequest(run, run.end)
+
+    def _steal_or_duplicate(
+        self, peer: str, now_s: float, pieces: PieceMap
+    ) -> OutstandingRequest | None:
+        """The two exceptions: take over pieces of another peer, or request them twice."""
+        around = StealContext(self._peers, peer, self._verified, pieces, now_s, self.former)
+        request = steal(around, run_bytes(self._peers[peer].rate.bytes_s(now_s), self.former))
+        if request is not None:
+            self.pieces_stolen += request.run.count
+        elif not self._free and (request := duplicate(around)) is not None:
+            self.pieces_doubled += request.run.count
+        return request
+
+    def _rest_or_wait(self, state: PeerState, now_s: float) -> Decision:
+        if state.outstanding:
+            return Wait()
+        if state.idle_since_s is None:
+            state.idle_since_s = now_s
+        idle_close_s = self.former.get("idle_close_s", IDLE_CLOSE_S)
+        if now_s - state.idle_since_s >= idle_close_s:
+            return Disconnect()
+        # Time alone makes a piece available only if another peer has requests.
+        others = any(other.outstanding for other in self._peers.values())
+        return Wait() if others else Wait(min(idle_close_s, 1.0))
+
+    # -- for people and for others ----------------------------------------------------------------
+
+    @property
+    def banned(self) -> Mapping[str, str]:
+        """Banned peers with the reasons."""
+        return MappingProxyType(self._banned)
+
+    @property
+    def given_up(self) -> Mapping[str, str]:
+        """Peers that refused, with the reasons."""
+        return MappingProxyType(self._given_up)
+
+    @property
+    def free_count(self) -> int:
+        """Pieces without an outstanding request."""
+        return self._free.count
+
+    def missing(self) -> Ranges:
+        """The wanted pieces that are not verified; empty until the manifest has arrived."""
+        return self._wanted.minus(self._verified)
+
+    def availability(self, piece: int) -> int:
+        """How many connected peers have ``piece``."""
+        return self._availability.of(piece)
+
+    def has_of(self, peer: str) -> Ranges:
+        """The known pieces of ``peer``; none if it is not connected."""
+        state = self._peers.get(peer)
+        if state is None:
+            return Ranges()
+        if state.has is None:
+            return Ranges((0, self._pieces.count if self._pieces else 0))
+        return state.has.copy()
+
+    def rate_of(self, peer: str, now_s: float) -> float | None:
+        """Bytes per second while it had requests; None until it has delivered something."""
+        state = self._peers.get(peer)
+        return state.rate.bytes_s(now_s) if state is not None else None
+
+    # -- the books --------------------------------------------------------------------------------
+
+    def _clipped(self, has: Ranges | None) -> Ranges | None:
+        """Without pieces that do not exist: bitmaps are padded. None if the set is complete."""
+        if has is None or self._pieces is None:
+            return has
+        clipped = has.overlap(Ranges((0, self._pieces.count)))
+        return None if clipped.count == self._pieces.count else clipped
+
+    def _count_in(self, has: Ranges | None) -> None:
+        if self._pieces is None:
+            return
+        if has is None:
+            self._availability.complete_peers += 1
+        else:
+            self._availability.gained(has)
+
+    def _count_out(self, has: Ranges | None) -> None:
+        if self._pieces is None:
+            return
+        if has is None:
+            self._availability.complete_peers -= 1
+        else:
+            self._availability.dropped(has)
+
+    def _free_again(self, request: OutstandingRequest) -> None:
+        """Free the pieces of a request that has ended; they are next if a part of it arrived."""
+        if request.extra:
+            return
+        for start, end in missing_pieces(request, self._verified):
+            self._free.add(start, end)
+            if request.got:
+                self._started.add(start, end)
+
+    def __repr__(self) -> str:
+        asked = {
+            peer: [str(request.run) for request in state.outstanding]
+            for peer, state in self._peers.items()
+        }
+        count = self._wanted.count if self._pieces else "?"
+        return (
+            f"<Swarm {self._verified.count}/{count} verified, "
+            f"{self._free.count} free, asked={asked}, banned={sorted(self._banned)}>"
+        )

@@ -1,0 +1,187 @@
+"""The peers that a download may connect to: addresses, errors, and when to try again.
+
+Pure: the clock and the random source are passed in. ``Connection`` is any type that stands for one
+connection; here they are only counted.
+
+Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_known_peers.py``):
+
+* **back-off**: after a broken connection a peer is retried with exponential back-off and jitter; a
+  peer that never answered waits longer.
+* **fruitless**: after :data:`FRUITLESS_MAX` connections in a row without a piece the peer is given
+  up.
+* **busy**: a peer that had no time is tried again soon.
+* **moved**: a peer with a new address starts anew.
+* **peer exchange**: records from other peers never replace those of the trackers, and are accepted
+  up to :data:`EXCHANGED_PEERS_MAX` known peers.
+* **invited**: a peer that does not answer is asked to connect itself, again after :data:`INVITE_S`,
+  then after twice as long each time.
+* **bounded**: at most :data:`KNOWN_PEERS_MAX` peers are stored.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from typing import Generic, TypeVar
+
+from peer.former_limits import NONE, Former
+from peer.transfer.swarm import reach
+from peer.transfer.swarm.peer_selection import Candidate
+from peer.transfer.swarm.reach import FRUITLESS_MAX
+from tracker_raft.backoff import backoff_s
+from tracker_raft.protocol.commands import PeerRecord
+
+__all__ = ("EXCHANGED_PEERS_MAX", "FRUITLESS_MAX", "KNOWN_PEERS_MAX", "KnownPeer", "KnownPeers")
+
+KNOWN_PEERS_MAX = 2048
+SILENT_TIMES = 4
+"""Back-off of peers that never answered, as a multiple, up to the same maximum."""
+BUSY_REST_S = 1.0
+"""A busy peer that made room for another one is tried again after this time or twice as long."""
+INVITE_S, INVITE_MAX_S = 3.0, 48.0
+EXCHANGED_PEERS_MAX = 256
+"""With this many known peers, only trackers can add more."""
+
+Connection = TypeVar("Connection")
+
+
+@dataclass(slots=True)
+class KnownPeer(Generic[Connection]):
+    """One peer."""
+
+    record: PeerRecord
+    connections: set[Connection] = field(default_factory=set)
+    failures: int = 0
+    """Broken connections in a row."""
+    fruitless: int = 0
+    """Established connections in a row that delivered nothing."""
+    retry_at_s: float = 0.0
+    trouble: str = ""
+    bytes_received: int = 0
+    rate_bytes_s: float | None = None
+    """When it last had requests."""
+    answered: bool = False
+    """It sent a valid hello from its present address."""
+    named_locally: bool | None = None
+    """Whether the peer that named it is on this machine; None: the trackers named it."""
+    invitations: int = 0
+    """How often it was invited to connect."""
+    invite_at_s: float = 0.0
+    """Earliest time of the next invitation."""
+
+    @property
+    def peer(self) -> str:
+        return self.record.peer
+
+    @property
+    def silent(self) -> bool:
+        """It was dialled and never answered."""
+        return self.failures > 0 and not self.answered
+
+
+class KnownPeers(Generic[Connection]):
+    """All peers of one download, by name."""
+
+    def __init__(
+        self, own_peer: str, zone: str, random_source: random.Random, former: Former = NONE
+    ) -> None:
+        self._former = former
+        self._own_peer = own_peer
+        self._zone = zone
+        self._random = random_source
+        self._peers: dict[str, KnownPeer[Connection]] = {}
+
+    def learn(self, record: PeerRecord, *, named_locally: bool | None = None) -> bool:
+        """Store a record from the trackers. True: the peer has moved, and its history is cleared,
+        including that of others who used its name."""
+        if record.peer == self._own_peer:
+            return False
+        known_peer = self._peers.get(record.peer)
+        if known_peer is None:
+            if len(self._peers) < KNOWN_PEERS_MAX:
+                self._peers[record.peer] = KnownPeer(record, named_locally=named_locally)
+            return False
+        known_peer.named_locally = named_locally
+        if known_peer.record == record:
+            return False
+        moved = known_peer.record.address != record.address
+        known_peer.record = record
+        if moved:  # restarted elsewhere: its failures there do not count
+            known_peer.failures, known_peer.fruitless, known_peer.retry_at_s = 0, 0, 0.0
+            known_peer.answered = False
+        return moved
+
+    def learn_from_peer(self, record: PeerRecord, *, named_locally: bool = True) -> None:
+        """Store a peer that another peer named; ``named_locally``: that peer is on this machine."""
+        if record.peer not in self._peers and len(self._peers) < EXCHANGED_PEERS_MAX:
+            self.learn(record, named_locally=named_locally)
+
+    def candidate(self, known_peer: KnownPeer[Connection]) -> Candidate:
+        near = not self._zone or known_peer.record.zone == self._zone
+        return Candidate(
+            known_peer.peer,
+            bool(known_peer.connections),
+            near,
+            known_peer.rate_bytes_s,
+            known_peer.silent,
+        )
+
+    def candidates(self, useless: Collection[str], now_s: float) -> list[Candidate]:
+        """The connected peers, and those that may be tried now."""
+        return [
+            self.candidate(known_peer)
+            for peer, known_peer in self._peers.items()
+            if peer not in useless and (known_peer.connections or now_s >= known_peer.retry_at_s)
+        ]
+
+    def broke(
+        self, known_peer: KnownPeer[Connection], trouble: str, now_s: float, *, fruitless: bool
+    ) -> None:
+        """A connection ended with an error."""
+        known_peer.trouble = trouble
+        known_peer.failures += 1
+        known_peer.fruitless += fruitless
+        longest_s = reach.back_off_s(known_peer.failures, self._former)
+        if known_peer.silent:
+            longest_s = min(
+                longest_s * SILENT_TIMES, self._former.get("retry_max_s", reach.RETRY_MAX_S)
+            )
+        # A disconnected peer already has a later time; the broken connection is no fault of its
+        # own.
+        retry_at_s = now_s + longest_s * self._random.uniform(0.5, 1.0)
+        known_peer.retry_at_s = max(known_peer.retry_at_s, retry_at_s)
+
+    def delivered(self, known_peer: KnownPeer[Connection]) -> None:
+        """A connection delivered something: earlier failures are cleared."""
+        known_peer.failures = known_peer.fruitless = 0
+
+    def rest(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
+        """The peer had nothing to give; retry much later."""
+        rest_s = self._former.get("retry_max_s", reach.RETRY_MAX_S)
+        known_peer.retry_at_s = now_s + rest_s * self._random.uniform(1.0, 2.0)
+
+    def leave_busy(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
+        """The peer has others to serve, and makes room for one that was not tried; retry soon."""
+        known_peer.retry_at_s = now_s + BUSY_REST_S * self._random.uniform(1.0, 2.0)
+
+    def invite(self, known_peer: KnownPeer[Connection], now_s: float) -> bool:
+        """Whether to invite the peer now. A True is counted."""
+        if now_s < known_peer.invite_at_s:
+            return False
+        pause_s = backoff_s(known_peer.invitations, INVITE_S, INVITE_MAX_S)
+        known_peer.invitations += 1
+        known_peer.invite_at_s = now_s + pause_s
+        return True
+
+    def get(self, peer: str) -> KnownPeer[Connection] | None:
+        return self._peers.get(peer)
+
+    def __getitem__(self, peer: str) -> KnownPeer[Connection]:
+        return self._peers[peer]
+
+    def __iter__(self) -> Iterator[KnownPeer[Connection]]:
+        return iter(self._peers.values())
+
+    def __len__(self) -> int:
+        return len(self._peers)

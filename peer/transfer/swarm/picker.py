@@ -1,0 +1,132 @@
+"""Picks the next pieces to request. Pure; the random source is passed in.
+
+Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_picker.py``):
+
+* **only what is free**: never a piece that is verified or requested elsewhere.
+* **only what the peer has**.
+* **runs have bounds**: at most :data:`RUN_PIECES_MAX` pieces and the bytes that the caller allows,
+  never more than :data:`RUN_BYTES_MAX`; at least one piece.
+* **whole blocks**: a run that reaches the end of a block and could continue ends there, and a
+  random start is the start of a block. So the pieces of a peer form few ranges. A block is one run
+  of the largest size, and at most one part in :data:`BLOCKS_MIN` of the content.
+* **preferred first**: pieces that a reader waits for, the latest call first.
+* **started first**: then pieces whose request was broken off, so that no run stays incomplete.
+* **in order, on request**: a sequential download then takes the lowest piece.
+* **rarest first**: otherwise the pieces that the fewest connected peers have. A run does not
+  continue into more common pieces.
+* **go on where the last run ended**, if the piece there is one of the rarest: reads and writes stay
+  consecutive at both ends.
+* **a random tie**: among equally rare pieces a run starts where the seeder proposed, if that is one
+  of them, and otherwise anywhere. So peers get different pieces, which they can trade at once.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from peer.content.pieces import PieceMap, Run
+from peer.content.ranges import Ranges, first_common
+from peer.limits import RUN_BYTES_MAX, RUN_PIECES_MAX
+from peer.transfer.swarm import rates
+from peer.transfer.swarm.availability import Availability
+
+BLOCKS_MIN = 64
+"""In a content of fewer pieces each block is one piece."""
+
+
+@dataclass(frozen=True, slots=True)
+class Priorities:
+    """What precedes rarity."""
+
+    preferred: Sequence[Ranges] = ()
+    """Latest first."""
+    started: Ranges | None = None
+    sequential: bool = False
+
+
+NO_PRIORITIES = Priorities()
+
+
+@dataclass(frozen=True, slots=True)
+class PickerPeer:
+    """The peer to request from."""
+
+    has: Ranges | None = None
+    """Its pieces, None for all."""
+    go_on_at: int | None = None
+    """The piece after its last run."""
+    start_at: int | None = None
+    """Where it proposed to start."""
+    bytes_max: int = rates.RUN_BYTES_TARGET
+    """What it delivers in the time of one run."""
+    pieces_max: int = RUN_PIECES_MAX
+
+
+def pick(
+    free: Ranges,
+    peer: PickerPeer,
+    availability: Availability,
+    pieces: PieceMap,
+    random_source: random.Random,
+    priorities: Priorities = NO_PRIORITIES,
+) -> Run | None:
+    """The next run to request, or None if the peer has no free piece."""
+    usable = [free] if peer.has is None else [free, peer.has]
+    part, block = _prioritized(usable, pieces.count, priorities), 1
+    if part is None:
+        block = block_pieces(pieces)
+        start = random_source.randrange(pieces.count) // block * block if pieces.count else 0
+        go_on_at = peer.start_at if peer.go_on_at is None else peer.go_on_at
+        part = _rarest(usable, availability.rarest_first(), go_on_at, start, pieces.count)
+    if part is None:
+        return None
+    first, end = part
+    bytes_max = min(peer.bytes_max, RUN_BYTES_MAX)
+    count = pieces.fitting(first, min(end - first, peer.pieces_max, RUN_PIECES_MAX), bytes_max)
+    over = (first + count) % block
+    if over < count < end - first:
+        count -= over
+    return Run(first, count)
+
+
+def block_pieces(pieces: PieceMap) -> int:
+    """Pieces of one block. A content has many blocks, so that peers can start apart."""
+    whole = min(rates.RUN_BYTES_TARGET // pieces.piece_bytes, RUN_PIECES_MAX)
+    return max(min(whole, pieces.count // BLOCKS_MIN), 1)
+
+
+def _prioritized(
+    usable: list[Ranges], count: int, priorities: Priorities
+) -> tuple[int, int] | None:
+    for preferred in priorities.preferred:
+        if (part := first_common([*usable, preferred], 0, count)) is not None:
+            return part
+    if priorities.started and (part := first_common([*usable, priorities.started], 0, count)):
+        return part
+    return first_common(usable, 0, count) if priorities.sequential else None
+
+
+def _rarest(
+    usable: list[Ranges],
+    levels: Iterable[Ranges],
+    go_on_at: int | None,
+    start: int,
+    count: int,
+) -> tuple[int, int] | None:
+    if len(usable) > 1:
+        # Intersect once, not once per level: the pieces of a partial peer and the free ones are
+        # many short ranges with little overlap, and that search took most of the time of a
+        # decision.
+        usable = [usable[0].overlap(usable[1])]
+    if not usable[0]:
+        return None
+    for level in levels:
+        sets = [*usable, level]
+        if go_on_at is not None and all(go_on_at in ranges for ranges in sets):
+            return first_common(sets, go_on_at, count)
+        part = first_common(sets, start, count) or first_common(sets, 0, start)
+        if part is not None:
+            return part
+    return None

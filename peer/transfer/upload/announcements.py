@@ -1,0 +1,236 @@
+"""What a seeder announces: its contents, new pieces, and peers to each other.
+
+A peer that sends ``have`` with its address gets the other peers that did and are still connected.
+If the content is being fetched here, the download learns of the peer as well. So of any two peers
+that fetch from a third, the later one learns of the earlier one at once, and the earlier one when
+the later one connects to it.
+
+A peer that sends ``have`` with ``follow`` is notified of every new piece that it lacks, several at
+a time. The pending pieces of a listener are one set of ranges, so a slow listener needs no more
+memory than a fast one.
+"""
+
+from __future__ import annotations
+
+import random
+import threading
+from collections import OrderedDict
+from collections.abc import Callable, Mapping
+from typing import Protocol
+
+from peer.content.pieces import Run
+from peer.content.ranges import Ranges
+from peer.files.shared_files import Content
+from peer.transfer.protocol.messages import EXCHANGED_MAX
+from peer.transfer.swarm.picker import block_pieces
+from peer.transfer.upload.first_copies import FirstCopies
+from tracker_raft.errors import NotFound
+from tracker_raft.protocol.commands import PeerRecord
+
+ANNOUNCE_INTERVAL_S = 0.05
+"""New pieces are collected for this time and announced together."""
+RUNS_PER_FRAME_MAX = 1000
+"""Two numbers each: far below the 64 KiB of a frame."""
+FIRST_COPIES_MAX = 64
+"""Contents for which a seeder remembers what it has sent; the one asked for last stays longest."""
+
+Knows = Callable[[str], Ranges]
+"""The known pieces of a peer."""
+OnPeer = Callable[[PeerRecord, bool], object]
+"""Called with a peer that fetches the same content, and whether it is on this machine. No lock is
+held."""
+
+
+def not_served(content: bytes) -> NotFound:
+    """The answer for an unknown content, and for one that the peer may not have."""
+    return NotFound(f"content {content.hex()} is not served here")
+
+
+class Listener(Protocol):
+    """A connection that is notified of new pieces. No lock is held when it is called."""
+
+    @property
+    def peer(self) -> str: ...
+
+    def announce(self) -> bool:
+        """Send pending pieces; False: not now, call again."""
+
+    def abort(self) -> None: ...
+
+
+class _Served:
+    def __init__(self, on_peer: OnPeer | None = None) -> None:
+        self.content: Content | None = None
+        """None until its manifest has arrived."""
+        self.here: Ranges | None = Ranges()
+        """None: all pieces."""
+        self.knows: Knows | None = None
+        self.on_peer = on_peer
+        self.unsent: dict[Listener, Ranges] = {}
+
+
+class Announcements:
+    """The contents of one seeder. Any thread.
+
+    ``shared`` has complete contents, owned by the caller; :meth:`add` adds others. A content in
+    both is served from ``shared``.
+    """
+
+    def __init__(self, shared: Mapping[bytes, Content]) -> None:
+        self._shared = shared
+        self._lock = threading.Lock()
+        self._served: dict[bytes, _Served] = {}
+        self._asking: dict[bytes, dict[Listener, PeerRecord]] = {}
+        self._first_copies: OrderedDict[bytes, FirstCopies] = OrderedDict()
+        self._begin = random.random()
+        self.changed = threading.Event()
+        """Set when a listener has pending pieces."""
+
+    def expect(self, content: bytes, on_peer: OnPeer) -> None:
+        """Accept requests for ``content`` before :meth:`add`; until then it has no pieces.
+        ``on_peer`` gets each peer that asks, until :meth:`remove`."""
+        with self._lock:
+            if content not in self._served:
+                self._served[content] = _Served(on_peer)
+
+    def add(self, content: Content, here: Ranges | None, knows: Knows | None) -> None:
+        """Serve the pieces ``here`` (None: all) of ``content``."""
+        with self._lock:
+            served = self._served.setdefault(content.id, _Served())
+            served.content, served.knows = content, knows
+            served.here = here.copy() if here is not None else None
+            if served.unsent:  # they asked before it was added
+                unsent_runs = Ranges((0, content.manifest.pieces.count)) if here is None else here
+                served.unsent = {listener: unsent_runs.copy() for listener in served.unsent}
+                self.changed.set()
+
+    def gained(self, content: bytes, first: int, count: int) -> None:
+        """Serve these pieces as well."""
+        with self._lock:
+            served = self._served.get(content)
+            if served is None or served.here is None:
+                return
+            served.here.add(first, first + count)
+            for unsent in served.unsent.values():
+                unsent.add(first, first + count)
+            if served.unsent:
+                self.changed.set()
+
+    def remove(self, content: bytes) -> list[Listener]:
+        """Stop serving a content; return its listeners."""
+        with self._lock:
+            served = self._served.pop(content, None)
+            return list(served.unsent) if served is not None else []
+
+    def exchange(
+        self, content: bytes, listener: Listener, record: PeerRecord, *, here: bool = True
+    ) -> list[PeerRecord]:
+        """Register the peer of ``listener`` for ``content``, on this machine if ``here``; return
+        the other registered peers, the latest ones, each once."""
+        with self._lock:
+            asking = self._asking.setdefault(content, {})
+            asking[listener] = record
+            found = {one.peer: one for one in asking.values() if one.peer != record.peer}
+            served = self._served.get(content)
+        if served is not None and served.on_peer is not None:
+            served.on_peer(record, here)
+        return list(found.values())[-EXCHANGED_MAX:]
+
+    def find(self, content: bytes) -> Content:
+        """Raises :class:`NotFound`."""
+        found = self._shared.get(content)
+        if found is None:
+            with self._lock:
+                served = self._served.get(content)
+            found = served.content if served is not None else None
+        if found is None:
+            raise not_served(content)
+        return found
+
+    def here(self, content: bytes, listener: Listener | None) -> Ranges | None:
+        """The present pieces, None for all; ``listener`` is notified of all others.
+
+        Raises :class:`NotFound`.
+        """
+        with self._lock:
+            served, shared = self._served.get(content), self._shared.get(content)
+            if served is not None and served.here is not None and shared is None:
+                if served.content is not None and served.content.complete:
+                    return None
+                if listener is not None:
+                    served.unsent[listener] = Ranges()
+                return served.here.copy()
+        if shared is None and served is None:
+            raise not_served(content)
+        if shared is None or shared.complete:
+            return None
+        count = shared.manifest.pieces.count
+        return Ranges(*((piece, piece + 1) for piece in range(count) if shared.has(piece, 1)))
+
+    def start(self, content: Content) -> int | None:
+        """Where the next peer should begin, apart from the others; None if not all is here."""
+        if not content.complete:
+            return None
+        with self._lock:
+            copies = self._first_copies.get(content.id)
+            if copies is None:
+                pieces = content.manifest.pieces
+                copies = FirstCopies(pieces.count, self._begin, block_pieces(pieces))
+                self._first_copies[content.id] = copies
+            self._first_copies.move_to_end(content.id)
+            if len(self._first_copies) > FIRST_COPIES_MAX:
+                self._first_copies.popitem(last=False)
+            return copies.propose()
+
+    def next_start(self, content: bytes) -> int | None:
+        """Where a peer in a crowd should go on; None: anywhere."""
+        with self._lock:
+            copies = self._first_copies.get(content)
+            return None if copies is None else copies.propose_next()
+
+    def sent(self, content: bytes, run: Run) -> None:
+        """Somebody is sent these pieces."""
+        with self._lock:
+            if (copies := self._first_copies.get(content)) is not None:
+                copies.sent(run.first, run.count)
+
+    def unsent_runs(self, content: bytes, listener: Listener) -> list[Run]:
+        """The pending pieces that ``listener`` lacks, for one frame."""
+        with self._lock:
+            served = self._served.get(content)
+            unsent = served.unsent.get(listener) if served is not None else None
+            if served is None or unsent is None or not unsent:
+                return []
+            knows = served.knows
+        # Not under the lock: this calls a download, which has its own.
+        has = knows(listener.peer) if knows is not None else Ranges()
+        with self._lock:
+            unsent = served.unsent.get(listener)
+            if unsent is None:
+                return []
+            lacks = unsent.minus(has)
+            runs = [Run(start, end - start) for start, end in lacks][:RUNS_PER_FRAME_MAX]
+            left = Ranges(*((run.first, run.end) for run in runs))
+            served.unsent[listener] = lacks.minus(left)
+            return runs
+
+    def listeners_behind(self) -> list[Listener]:
+        """Listeners with pending pieces."""
+        with self._lock:
+            self.changed.clear()
+            return [
+                listener
+                for served in self._served.values()
+                for listener, unsent in served.unsent.items()
+                if unsent
+            ]
+
+    def forget(self, listener: Listener) -> None:
+        """The listener has disconnected."""
+        with self._lock:
+            for served in self._served.values():
+                served.unsent.pop(listener, None)
+            for content in list(self._asking):
+                self._asking[content].pop(listener, None)
+                if not self._asking[content]:
+                    del self._asking[content]

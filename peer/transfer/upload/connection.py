@@ -1,0 +1,604 @@
+"""One connection that is served: reads requests, answers them in order, announces new pieces.
+
+One thread reads and answers. Another thread may send announcements between two answers: whoever
+sends holds the lock ``_sending`` for a whole frame or answer. Announcements never block; what the
+peer does not accept at once is sent later.
+
+The seeder appears here as a :class:`~peer.transfer.upload.interfaces.UploadHost`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import socket
+import threading
+import time
+from collections import deque
+from collections.abc import Mapping, Sequence
+
+from peer.boundary import BOUNDARY
+from peer.content.pieces import Run, Span
+from peer.files.shared_files import Content
+from peer.limits import (
+    DELTA_BYTES_MAX,
+    FRAME_BYTES_MAX,
+    HELLO_TIMEOUT_S,
+    PEER_PROTOCOL_VERSION,
+    RUN_BYTES_MAX,
+)
+from peer.transfer.delta.base import Base
+from peer.transfer.delta.parts import decode_parts
+from peer.transfer.protocol import messages
+from peer.transfer.protocol.channel import Channel
+from peer.transfer.protocol.messages import (
+    Cancel,
+    GetDelta,
+    GetManifest,
+    GetOutline,
+    GetPieces,
+    Have,
+    Hello,
+    Invited,
+    Pass,
+    ShowTicket,
+)
+from peer.transfer.protocol.tls import PeerTls
+from peer.transfer.swarm.reach import not_to_be_dialled
+from peer.transfer.upload.access import Access
+from peer.transfer.upload.announcements import not_served
+from peer.transfer.upload.interfaces import UploadHost
+from tracker_raft import wire
+from tracker_raft.config import Address
+from tracker_raft.errors import (
+    BadRequest,
+    Busy,
+    Forbidden,
+    LimitReached,
+    LocalError,
+    NotFound,
+    P2PError,
+)
+from tracker_raft.identity.principal import Principal
+from tracker_raft.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
+from tracker_raft.protocol.commands import Operation, PeerRecord
+from tracker_raft.system import syscalls
+
+REQUESTS_QUEUED_MAX = 64
+"""A peer that sends more requests ahead of the answers breaks the protocol."""
+FRAME_TIMEOUT_S = 30.0
+"""From the first byte of a frame to its last."""
+GATHER_BYTES, GATHER_BYTES_MAX = 256 * 1024, 1024 * 1024
+"""Buffer sizes for small pieces; the second one for longer runs of them."""
+SMALL_BYTES = 64 * 1024
+"""Pieces up to this size are copied into the buffer: below it one more system call costs more."""
+HEADER_BYTES_MAX = 64
+"""Of the reply to a request for pieces."""
+UNSENT_BYTES_MAX = 128 * 1024
+"""What may wait in the socket of a peer that is in a crowd. Bytes in transit do not count, so a far
+peer is not slowed."""
+LINGER_S, LINGER_BYTES = 0.5, 1024 * 1024
+"""Limits for reading from a refused peer, so that it receives the reason."""
+READ_BYTES = HELLO_BYTES_MAX = 4096
+"""Also the largest frame before the hello."""
+PAYLOAD_TURN_BYTES = 64 * 1024
+"""Longer manifests and bitmaps wait in the send queue like runs."""
+CLEAR_REFUSAL = "this peer serves only peers with a certificate of its cluster"
+SENT_LAST = 8
+"""The most requests that a peer sends ahead: it received nothing after a run that it refused."""
+FEATURES = ("news", "cancel", "turns", "delta")
+"""Sent in the hello: what this version supports beyond the first one."""
+
+_log = logging.getLogger(__name__)
+
+
+class UploadConnection:
+    """One connection. :meth:`abort` and :meth:`announce` are for any thread."""
+
+    def __init__(
+        self,
+        host: UploadHost[UploadConnection],
+        channel: Channel,
+        remote: str,
+    ) -> None:
+        self._host = host
+        self._limits = host.limits
+        self._former = host.limits.former
+        self._channel = channel
+        self._remote = remote
+        self._buffer = memoryview(bytearray(0))
+        self._queue: deque[tuple[int, Operation]] = deque()
+        self._cancelled: set[int] = set()
+        self._decoder = wire.FrameDecoder(HELLO_BYTES_MAX, wire.VALUES_MAX)
+        self._sending = threading.Lock()
+        self._unsent = b""
+        """The rest of an announcement. Guarded by ``_sending``."""
+        self._following: set[bytes] = set()
+        self._base: tuple[bytes, Base] | None = None
+        """The one that was found last, by its content id."""
+        self._access: Access | None = None
+        """What the peer may get; None: everything, without identity."""
+        self.peer = ""
+        """Name of the peer; empty before its hello."""
+        self.zone = ""
+        """Of the peer, if it serves others."""
+        self.bytes_sent = 0
+        self.may_go = threading.Event()
+        """Set when the send queue lets it send."""
+        self._hello_by_s = time.monotonic() + self._former.get("hello_timeout_s", HELLO_TIMEOUT_S)
+        self._begun_s: float | None = None  # since when a part of a frame is here
+        self._idle_since_s: float | None = None
+        self._wait_s, self._asked = -1.0, False
+        self._handed_over = self._is_unsent_limited = False
+        self.sent_last: deque[tuple[bytes, Run]] = deque(maxlen=SENT_LAST)
+        """The last runs that were sent, for the file monitor."""
+
+    def run(self) -> None:
+        """Serve until the peer disconnects or breaks the protocol."""
+        try:
+            identified = self._identify()
+            while identified and not self._handed_over and self._read():
+                while self._queue:
+                    self._idle_since_s = None
+                    self._answer(*self._queue.popleft())
+                    self._read_ahead()
+                self._idle_since_s = time.monotonic()
+        except BadRequest as error:
+            self._host.breach(self.owner, error.message)
+            self._refuse(error)
+        except (Busy, Forbidden) as error:  # no place, or banned
+            self._refuse(error)
+        except (OSError, P2PError) as error:
+            # Disconnected, silent for too long, or a file that failed after its header.
+            _log.debug("connection from %s ended: %s", self._remote, error)
+        except Exception as error:  # noqa: BLE001  # that is what a boundary is for
+            # The answer may be incomplete, so nothing can follow it.
+            BOUNDARY.met("serving a peer", error)
+        finally:
+            with self._sending:
+                self._channel.close()
+
+    @property
+    def principal(self) -> Principal | None:
+        """Who is at the other end; None: nobody has shown a certificate."""
+        return self._channel.principal
+
+    @property
+    def owner(self) -> str:
+        """Who is responsible for it: the key at the other end, else the address."""
+        return self._remote if self.principal is None else self.principal.key
+
+    def _identify(self) -> bool:
+        """Learn who has connected, if this peer has an identity. False: there is nobody to serve.
+
+        Raises :class:`OSError`, and :class:`P2PError` for a certificate that is not accepted.
+        """
+        tls = self._host.tls
+        if tls is None:
+            return True
+        if self.principal is None and not self._shake_hands(tls):
+            return False
+        self._access = Access(tls.tickets, self.owner)
+        return True
+
+    def _shake_hands(self, tls: PeerTls) -> bool:
+        self._set_patience()
+        first = self._channel.connection.recv(1, socket.MSG_PEEK)
+        if first and first != TLS_FIRST_BYTE:
+            self._refuse(Forbidden(CLEAR_REFUSAL))
+            return False
+        with self._sending:  # nothing may be sent in between
+            wait_s = self._hello_by_s - time.monotonic()
+            self._channel = tls.open(self._channel, wait_s, accepted=True)
+        self._wait_s = -1.0  # the new channel has no time limits yet
+        return True
+
+    def abort(self) -> None:
+        """Make the serving thread end. Any thread."""
+        self._channel.abort()
+
+    def turn_away(self, error: P2PError) -> None:
+        """Send the reason without blocking, and close. For a connection that is not run."""
+        if self._host.tls is None:  # else the peer expects a TLS handshake
+            with contextlib.suppress(OSError):
+                self._channel.send_now(messages.encode_error(0, error))
+        self._channel.close()
+
+    def idle_since_s(self) -> float | None:
+        return self._idle_since_s
+
+    def has_asked(self) -> bool:
+        return self._asked
+
+    def give_up(self, error: P2PError) -> None:
+        """Send the reason, unless an answer is being sent, and close. Any thread."""
+        if (self._host.tls is None or self.principal) and self._sending.acquire(blocking=False):
+            try:
+                with contextlib.suppress(OSError):
+                    self._channel.send_now(self._unsent + messages.encode_error(0, error))
+            finally:
+                self._sending.release()
+        self.abort()
+
+    def announce(self) -> bool:
+        """Send announcements without blocking. False: more are pending."""
+        if not self._sending.acquire(blocking=False):
+            return False
+        try:
+            if not self._unsent:
+                for content in tuple(self._following):
+                    if runs := self._unsent_runs(content):
+                        self._unsent += messages.encode_new_pieces(content, runs)
+            if self._unsent:
+                sent = self._channel.send_now(self._unsent)
+                self._host.up.count(sent)
+                self._unsent = self._unsent[sent:]
+            return not self._unsent
+        except BlockingIOError:
+            return False
+        except OSError:
+            return True  # closed; its thread knows
+        finally:
+            self._sending.release()
+
+    def _refuse(self, error: P2PError) -> None:
+        with contextlib.suppress(OSError), self._sending:
+            frame = self._unsent + messages.encode_error(0, error)
+            self._unsent = b""
+            self._channel.say_last(frame, LINGER_S, LINGER_BYTES)
+
+    # -- requests ---------------------------------------------------------------------------------
+
+    def _read(self, *, wait: bool = True) -> bool:
+        """Queue incoming requests; False: the peer has closed the connection."""
+        if wait:
+            self._set_patience()
+        data = self._channel.receive(READ_BYTES, wait=wait)
+        if not self.peer and not self._decoder.begun and data.startswith(TLS_FIRST_BYTE):
+            self._channel.send(TLS_REFUSAL)
+            return False
+        for message in self._decoder.feed(data):
+            self._begun_s = None
+            number, operation = messages.parse(message)
+            if _log.isEnabledFor(logging.DEBUG):
+                _log.debug("%s asks %s", self._remote, wire.elide(message))
+            if not self.peer and not isinstance(operation, Hello):
+                raise BadRequest(f"the first frame is {operation.op!r}, expected 'hello'")
+            if isinstance(operation, Hello):
+                self._greeted(operation)
+            if isinstance(operation, ShowTicket):
+                if self._access is not None:
+                    self._access.show(operation.content, operation.ticket)
+                continue
+            if isinstance(operation, Cancel):
+                waiting = {queued for queued, _ in self._queue}
+                self._cancelled.update(waiting.intersection(operation.requests))
+                continue
+            self._asked = self._asked or not isinstance(operation, Hello)
+            self._queue.append((number, operation))
+            queued_max = self._former.get("requests_queued_max", REQUESTS_QUEUED_MAX)
+            if len(self._queue) > queued_max:
+                raise BadRequest(f"over {queued_max} requests sent ahead of the answers")
+        if not self._decoder.begun:
+            self._begun_s = None
+        elif self._begun_s is None:
+            self._begun_s = time.monotonic()
+        return bool(data)
+
+    def _set_patience(self) -> None:
+        """Set the time limit of the next read, so that no slow sender holds a connection."""
+        limits, now_s = self._limits, time.monotonic()
+        wait_s = limits.idle_timeout_s
+        if not self.peer:
+            wait_s = self._hello_by_s - now_s
+        elif self._begun_s is not None:
+            wait_s = self._begun_s + FRAME_TIMEOUT_S - now_s
+        if wait_s <= 0:
+            raise TimeoutError("a frame took too long")
+        if wait_s != self._wait_s:
+            self._wait_s = wait_s
+            # Zero would mean no limit to the kernel.
+            self._channel.set_timeouts(max(wait_s, 0.001), limits.send_timeout_s)
+
+    def _read_ahead(self) -> None:
+        """Read what has arrived: it may cancel queued requests."""
+        with contextlib.suppress(BlockingIOError):
+            while self._queue and self._read(wait=False):
+                pass
+
+    def _greeted(self, hello: Hello) -> None:
+        if not self.peer:
+            self._host.greeted(self)
+        self.peer = hello.peer
+        self._decoder.frame_bytes_max = self._former.get("frame_bytes_max", FRAME_BYTES_MAX)
+
+    def _answer(self, number: int, operation: Operation) -> None:
+        """Answer one request. Raises :class:`BadRequest` for a protocol violation."""
+        is_cancelled = number in self._cancelled
+        self._cancelled.discard(number)  # whatever it is, and however it is answered
+        try:
+            if isinstance(operation, GetPieces | GetOutline | GetManifest | Have):
+                self._require_access(operation.content)
+            if not isinstance(operation, GetPieces):
+                self._answer_question(number, operation)
+            elif is_cancelled:
+                self._reply(number, {"bytes": 0})
+            else:
+                self._serve_run(number, operation)
+        except BadRequest:
+            raise
+        except P2PError as error:
+            self._send_all(messages.encode_error(number, error))
+
+    def _require_access(self, content: bytes) -> None:
+        """Raise what an unknown content gets, unless the peer may have this one."""
+        if self._access is not None and not self._access.allows(content):
+            raise not_served(content)
+
+    def _unsent_runs(self, content: bytes) -> list[Run]:
+        """The pieces of ``content`` to announce to the peer now."""
+        if self._access is not None and not self._access.allows(content):
+            return []
+        return self._host.announcements.unsent_runs(content, self)
+
+    def _answer_question(self, number: int, operation: Operation) -> None:
+        announcements = self._host.announcements
+        if isinstance(operation, Hello):
+            hello = {"protocol": PEER_PROTOCOL_VERSION, "peer": self._host.peer}
+            self._reply(number, {**hello, "features": list(FEATURES)})
+        elif isinstance(operation, GetManifest):
+            encoded = announcements.find(operation.content).encoded
+            self._reply(number, {"bytes": len(encoded)}, encoded)
+        elif isinstance(operation, Have):
+            self._answer_have(number, operation)
+        elif isinstance(operation, GetOutline):
+            self._answer_outline(number, operation)
+        elif isinstance(operation, Invited):
+            self._hand_over(number, operation)
+        elif isinstance(operation, Pass):
+            self._host.end_turn(self)
+
+    def _answer_have(self, number: int, have: Have) -> None:
+        announcements, content = self._host.announcements, have.content
+        self.zone = have.zone or self.zone
+        here = announcements.here(content, self if have.follow else None)
+        result: dict[str, object] = {}
+        if have.address:
+            result["others"] = messages.encode_exchange(self._meet(have))
+        if here is None:
+            result.update(complete=True, start=announcements.start(announcements.find(content)))
+            self._reply(number, result)
+            return
+        bitmap = here.to_bitmap(announcements.find(content).manifest.pieces.count) if here else b""
+        result.update(complete=False, bytes=len(bitmap))
+        self._reply(number, result, bitmap)
+        if have.follow:
+            self._following.add(content)
+
+    def _meet(self, have: Have) -> Sequence[PeerRecord]:
+        """Exchange peers, unless the address of this one can only be used on another machine, or
+        its name belongs to another key."""
+        if self.principal is not None and not self.peer.endswith(self.principal.peer_suffix):
+            return ()
+        here = self._channel.stays_here
+        if not_to_be_dialled(Address.parse(have.address).host, named_locally=here):
+            return ()
+        record = PeerRecord(self.peer, have.address, False, have.zone)
+        return self._host.announcements.exchange(have.content, self, record, here=here)
+
+    def _hand_over(self, number: int, invited: Invited) -> None:
+        """Give the connection to the download that invited the peer; it sends the requests from now
+        on."""
+        take = self._host.invited(self.peer, invited.token)
+        if self._queue or self._decoder.begun:
+            raise BadRequest("sent data after 'invited'")
+        self._reply(number, {})
+        with self._sending:  # no other thread sends there any more
+            channel = self._channel.moved()
+        self._handed_over = True
+        take(self.peer, channel)
+
+    def _reply(self, number: int, result: Mapping[str, object], payload: bytes = b"") -> None:
+        header = messages.encode_ok(number, result)
+        if len(payload) > PAYLOAD_TURN_BYTES:
+            with self._host.turn(self):
+                self._send_all(header, payload)
+        else:
+            self._send_all(header, payload)
+
+    def _send_all(self, data: bytes, payload: bytes = b"") -> None:
+        """Everything that is sent counts towards the rate limit."""
+        with self._sending:
+            self._send_unsent()
+            self._throttled(data, more=bool(payload))
+            self._throttled(payload)
+
+    def _throttled(self, data: bytes, *, more: bool = False) -> None:
+        up, view = self._host.up, memoryview(data)
+        for start in range(0, len(view), up.slice_bytes):
+            part = view[start : start + up.slice_bytes]
+            up.wait(len(part), self._host.pause)
+            self._channel.send(part, more=more)
+
+    def _send_unsent(self) -> None:
+        if self._unsent:
+            self._throttled(self._unsent)
+            self._unsent = b""
+
+    def _send_announcements(self) -> None:
+        """Between two answers: on a busy connection :meth:`announce` comes too late."""
+        for content in self._following:
+            if runs := self._unsent_runs(content):
+                self._throttled(messages.encode_new_pieces(content, runs), more=True)
+
+    # -- pieces -----------------------------------------------------------------------------------
+
+    def _serve_run(self, number: int, request: GetPieces) -> None:
+        content = self._host.announcements.find(request.content)
+        spans = self._spans(content, request)
+        total = sum(span.length for span in spans)
+        bytes_max = self._former.get("run_bytes_max", RUN_BYTES_MAX)
+        if total > bytes_max and request.count > 1:
+            raise LimitReached(f"run of {total} bytes, limit {bytes_max}")
+        if not self._gathers(content, spans, HEADER_BYTES_MAX + total) or isinstance(
+            request, GetDelta
+        ):
+            for file in dict.fromkeys(span.file for span in spans):
+                content.check(file)
+        try:
+            self._host.slot(self)
+        except Busy:
+            self._host.end_turn(self)
+            raise
+        if request.queue and not self._host.may_send(self):
+            for waiting in (number, *self._requests_behind(content.id)):
+                self._reply(waiting, {"bytes": 0, "queued": True})
+            self._host.wait_turn(self)
+            if (start := self._host.announcements.next_start(content.id)) is None:
+                start = self._host.announcements.start(content)
+            self._send_all(messages.encode_turn(content.id, start))
+            return
+        run = Run(request.first, request.count)
+        self._host.announcements.sent(content.id, run)
+        self.sent_last.append((request.content, run))
+        payload: Sequence[Span | bytes] = spans
+        result: dict[str, object] = {"bytes": total}
+        with self._host.turn(self):
+            if isinstance(request, GetDelta):
+                result, payload = self._deltas(content, spans, request)
+            if request.queue:
+                self._limit_unsent()
+                if (start := self._host.announcements.next_start(content.id)) is not None:
+                    result["start"] = start
+            self._send(content, messages.encode_ok(number, result), payload)
+
+    def _limit_unsent(self) -> None:
+        """A socket takes megabytes at once, which are seconds of a slow link. A turn would end
+        before its run has left, and no request would ever wait."""
+        if not self._is_unsent_limited:
+            self._is_unsent_limited = True
+            syscalls.set_tcp_option(self._channel.connection, "TCP_NOTSENT_LOWAT", UNSENT_BYTES_MAX)
+
+    def _answer_outline(self, number: int, request: GetOutline) -> None:
+        content = self._host.announcements.find(request.content)
+        spans = self._spans(content, request)
+        self._host.slot(self)
+        outlines = b"".join(self._host.deltas.outline(content, span) for span in spans)
+        self._send_all(messages.encode_ok(number, {"bytes": len(outlines)}), outlines)
+        self.bytes_sent += len(outlines)
+
+    def _deltas(
+        self, content: Content, spans: Sequence[Span], request: GetDelta
+    ) -> tuple[dict[str, object], list[Span | bytes]]:
+        """The result and the payload of the reply. A base that the peer may not read is treated as
+        one that is not here."""
+        deltas, named = self._host.deltas, request.base
+        if named and self._access is not None and not self._access.allows(named):
+            named = b""
+        base, payload, sizes = self._base_of(named), list[Span | bytes](), []
+        for span, encoded in zip(spans, request.parts, strict=True):
+            found = deltas.payload(content, span, decode_parts(encoded, span.length), named, base)
+            sizes.append(sum(one.length if isinstance(one, Span) else len(one) for one in found))
+            payload += found
+        return {"bytes": sum(sizes), "sizes": sizes}, payload
+
+    def _base_of(self, named: bytes) -> Base | None:
+        if named and (self._base is None or self._base[0] != named):
+            found = self._host.deltas.base(named)
+            self._base = None if found is None else (named, found)
+        return self._base[1] if named and self._base is not None else None
+
+    def _requests_behind(self, content: bytes) -> list[int]:
+        """Take the requests that were sent together with one that has to wait: their pieces would
+        not be the right ones either when the turn comes, which is for this content alone."""
+        numbers = []
+        while self._queue:
+            number, after = self._queue[0]
+            if not isinstance(after, GetPieces) or not after.queue or after.content != content:
+                break
+            numbers.append(number)
+            self._queue.popleft()
+        self._cancelled.difference_update(numbers)
+        return numbers
+
+    def _spans(self, content: Content, request: GetPieces | GetOutline) -> list[Span]:
+        pieces = content.manifest.pieces
+        if request.first + request.count > pieces.count:
+            raise NotFound(
+                f"pieces {Run(request.first, request.count)} of a content of {pieces.count} pieces"
+            )
+        if not content.has(request.first, request.count):
+            raise NotFound(f"pieces {Run(request.first, request.count)} are not all here yet")
+        is_delta = isinstance(request, GetOutline | GetDelta)
+        if is_delta and (size := pieces.bytes_of(request.first, request.count)) > DELTA_BYTES_MAX:
+            raise LimitReached(f"{request.op} of {size} bytes, limit {DELTA_BYTES_MAX}")
+        return list(pieces.spans(request.first, request.count))
+
+    def _gathers(self, content: Content, spans: Sequence[Span], size: int) -> bool:
+        """Whether an answer of ``size`` bytes consists of whole small files. These are all read
+        before anything is sent, so that errors show in time. Allocates the buffer."""
+        files = content.manifest.files
+        whole = (
+            size <= GATHER_BYTES_MAX
+            and not self._host.up.limited  # with a rate limit the bytes should flow evenly
+            and all(
+                span.length <= SMALL_BYTES and files[span.file].size == span.length
+                for span in spans
+            )
+        )
+        wanted = GATHER_BYTES_MAX if whole and size > GATHER_BYTES else GATHER_BYTES
+        if len(self._buffer) < wanted:
+            self._buffer = memoryview(bytearray(wanted))
+        return whole
+
+    def _send(self, content: Content, header: bytes, spans: Sequence[Span | bytes]) -> None:
+        """Send an answer. Raises :class:`P2PError` if nothing was sent yet. Later errors close the
+        connection: only that tells the peer that the bytes will not come."""
+        buffer, up = self._buffer, self._host.up
+        filled, begun = len(header), False
+        buffer[:filled] = header
+        with self._sending:
+            up.wait(len(header), self._host.pause)
+            self._send_unsent()
+            self._send_announcements()
+            try:
+                for span in spans:
+                    if isinstance(span, bytes):  # a patch
+                        begun = True
+                        self._channel.send(buffer[:filled], more=True)
+                        self._throttled(span)
+                        filled = 0
+                        self.bytes_sent += len(span)
+                        continue
+                    large = span.length > SMALL_BYTES
+                    if filled and (large or filled + span.length > len(buffer)):
+                        begun = True
+                        self._channel.send(buffer[:filled], more=True)
+                        filled = 0
+                    if large:
+                        with content.open(span.file) as fd:
+                            self._send_file(fd, span)
+                        continue
+                    if up.limited:
+                        up.wait(span.length, self._host.pause)
+                    content.read(span, buffer[filled : filled + span.length])
+                    filled += span.length
+                    self.bytes_sent += span.length
+            except P2PError as error:
+                if begun:
+                    raise ConnectionAbortedError(str(error)) from error
+                raise
+            if filled:
+                self._channel.send(buffer[:filled])
+
+    def _send_file(self, fd: int, span: Span) -> None:
+        offset, end = span.offset, span.offset + span.length
+        up = self._host.up
+        while offset < end:
+            size = min(end - offset, up.slice_bytes)
+            up.wait(size, self._host.pause)
+            sent = self._channel.send_file(fd, offset, size)
+            if sent == 0:
+                raise LocalError(f"a shared file ends at {offset} bytes, expected {end}")
+            offset += sent
+            self.bytes_sent += sent

@@ -1,0 +1,51 @@
+"""Proposes to each peer a piece that was sent to nobody yet. Pure.
+
+Others get it from that peer. So the first copies of all pieces leave a seeder about as fast as
+its link allows, as with the "super seeding" of BitTorrent (BEP 16), and "Suggest Piece" (BEP 6).
+
+A peer cannot know which pieces are on their way to others, so in a crowd each run comes with a
+proposal for the next one. Those go round the content block by block: a piece is proposed again only
+after all other blocks with unsent pieces were.
+"""
+
+from __future__ import annotations
+
+from peer.content.ranges import Ranges
+
+STEP = 0.6180339887498949
+"""The golden ratio: any number of starts with this step is evenly spread."""
+
+
+class FirstCopies:
+    """The proposals of a seeder for one content. ``begin`` decides which pieces come first.
+    ``block``: :func:`peer.transfer.swarm.picker.block_pieces`."""
+
+    def __init__(self, pieces: int, begin: float = 0.0, block: int = 1) -> None:
+        self._pieces = pieces
+        self._block = block
+        self._at = begin
+        self._next = int(begin * pieces) // block * block
+        self._unsent = Ranges((0, pieces))
+
+    def propose(self) -> int:
+        """The piece for a newcomer to begin with, far from the others; evenly spread once all were
+        sent."""
+        self._at = (self._at + STEP) % 1.0
+        start = int(self._at * self._pieces) // self._block * self._block
+        found = self._unsent.after(start) or self._unsent.after(0)
+        return start if found is None else found[0]
+
+    def propose_next(self) -> int | None:
+        """The piece to go on with; None once all were sent."""
+        found = self._unsent.after(self._next) or self._unsent.after(0)
+        if found is None:
+            return None
+        self._next = (found[0] // self._block + 1) * self._block
+        return found[0]
+
+    def sent(self, first: int, count: int) -> None:
+        """Somebody is sent these pieces."""
+        self._unsent.remove(first, first + count)
+
+    def __repr__(self) -> str:
+        return f"<FirstCopies {self._unsent.count} of {self._pieces} pieces not sent>"

@@ -1,0 +1,427 @@
+"""Serves pieces: a listening socket, a thread per connection, ``sendfile``.
+
+Rules
+-----
+* No input ends the process. A malformed frame gets one error frame, and the connection is closed.
+  Without descriptors or threads only new connections fail. An exception while serving a connection
+  ends that one (:mod:`peer.boundary`).
+* Everything is bounded: connections, in total and per address; frames; silence; the bytes of one
+  request. :mod:`tracker_raft.net.admission` decides which connections stay.
+* A peer that floods (too many requests ahead, frames over the limit) or sends invalid data is
+  disconnected with the reason. An address that repeats it is banned for a while
+  (:mod:`peer.transfer.upload.bans`).
+* At most ``upload_slots_max`` connections are sent pieces at a time; others get ``busy`` and a time
+  to retry (:mod:`peer.transfer.upload.slots`). ``up_bytes_s`` limits everything that is sent:
+  pieces, manifests, bitmaps and replies.
+* Few of them send a run at a time, one after the other (:mod:`peer.transfer.upload.send_queue`).
+* New pieces are announced as they arrive (:mod:`peer.transfer.upload.announcements`), but never
+  inside a reply.
+* A header is sent only if its files are unchanged. Errors after the header close the connection,
+  because the announced bytes cannot be taken back.
+
+Small pieces are read into one buffer and sent together with their header. Larger ones go from the
+page cache to the socket without passing through this process.
+"""
+
+from __future__ import annotations
+
+import logging
+import secrets
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+
+from peer.boundary import BOUNDARY
+from peer.content.pieces import Run
+from peer.content.ranges import Ranges
+from peer.files.shared_files import Content
+from peer.limits import HELLO_TIMEOUT_S, PeerLimits
+from peer.throttle import Throttle
+from peer.transfer.delta.base import Base
+from peer.transfer.delta.sending import DeltaSender, FindBase
+from peer.transfer.protocol.channel import Channel, close
+from peer.transfer.protocol.connection import tune
+from peer.transfer.protocol.tls import PeerTls
+from peer.transfer.upload.announcements import ANNOUNCE_INTERVAL_S, Announcements, Knows, OnPeer
+from peer.transfer.upload.bans import BAN_S, Bans
+from peer.transfer.upload.connection import UploadConnection
+from peer.transfer.upload.interfaces import TakeIn
+from peer.transfer.upload.send_queue import SendQueue
+from peer.transfer.upload.slots import Slots
+from tracker_raft.backoff import backoff_s
+from tracker_raft.config import Address, require_loopback
+from tracker_raft.errors import BadRequest, Busy, Forbidden, LocalError, NotFound
+from tracker_raft.net.admission import Admission, AdmissionLimits, Place, is_local, source_of
+from tracker_raft.net.tcp import GONE
+from tracker_raft.protocol.commands import token_for
+from tracker_raft.system import descriptors
+
+ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
+"""Pause after the system refused a connection (no descriptors, no memory), doubled each time."""
+LOG_EVERY_S = 10.0
+PENDING_MAX = 32
+"""Connections without a hello, beside ``serve_connections_max``. Beyond it the oldest of the
+address that has most of them is closed."""
+OTHER_DESCRIPTORS = 384
+"""Left for cached files, downloads and the application. A connection needs up to three: its socket,
+a duplicate for TLS, and the file that it sends."""
+UNUSED_CLOSE_S = 1.0
+"""A connection without a request since its hello makes room for another one after this time."""
+CONNECT_AGAIN_S = 0.25
+"""Retry time for a peer that found all connections taken; by then it knows other peers."""
+
+_log = logging.getLogger(__name__)
+
+
+class Seeder:
+    """Serves ``contents`` at ``bind`` from its creation until :meth:`close`.
+
+    ``contents`` has complete ones. Many threads read it on every request, and it may change
+    meanwhile. :meth:`add` and :meth:`remove` are for contents that are being fetched. With
+    ``tls`` it serves only peers with a certificate of its cluster. ``other_bases`` finds old
+    versions that it does not serve (:mod:`peer.transfer.delta`). Raises :class:`BadRequest` for a
+    remote address without ``insecure`` or ``tls``, :class:`LocalError` if it cannot listen there.
+    """
+
+    def __init__(
+        self,
+        peer: str,
+        contents: Mapping[bytes, Content],
+        bind: Address,
+        *,
+        insecure: bool = False,
+        limits: PeerLimits | None = None,
+        tls: PeerTls | None = None,
+        zone: str = "",
+        other_bases: FindBase = lambda content: None,
+    ) -> None:
+        require_loopback("peer address", bind, insecure or tls is not None)
+        self.tls = tls
+        self.peer = peer
+        self.limits = limits or PeerLimits()
+        self.announcements = Announcements(contents)
+        self.deltas = DeltaSender(self._served_base, other_bases)
+        self.up = Throttle(self.limits.up_bytes_s)
+        self._listener = _listen(bind)
+        host, port = self._listener.getsockname()[:2]
+        self.address = Address(host, port)
+        """The listening address, with the real port if 0 was given."""
+        self.on_left: Callable[[Iterable[tuple[bytes, Run]]], object] = lambda sent: None
+        """Gets the last runs that were sent to a peer that disconnected."""
+        self._zone = zone
+        self._ended_bytes_sent = {"same": 0, "other": 0}
+        self._closing = threading.Event()
+        self._slots = Slots(self.limits.upload_slots_max, self.limits.former)
+        self._send_queue: SendQueue[UploadConnection] = SendQueue(self.limits.former)
+        self._turn_lock = threading.Lock()
+        self._bans = Bans()
+        self._admission = Admission(_admission_limits(self.limits, descriptors.limit()))
+        self._lock = threading.Lock()
+        self._sessions: dict[UploadConnection, threading.Thread] = {}
+        self._places: dict[UploadConnection, Place] = {}
+        self._invited: dict[bytes, TakeIn] = {}
+        # Daemons: an unclosed peer is closed at exit, which waits for all other threads first.
+        self._acceptor = threading.Thread(
+            target=self._accept_all, name="seeder-accept", daemon=True
+        )
+        self._announcer = threading.Thread(
+            target=self._announce_all, name="seeder-announce", daemon=True
+        )
+        self._acceptor.start()
+        self._announcer.start()
+
+    # -- contents under download ------------------------------------------------------------------
+
+    def expect(self, content: bytes, on_peer: OnPeer) -> None:
+        """Accept requests for ``content`` before :meth:`add`. ``on_peer`` gets the peers that fetch
+        it too, in any thread, until :meth:`remove`."""
+        self.announcements.expect(content, on_peer)
+
+    def add(self, content: Content, here: Ranges | None, knows: Knows | None = None) -> None:
+        """Serve the pieces ``here`` (None: all) of ``content``.
+
+        ``knows``: the pieces of a peer, which are not announced to it.
+        """
+        self.announcements.add(content, here, knows)
+
+    def gained(self, content: bytes, first: int, count: int) -> None:
+        """Serve these pieces of an added content as well, and announce them soon."""
+        self.announcements.gained(content, first, count)
+
+    def remove(self, content: bytes) -> None:
+        """Stop serving a content and disconnect its listeners."""
+        for listener in self.announcements.remove(content):
+            listener.abort()
+
+    def _served_base(self, content: bytes) -> Base | None:
+        try:
+            found = self.announcements.find(content)
+        except NotFound:
+            return None
+        return Base.served(found) if found.complete else None
+
+    # -- invited connections --------------------------------------------------------------------
+
+    def accept_invited(self, token: bytes, take: TakeIn) -> None:
+        """Hand each peer that was invited with ``token`` to ``take``, in any thread, until
+        :meth:`refuse_invited`."""
+        with self._lock:
+            self._invited[token] = take
+
+    def refuse_invited(self, token: bytes) -> None:
+        with self._lock:
+            self._invited.pop(token, None)
+
+    def invited(self, peer: str, token: bytes) -> TakeIn:
+        with self._lock:
+            accept_invited = dict(self._invited)
+        for invitation, take in accept_invited.items():
+            if secrets.compare_digest(token_for(invitation, peer), token):
+                return take
+        raise NotFound("no invitation with this name and token")
+
+    def serve(self, channel: Channel) -> None:
+        """Serve the other end, as if it had connected. Not after :meth:`close`."""
+        self._admit(channel, str(channel.connection.getpeername()[0]))
+
+    # -- for connections --------------------------------------------------------------------------
+
+    @property
+    def bytes_sent(self) -> int:
+        """Payload bytes of pieces so far."""
+        return sum(self.bytes_sent_by_zone.values())
+
+    @property
+    def bytes_sent_by_zone(self) -> dict[str, int]:
+        """The same, to peers of the ``same`` zone as this one and to ``other`` ones."""
+        with self._lock:
+            sent = dict(self._ended_bytes_sent)
+            for session in self._sessions:
+                sent[self._relation(session)] += session.bytes_sent
+            return sent
+
+    def _relation(self, session: UploadConnection) -> str:
+        return "same" if self._zone and session.zone == self._zone else "other"
+
+    @property
+    def connections(self) -> int:
+        return len(self._sessions)
+
+    @property
+    def bans(self) -> int:
+        """Addresses and keys that were banned since the start."""
+        return self._bans.total
+
+    def slot(self, upload: UploadConnection) -> None:
+        """Raises :class:`Busy` if the connection has to wait for a slot."""
+        with self._lock:
+            retry_s = self._slots.take(upload, time.monotonic(), _share_of(upload))
+        if retry_s:
+            raise Busy(
+                f"all {self.limits.upload_slots_max} upload slots are in use", retry_after_s=retry_s
+            )
+
+    @contextmanager
+    def turn(self, upload: UploadConnection) -> Iterator[None]:
+        """Inside the ``with`` the connection may send a run; waits for that."""
+        try:
+            if not self.may_send(upload):
+                self.wait_turn(upload)
+            yield
+        finally:
+            self.end_turn(upload)
+
+    def may_send(self, upload: UploadConnection) -> bool:
+        """Whether it is the turn of the connection now; otherwise it is in the queue."""
+        with self._turn_lock:
+            upload.may_go.clear()
+            return self._send_queue.ask(upload, time.monotonic(), _share_of(upload))
+
+    def wait_turn(self, upload: UploadConnection) -> None:
+        """Wait until the connection in the queue may send."""
+        going = False
+        while not going and not self._closing.is_set():
+            with self._turn_lock:
+                self._start_next()
+                wait_s = self._send_queue.wait_s(time.monotonic())
+            going = upload.may_go.wait(wait_s)
+
+    def end_turn(self, upload: UploadConnection) -> None:
+        """The connection sends no run now."""
+        with self._turn_lock:
+            self._send_queue.leave(upload)
+            self._start_next()
+
+    def _start_next(self) -> None:
+        """Wake the connections that may send now."""
+        while (upload := self._send_queue.next(time.monotonic())) is not None:
+            upload.may_go.set()
+
+    def pause(self, seconds: float) -> None:
+        """Wait. Raises ``OSError`` once the seeder closes: nothing is sent faster then."""
+        if self._closing.wait(seconds):
+            raise ConnectionAbortedError("the seeder closes")
+
+    def breach(self, remote: str, reason: str) -> None:
+        """Count a protocol violation of this address or key."""
+        source = source_of(remote)
+        if is_local(source):
+            return
+        with self._lock:
+            banned = self._bans.breach(source, reason, time.monotonic())
+        if banned:
+            _log.warning("%s is banned for %g s: %s", source, BAN_S, reason)
+
+    def greeted(self, upload: UploadConnection) -> None:
+        """A connection sent its hello. Raises :class:`Busy` if there is no place for it, and
+        :class:`Forbidden` if its key is banned."""
+        with self._lock:
+            if reason := self._bans.reason(upload.owner, time.monotonic()):
+                raise Forbidden(f"{upload.principal} is banned for a while: {reason}")
+            place = self._places.get(upload)
+            if place is None:
+                raise ConnectionAbortedError("closed meanwhile")
+            if upload.principal is not None:
+                self._admission.charge(place, upload.owner)
+            try:
+                victim = self._admission.greet(place, time.monotonic())
+            except Busy as error:
+                raise Busy(error.message, retry_after_s=CONNECT_AGAIN_S) from None
+        if victim is not None:
+            victim.holder.give_up(self._admission.made_room())
+
+    def close(self) -> None:
+        """Stop serving. When it returns, all threads have ended and all sockets are closed."""
+        self._closing.set()
+        self.announcements.changed.set()
+        close(self._listener)
+        self._acceptor.join()
+        self._announcer.join()
+        with self._lock:
+            sessions = dict(self._sessions)
+        for session in sessions:
+            session.abort()
+        for thread in sessions.values():
+            thread.join()
+
+    def _accept_all(self) -> None:
+        retries, log_at_s = 0, 0.0
+        while not self._closing.is_set():
+            try:
+                connection, remote = self._listener.accept()
+                retries = 0
+                self._admit(Channel(connection), str(remote[0]))
+            except Exception as error:  # noqa: BLE001  # nothing that comes ends the loop
+                if self._closing.is_set():
+                    return
+                if not isinstance(error, OSError):
+                    BOUNDARY.met("accepting a connection", error)
+                elif error.errno in GONE:
+                    continue
+                elif (now_s := time.monotonic()) >= log_at_s:
+                    log_at_s = now_s + LOG_EVERY_S
+                    _log.warning("cannot accept a connection: %s", error)
+                self._closing.wait(backoff_s(retries, ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S))
+                retries += 1
+
+    def _admit(self, channel: Channel, host: str) -> None:
+        now_s = time.monotonic()
+        session = UploadConnection(self, channel, host)
+        thread = threading.Thread(
+            target=self._serve, args=(session,), name="seeder-serve", daemon=True
+        )
+        source = source_of(host)
+        with self._lock:
+            reason = self._bans.reason(source, now_s)
+            victim = None
+            if not reason:
+                place, victim = self._admission.admit(source, now_s, session)
+                self._places[session] = place
+                self._sessions[session] = thread
+        if victim is not None:
+            victim.holder.give_up(self._admission.made_room())
+        if reason:
+            session.turn_away(BadRequest(f"{source} is banned for a while: {reason}"))
+            return
+        try:
+            thread.start()
+        except RuntimeError as error:  # the system has no more threads
+            _log.warning("cannot serve a connection: %s", error)
+            self._forget(session)
+            session.turn_away(Busy("this peer has no thread left", retry_after_s=CONNECT_AGAIN_S))
+
+    def _announce_all(self) -> None:
+        while True:
+            self.announcements.changed.wait()
+            if self._closing.is_set():
+                return
+            try:
+                sent = [listener.announce() for listener in self.announcements.listeners_behind()]
+            except Exception as error:  # noqa: BLE001  # the next listeners are still notified
+                BOUNDARY.met("announcing new pieces", error)
+                continue
+            if not all(sent):
+                self.announcements.changed.set()
+            # The first new piece is announced at once, the next ones together.
+            self._closing.wait(self.limits.former.get("tell_interval_s", ANNOUNCE_INTERVAL_S))
+
+    def _serve(self, session: UploadConnection) -> None:
+        try:
+            session.run()
+        finally:
+            self._forget(session)
+
+    def _forget(self, session: UploadConnection) -> None:
+        with self._lock:
+            if self._sessions.pop(session, None) is not None:
+                self._ended_bytes_sent[self._relation(session)] += session.bytes_sent
+            if (place := self._places.pop(session, None)) is not None:
+                self._admission.leave(place)
+            self._slots.leave(session)
+        self.end_turn(session)
+        self.announcements.forget(session)
+        self.on_left(session.sent_last)
+
+    def __repr__(self) -> str:
+        return f"<Seeder {self.peer} at {self.address}, {len(self._sessions)} connections>"
+
+
+def _admission_limits(limits: PeerLimits, descriptors_max: int) -> AdmissionLimits:
+    """Fewer connections where the process may open few files: those that are served must still be
+    able to open what they send."""
+    mine = descriptors_max - min(descriptors_max * 5 // 8, OTHER_DESCRIPTORS)
+    pending = min(PENDING_MAX, max(mine // 8, 2))
+    places = min(limits.serve_connections_max, max((mine - 2 * pending) // 3, 2))
+    if places < limits.serve_connections_max:
+        _log.info("serves %d connections at a time: 'ulimit -n' is %d", places, descriptors_max)
+    hello_s = limits.former.get("hello_timeout_s", HELLO_TIMEOUT_S)
+    return AdmissionLimits(
+        places_max=places, pending_max=pending, hello_s=hello_s, idle_s=UNUSED_CLOSE_S
+    )
+
+
+def _share_of(upload: UploadConnection) -> str:
+    """Whose share of the upload a connection uses: that of its key, or of its address without a
+    certificate. So peers behind one router have one share, where others need the rest."""
+    return source_of(upload.owner) if upload.principal is None else upload.owner
+
+
+def _listen(bind: Address) -> socket.socket:
+    try:
+        family, kind, protocol, _, place = socket.getaddrinfo(
+            bind.host, bind.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )[0]
+        listener = socket.socket(family, kind, protocol)
+    except (OSError, UnicodeError) as error:  # the second: no name could look like this
+        raise LocalError(f"cannot listen on {bind}: {error}") from error
+    try:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        tune(listener, bind.host)
+        listener.bind(place)
+        listener.listen(256)
+    except OSError as error:
+        listener.close()
+        raise LocalError(f"cannot listen on {bind}: {error.strerror or error}") from error
+    return listener

@@ -1,0 +1,38 @@
+"""If a test here fails, a store rots without anybody noticing."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from content_store_driver import put, random_file, stored_files
+from waiting import wait_until
+
+from peer.store import ContentStore, StoredContent, Upkeep
+from peer.store.upkeep import next_to_verify
+
+
+def stored(name: str, verified_s: float) -> StoredContent:
+    return StoredContent(name.encode(), 1, (), 0.0, verified_s, pinned=False, placed=False)
+
+
+def test_what_was_verified_longest_ago_comes_next() -> None:
+    """Broken if some contents are never verified, or all of them all the time."""
+    contents = [stored("b", 20.0), stored("a", 10.0), stored("c", 30.0)]
+    assert next_to_verify(contents, 105.0, 90.0) == contents[1]
+    assert next_to_verify(contents, 100.0, 90.0) is None
+    assert next_to_verify([], 100.0, 90.0) is None
+    ahead = stored("d", 500.0)  # by a clock that was wrong
+    assert next_to_verify([*contents, ahead], 100.0, 90.0) == ahead
+
+
+def test_damage_is_found_in_the_background(tmp_path: Path) -> None:
+    """Broken if a long-lived process serves and copies what the disk has damaged."""
+    store, removed = ContentStore(tmp_path / "store"), list[bytes]()
+    store.on_removed = removed.append
+    content = put(store, random_file(tmp_path / "file"))
+    path = stored_files(store)[0]
+    path.chmod(0o600)
+    path.write_bytes(bytes(path.stat().st_size))
+    with Upkeep(store, interval_s=0.0, look_s=0.01):
+        wait_until(lambda: removed == [content], "the damage is found")
+    assert [one.content for one in store.unfinished()] == [content]

@@ -1,0 +1,129 @@
+"""Scopes, loops and shared jobs."""
+
+import threading
+
+import pytest
+from virtual_runner import VirtualRunner
+from waiting import LIMIT_S
+
+from peer.tasks import Cancel, Job, Jobs, Scope
+from peer.tasks.scope import RETRY_S, Closing
+from tracker_raft.errors import Busy, Internal, NotFound
+
+
+@pytest.fixture
+def runner():
+    return VirtualRunner()
+
+
+def test_a_token_wakes_its_waiters_and_children():
+    parent, woken = Cancel(), []
+    child = Cancel(parent)
+    with child.waking(lambda: woken.append("during")):
+        parent.set()
+        parent.set()
+    with Cancel(parent).waking(lambda: woken.append("before")):
+        assert woken == ["during", "before"]
+
+
+def test_a_step_says_when_it_runs_next_and_can_be_woken(runner):
+    turns = []
+    loop = Scope(runner).every("step", lambda now_s: turns.append(now_s) or 10.0)
+    runner.advance(12)
+    loop.wake(1)
+    runner.advance(12)
+    assert turns == [0, 10, 13, 23]
+
+
+def test_a_wake_during_a_turn_is_not_lost(runner):
+    turns = []
+
+    def step(now_s):
+        turns.append(now_s)
+        if len(turns) == 1:
+            loop.wake()
+
+    loop = Scope(runner).every("step", step)
+    runner.advance(100)
+    assert turns == [0, 0]
+
+
+@pytest.mark.parametrize("error", [NotFound("refused"), KeyError("a defect")])
+def test_no_error_ends_a_loop(runner, error):
+    turns = []
+
+    def step(now_s):
+        turns.append(now_s)
+        raise error
+
+    scope = Scope(runner)
+    scope.every("step", step)
+    runner.advance(RETRY_S)
+    assert turns == [0, RETRY_S] and scope.lost() == []
+
+
+def test_closing_wakes_and_joins_every_thread():
+    before = set(threading.enumerate())
+    with Scope() as scope:
+        scope.every("idle", lambda now_s: None)
+        inner = scope.child()
+        waited = inner.spawn("waits", lambda: inner.cancel.wait(LIMIT_S))
+    assert waited.result(0) is True
+    assert set(threading.enumerate()) <= before
+    with pytest.raises(Closing):
+        inner.spawn("late", lambda: None)
+
+
+def test_a_task_may_close_its_own_scope():
+    scope = Scope()
+    assert scope.spawn("closes", scope.close).result(LIMIT_S) is None
+    scope.close()
+
+
+def test_a_defect_in_a_task_reaches_its_caller_as_an_error(runner):
+    failed = Scope(runner).spawn("divides", lambda: 1 / 0)
+    runner.advance()
+    assert isinstance(failed.exception(0), Internal)
+
+
+class Waits(Job):
+    def __init__(self, events):
+        super().__init__()
+        self.events, self.may_end = events, threading.Event()
+
+    def run(self):
+        self.events.append("began")
+        assert self.cancel.wait(LIMIT_S) and self.may_end.wait(LIMIT_S)
+        self.events.append("ended")
+
+
+def test_callers_share_a_job_and_its_successor_waits_for_it():
+    events = []
+    with Scope() as scope:
+        jobs = Jobs(scope, "job", limit=1, what="waits")
+        first = jobs.join("key", lambda: Waits(events))
+        assert jobs.join("key", lambda: Waits(events)) is first
+        with pytest.raises(Busy, match="1 waits are running"):
+            jobs.join("other", lambda: Waits(events))
+        jobs.leave(first)
+        assert not first.cancel.is_set()
+        jobs.leave(first)
+        with jobs.joined("key", lambda: Waits(events)) as second:
+            first.may_end.set()
+            second.may_end.set()
+        second.done.result(LIMIT_S)
+        assert events == ["began", "ended"] * 2 and jobs.running() == []
+
+
+def test_a_job_lingers_for_a_next_caller(runner):
+    jobs = Jobs(Scope(runner), "job", limit=1, what="waits")
+    job = jobs.join("key", lambda: Waits([]))
+    runner.pending.clear()  # it goes on running
+    jobs.leave(job, linger_s=10)
+    runner.advance(9)
+    with jobs.joined("key", lambda: Waits([]), linger_s=10) as same:
+        assert same is job
+    runner.advance(9)
+    assert not job.cancel.is_set()
+    runner.advance(1)
+    assert job.cancel.is_set()

@@ -1,0 +1,93 @@
+"""Whose run is sent next, one test for each rule of :mod:`peer.transfer.upload.send_queue`.
+
+If a test here fails, a seeder sends a piece to everybody at once and late, or a slow reader shuts
+the others out.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from peer.transfer.upload import send_queue
+from peer.transfer.upload.send_queue import SendQueue
+
+
+@pytest.fixture(autouse=True)
+def two_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(send_queue, "SENDING_MAX", 2)
+    monkeypatch.setattr(send_queue, "SENDING_S", 0.5)
+
+
+def test_few_are_sent_at_a_time_and_the_others_come_in_order() -> None:
+    """Broken if all share the link, or if who asked first is served last."""
+    turns: SendQueue[str] = SendQueue()
+    assert [turns.ask(name, 0.0) for name in "abcd"] == [True, True, False, False]
+    assert turns.next(0.1) is None
+    turns.leave("b")
+    assert not turns.ask("e", 0.1), "c and d have waited longer"
+    assert turns.next(0.1) == "c"
+    assert turns.next(0.1) is None
+    turns.leave("a")
+    turns.leave("c")
+    assert [turns.next(0.2), turns.next(0.2), turns.next(0.2)] == ["d", "e", None]
+
+
+def test_a_slow_reader_does_not_shut_others_out() -> None:
+    """Broken if two peers that hardly read stop a seeder."""
+    turns: SendQueue[str] = SendQueue()
+    assert turns.ask("slow", 0.0)
+    assert turns.ask("slower", 0.2)
+    assert not turns.ask("a", 0.3)
+    assert 0.2 <= turns.wait_s(0.3) < 0.21
+    assert turns.next(0.49) is None
+    assert turns.next(0.3 + turns.wait_s(0.3)) == "a"
+    assert not turns.ask("b", 0.6)
+    assert turns.next(0.71) == "b"
+
+
+def test_who_goes_while_it_waits_is_forgotten() -> None:
+    """Broken if a turn is given to a connection that has ended, and so to nobody."""
+    turns: SendQueue[str] = SendQueue()
+    assert [turns.ask(name, 0.0) for name in "abcd"] == [True, True, False, False]
+    turns.leave("c")
+    turns.leave("a")
+    assert turns.next(0.1) == "d"
+
+
+def test_many_connections_give_no_larger_share() -> None:
+    """Broken if a user with ten connections gets ten times the upload of one with one."""
+    turns: SendQueue[str] = SendQueue()
+    for name in ("a1", "a2", "a3", "a4"):
+        turns.ask(name, 0.0, "ann")
+    assert not turns.ask("b1", 0.1, "bob")
+    turns.leave("a1")
+    assert turns.next(0.1) == "b1"
+    assert not turns.ask("b2", 0.1, "bob")
+    turns.leave("a2")
+    assert turns.next(0.1) == "a3", "both have one under way, and this one was first"
+    assert turns.next(0.7) == "a4", "slow runs do not count"
+
+
+def test_nobody_waits_for_one_that_has_all_places() -> None:
+    """Broken: who opens many connections and reads slowly delays each piece of all others."""
+    turns: SendQueue[str] = SendQueue()
+    assert [turns.ask(name, 0.0, "ann") for name in ("a1", "a2", "a3")] == [True, True, False]
+    assert not turns.ask("b1", 0.1, "bob")
+    assert turns.next(0.1) == "b1"
+    turns.ask("b2", 0.1, "bob")
+    turns.ask("c1", 0.1, "zoe")
+    assert turns.next(0.1) is None, "ann and bob have their part"
+    turns.leave("b1")
+    assert [turns.next(0.1), turns.next(0.1)] == ["b2", None]
+    turns.leave("a1")
+    assert turns.next(0.1) is None, "ann still has one, and bob too"
+
+
+def test_a_turn_is_kept_until_the_run_is_sent() -> None:
+    """Broken if a connection that was told of its turn has to wait once more."""
+    turns: SendQueue[str] = SendQueue()
+    assert [turns.ask(name, 0.0) for name in "abcd"] == [True, True, False, False]
+    turns.leave("a")
+    assert turns.next(0.1) == "c"
+    assert turns.ask("c", 0.2), "its turn has come"
+    assert turns.next(0.3) is None, "and it holds one place, not two"
