@@ -28,6 +28,7 @@ from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
 from peer.store import ContentStore
 from peer.tasks import Scope
+from peer.trackers import ForeignClient, Trackers, adapted
 from peer.transfer.announce.copies import COPIES_POLL_S, wait_for_copies
 from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
@@ -40,7 +41,6 @@ from peer.transfer.announce.publishing import (
 )
 from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
-from peer.transfer.announce.trackers import Trackers
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.fetcher.fetcher import Fetcher
@@ -53,7 +53,6 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.identity.credentials import Credentials
 from tracker_raft.protocol.commands import (
     FileRecord,
     check_new_name,
@@ -100,7 +99,8 @@ class Peer:
     * ``origins``: beginnings of URLs that it may read with the rights of this user, to fetch names
       that are bound to them (:mod:`peer.transfer.origin.opening`).
     * ``signed_by``: as for :meth:`fetch`, for all names that are looked up without it.
-    * ``client``: an object to use instead of ``trackers``. The caller closes it.
+    * ``client``: an object to use instead of ``trackers`` (:mod:`peer.trackers`). The caller closes
+      it.
 
     Raises :class:`BadRequest` for invalid arguments; nothing was started.
     """
@@ -118,7 +118,7 @@ class Peer:
         peer_id: str | None = None,
         zone: str | None = None,
         insecure: bool | None = None,
-        client: Trackers | None = None,
+        client: object | None = None,
         limits: PeerLimits | None = None,
         lease_s: float = LEASE_S,
         watch_s: float = INTERVAL_S,
@@ -151,13 +151,14 @@ class Peer:
         """Internal: it owns the threads of this peer."""
         limits, self._fetches = _with_rates(limits or PeerLimits(), meant), FetchCounters()
         self._owns_trackers, self._process = client is None, os.getpid()
-        self._trackers: Trackers = TrackerClient(settings=meant) if client is None else client
-        location = TrackerLocation(getattr(self._trackers, "configured", None))
+        self.trackers = TrackerClient(settings=meant) if client is None else adapted(client)
+        """Internal: the trackers, whatever ``client`` is."""
+        location = TrackerLocation(self.trackers.configured)
         try:
-            tls = self._tls = _identity_of(self._trackers, meant.pieces)
+            tls = self._tls = _identity_of(self.trackers, meant.pieces)
             self.id = _own_id(self.id, tls)
             self._service = SharingService(
-                self._trackers,
+                self.trackers,
                 self.id,
                 meant,
                 location,
@@ -170,14 +171,14 @@ class Peer:
         except P2PError:
             self._close_trackers()
             raise
-        host = self._host = Host(meant.agent, self._trackers)
+        host = self._host = Host(meant.agent, self.trackers)
         self._offline = meant.offline
-        self._resolver = Resolver(self._trackers, signed_by, host)
+        self._resolver = Resolver(self.trackers, signed_by, host)
         sources = self.sources = Sources(
             self.id,
             meant,
             limits,
-            self._trackers,
+            self.trackers,
             location,
             tls,
             self._service,
@@ -190,8 +191,7 @@ class Peer:
         # Imported here: it loads libraries that others do not need.
         from peer.monitoring import PeerMonitoring
 
-        identity = getattr(self._trackers, "identity", None)
-        return PeerMonitoring(bind, self._service, self._fetches, identity)
+        return PeerMonitoring(bind, self._service, self._fetches, self.trackers.identity)
 
     def share(
         self,
@@ -218,11 +218,11 @@ class Peer:
         content is neither served nor published, unless the outcome is unknown.
         """
         name = check_new_name(scan.share_name(path)) if name is None else name
-        version = version_meant(self._trackers, name)
+        version = version_meant(self.trackers, name)
         address = self._service.start().address  # fail before hashing, which takes long
         how = follow_links, rehash, progress
         scanned = hashed(path, *how, version.piece_bytes if version else None)
-        to = self._trackers, self._service, name, scanned
+        to = self.trackers, self._service, name, scanned
         record = publish_one(*to, version=version, replace=replace, on_withdrawn=on_withdrawn)
         return Shared(record, Path(path), address, self._service.withdraw)
 
@@ -245,7 +245,7 @@ class Peer:
         """
         address = self._service.start().address
         tree = hashed(directory, follow_links, rehash, progress)
-        to = self._trackers, self._service, prefix, tree
+        to = self.trackers, self._service, prefix, tree
         records = publish_each(*to, replace=replace, on_withdrawn=on_withdrawn)
         inside = [Path(directory, record.name.removeprefix(prefix)) for record in records]
         withdraw = self._service.withdraw
@@ -290,7 +290,7 @@ class Peer:
         content id.
         """
         return wait_for_copies(
-            self._trackers,
+            self.trackers,
             self.id,
             content_bytes(content),
             copies,
@@ -533,19 +533,17 @@ class Peer:
         from peer.transfer.origin.publishing import publish_read
 
         if self._lingering is None:
-            self._lingering = Lingering(self._service, self._trackers)
-        to = self._trackers, self._service, self._lingering
+            self._lingering = Lingering(self._service, self.trackers)
+        to = self.trackers, self._service, self._lingering
         publish_read(*to, name, read, scanned, on_withdrawn)
 
     @property
     def client(self) -> TrackerClient:
         """The client for the trackers. Raises :class:`BadRequest` if the caller passed an object of
         another type."""
-        if not isinstance(self._trackers, TrackerClient):
-            raise BadRequest(
-                f"the trackers are {type(self._trackers).__name__}, expected TrackerClient"
-            )
-        return self._trackers
+        if isinstance(self.trackers, ForeignClient):
+            raise BadRequest(f"the trackers are {self.trackers.kind}, expected TrackerClient")
+        return self.trackers
 
     @property
     def address(self) -> Address | None:
@@ -579,7 +577,7 @@ class Peer:
     def _close_trackers(self) -> None:
         if self._owns_trackers:
             self._owns_trackers = False
-            self._trackers.close()
+            self.trackers.close()
 
     def __enter__(self) -> Self:
         return self
@@ -621,10 +619,7 @@ def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:
 
 def _identity_of(client: Trackers, pieces: PieceEncryption) -> PeerTls | None:
     """That of a client with a certificate, and what the client learns about tickets."""
-    credentials: Credentials | None = getattr(client, "identity", None)
-    if credentials is None:
-        return None
-    return PeerTls(credentials, pieces, getattr(client, "tickets", None))
+    return None if client.identity is None else PeerTls(client.identity, pieces, client.tickets)
 
 
 def _own_id(peer: str, tls: PeerTls | None) -> str:

@@ -12,12 +12,12 @@ LOOPBACK = "127.0.0.1"
 
 
 class TrackerLocation:
-    """Of the configured trackers. None: the caller passed its own client, which counts as local.
+    """Of the configured trackers. Empty: the caller passed its own client, which counts as local.
 
     Each question is answered once, and may wait for a name server.
     """
 
-    def __init__(self, trackers: Sequence[Address] | None) -> None:
+    def __init__(self, trackers: Sequence[Address]) -> None:
         self._trackers = trackers
         self._some_here: bool | None = None
         self._way_out: str | None = None
@@ -26,14 +26,14 @@ class TrackerLocation:
         """Whether one of them is on this machine."""
         if self._some_here is None:
             known = self._trackers
-            self._some_here = known is None or any(is_this_machine(one.host) for one in known)
+            self._some_here = not known or any(is_this_machine(one.host) for one in known)
         return self._some_here
 
     def route_address(self) -> str:
         """The address of this machine on the route to the first remote tracker, numeric addresses
         first. Loopback if there is none."""
         if self._way_out is None:
-            ordered = sorted(self._trackers or (), key=lambda one: not is_number(one.host))
+            ordered = sorted(self._trackers, key=lambda one: not is_number(one.host))
             self._way_out = next(filter(None, map(_way_to, ordered)), LOOPBACK)
         return self._way_out
 

@@ -189,10 +189,6 @@ class Fetcher:
             return None
         # Imported here: it loads libraries that others do not need.
         from peer.transfer.origin.fetching import BoundFetch
-        from peer.transfer.origin.interfaces import OriginTrackers
-
-        if not isinstance(trackers := sources.trackers, OriginTrackers):
-            return None
 
         def start(content: bytes, source: PieceSource) -> Download:
             unsigned = FileRecord(name, 1, content, 0, 1, PIECE_BYTES_MIN)
@@ -205,5 +201,5 @@ class Fetcher:
             options = DownloadOptions()
             return self.list_files(FetchRequest(name, options, signed_by=request.signed_by))
 
-        peer, allowed = sources.peer, sources.settings.origins
+        trackers, peer, allowed = sources.trackers, sources.peer, sources.settings.origins
         return BoundFetch(name, trackers, peer, allowed, start, final, request.stopped).run()

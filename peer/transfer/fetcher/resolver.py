@@ -22,13 +22,12 @@ from functools import cached_property
 from typing import Final
 
 from peer.store.local.bindings import Binding
-from peer.transfer.announce.trackers import FileRegistry
+from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.fetcher import short_ids
 from peer.transfer.fetcher.hedged import hedged_lookup
 from peer.transfer.fetcher.host import Host
 from peer.transfer.protocol.replies import checked_record
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.client.trust.verification import Verification
 from tracker_raft.errors import (
@@ -40,7 +39,6 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
-from tracker_raft.identity.credentials import Credentials
 from tracker_raft.output.units import duration
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
 from tracker_raft.system.user_dirs import user_state
@@ -85,7 +83,7 @@ class Resolved:
 class Resolver:
     """The first step of a fetch. ``signed_by`` applies to requests that name no signer."""
 
-    def __init__(self, trackers: FileRegistry, signed_by: str | Sequence[str], host: Host) -> None:
+    def __init__(self, trackers: Trackers, signed_by: str | Sequence[str], host: Host) -> None:
         self._trackers, self._signed_by, self._host = trackers, signed_by, host
         self._silent_s = -math.inf
         """When the trackers last let all of :data:`PATIENCE_S` pass."""
@@ -204,10 +202,9 @@ class Resolver:
     def _published(self, request: FetchRequest, digits: str, *, required: bool) -> set[bytes]:
         found = set[bytes]()
         try:
-            if isinstance(self._trackers, TrackerClient):
-                for content in short_ids.published(self._trackers, request.left_s):
-                    if content.hex().startswith(digits):
-                        found.add(bytes(content))
+            for content in short_ids.published(self._trackers, request.left_s):
+                if content.hex().startswith(digits):
+                    found.add(bytes(content))
         except short_ids.TooManyNames:
             if required:
                 raise
@@ -265,7 +262,7 @@ class Resolver:
         try:
             trackers, limit = self._trackers, _limit(until_s)
             is_hurried = limit.get("deadline_s", math.inf) <= PATIENCE_S
-            if is_hurried and isinstance(trackers, TrackerClient):
+            if is_hurried and trackers.endpoints:
                 return checked_record(hedged_lookup(trackers, asked, **limit), asked)
             return checked_record(trackers.lookup(asked, **limit), asked)
         except NotFound:
@@ -280,8 +277,7 @@ class Resolver:
     @cached_property
     def _verification(self) -> Verification | None:
         """None: the cluster has no identity, so nothing is signed."""
-        credentials: Credentials | None = getattr(self._trackers, "identity", None)
-        lists = getattr(self._trackers, "publisher_lists", None)
+        credentials, lists = self._trackers.identity, self._trackers.publisher_lists
         return None if credentials is None else Verification(credentials, user_state(), lists)
 
 

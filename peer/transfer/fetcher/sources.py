@@ -11,9 +11,10 @@ from peer.agent.client.location import find_socket
 from peer.counters import FetchCounters
 from peer.limits import PeerLimits
 from peer.progress import Progress
+from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService, local_address
 from peer.transfer.announce.tracker_location import TrackerLocation
-from peer.transfer.announce.trackers import PeerFinder, Trackers, may_read
+from peer.transfer.announce.trackers import PeerFinder, may_read
 from peer.transfer.download.downloader import Download
 from peer.transfer.download.interfaces import PieceSource, TrackerView
 from peer.transfer.download.neighbours import Neighbours
@@ -65,7 +66,7 @@ class Sources:
     def agent(self) -> LocalAgent | None:
         """The agent of this machine. None also with a rate limit, which is for this process."""
         place = None if self._is_limited else find_socket(self.settings.agent)
-        return None if place is None else LocalAgent(place, getattr(self.trackers, "endpoints", ()))
+        return None if place is None else LocalAgent(place, self.trackers.endpoints)
 
     @property
     def _is_limited(self) -> bool:

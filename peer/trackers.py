@@ -1,0 +1,89 @@
+"""The trackers as all parts of a peer see them: the interface of one class.
+
+:data:`Trackers` is :class:`~tracker_raft.client.TrackerClient`. An object of another type, passed
+as ``Peer(client=...)``, is adapted to it once. So no part asks what a client can do: a call that it
+lacks has a neutral result, or raises :class:`UnknownOperation` as an older tracker does.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any, Final, NoReturn, TypeAlias
+
+from tracker_raft.client import TrackerClient
+from tracker_raft.config import Address, ClientConfig
+from tracker_raft.errors import NotFound, NoTracker, UnknownOperation
+from tracker_raft.protocol.commands import FileRecord
+
+Trackers: TypeAlias = TrackerClient
+
+
+def adapted(client: object) -> Trackers:
+    """``client`` with the whole interface."""
+    return client if isinstance(client, TrackerClient) else ForeignClient(client)
+
+
+def _nothing(*_: object, **__: object) -> tuple[()]:
+    return ()
+
+
+def _no_origin(name: str, *_: object, **__: object) -> NoReturn:
+    raise NotFound(f"{name!r} is not bound to an origin")
+
+
+def _no_tracker(tracker: object, *_: object, **__: object) -> NoReturn:
+    raise NoTracker(f"{tracker} was not asked: this client cannot choose a tracker")
+
+
+_NEUTRAL: Final[dict[str, Callable[..., object]]] = {
+    "close": _nothing,
+    "invite": _nothing,
+    "publisher_lists": _nothing,
+    "origin": _no_origin,
+    "lookup_at": _no_tracker,
+}
+
+
+class ForeignClient(TrackerClient):
+    """Forwards each call to ``client``. To share and fetch, that needs ``publish``, ``lookup``,
+    ``join``, ``leave``, ``renew`` and ``peers``. No cancellation interrupts its calls."""
+
+    def __init__(self, client: object) -> None:
+        self._client, self.kind = client, type(client).__name__
+        self.config = getattr(client, "config", None) or ClientConfig()
+        self.identity = getattr(client, "identity", None)
+        self.tickets = getattr(client, "tickets", None)
+        for name, _ in inspect.getmembers(TrackerClient, inspect.isfunction):
+            if not name.startswith("_") and name not in vars(ForeignClient):
+                setattr(self, name, partial(self._forward, name))
+
+    def _forward(self, name: str, /, *arguments: object, **options: object) -> Any:
+        if (call := getattr(self._client, name, _NEUTRAL.get(name))) is None:
+            raise UnknownOperation(f"the client {self.kind} has no {name}(); use a TrackerClient")
+        return call(*arguments, **options)
+
+    def files(self, *_: object, **__: object) -> Iterator[FileRecord]:
+        """None: a peer has never required a listing of its client, so the signature is open."""
+        return iter(())
+
+    @property
+    def configured(self) -> tuple[Address, ...]:
+        """Empty: unknown, which counts as this machine."""
+        return tuple(getattr(self._client, "configured", None) or ())
+
+    @property
+    def endpoints(self) -> tuple[Address, ...]:
+        return tuple(getattr(self._client, "endpoints", ()))
+
+    @property
+    def endpoint(self) -> Address | None:
+        return getattr(self._client, "endpoint", None)
+
+    @property
+    def seen(self) -> int:
+        return getattr(self._client, "seen", 0)
+
+    def __repr__(self) -> str:
+        return f"<ForeignClient {self._client!r}>"
