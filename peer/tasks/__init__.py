@@ -11,13 +11,29 @@
 * :mod:`scope`: :class:`Scope` and its :class:`Loop`; read it first.
 * :mod:`runner`: threads and the clock. The simulation hands in a virtual pair.
 * :mod:`jobs`: :class:`Jobs`, work that several callers share.
+* :mod:`pool`: :class:`Pool`, threads for many short pieces of work.
+* :mod:`waiting`: waits that a token ends, for futures and for :class:`Slots`.
 
 The one cancellation token is :class:`~tracker_raft.system.cancel.Cancel`.
 """
 
 from peer.tasks.jobs import Job, Jobs
+from peer.tasks.pool import Pool
 from peer.tasks.runner import Runner
 from peer.tasks.scope import Loop, Scope
+from peer.tasks.waiting import Slots, result_of, wait_for
 from tracker_raft.system.cancel import Cancel, interrupted_by
 
-__all__ = ["Cancel", "Job", "Jobs", "Loop", "Runner", "Scope", "interrupted_by"]
+__all__ = [
+    "Cancel",
+    "Job",
+    "Jobs",
+    "Loop",
+    "Pool",
+    "Runner",
+    "Scope",
+    "Slots",
+    "interrupted_by",
+    "result_of",
+    "wait_for",
+]

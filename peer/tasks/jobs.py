@@ -5,6 +5,7 @@ Rules
 * Two jobs of one key never run at the same time. One that follows a cancelled job begins when that
   has ended.
 * A job has left the table when its future is done, so whoever comes later gets a new one.
+* A token is set outside the lock of the table, because its wakers take locks of their own.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ class Job(Generic[T]):
     def __init__(self) -> None:
         self.done: Future[T] = Future()
         """Fails only with a :class:`P2PError`."""
+        self.done.set_running_or_notify_cancel()  # no caller ends it for the others
 
     def run(self) -> T:
         """Do the work, and end soon after :attr:`cancel` is set."""
@@ -46,15 +48,21 @@ class _Entry(Generic[K]):
     key: K
     callers: int = 0
     wanted_until_s: float = 0.0
+    is_dropped: bool = False
+    """Its token is set, or is about to be."""
 
 
 class Jobs(Generic[K, J]):
     """The jobs of one kind, which end with ``scope``. Any thread.
 
     ``name``: of their threads. ``limit``: jobs at a time. ``what``: a plural for the refusal.
+    ``unused_max``: jobs that linger without a caller; beyond that, the next to expire go at once.
     """
 
-    def __init__(self, scope: Scope, name: str, *, limit: int, what: str) -> None:
+    def __init__(
+        self, scope: Scope, name: str, *, limit: int, what: str, unused_max: int | None = None
+    ) -> None:
+        self._unused_max = limit if unused_max is None else unused_max
         self._scope, self._name, self._limit, self._what = scope, name, limit, what
         self._lock = threading.RLock()
         self._by_key: dict[K, J] = {}
@@ -77,7 +85,7 @@ class Jobs(Generic[K, J]):
             if self._scope.cancel.is_set():
                 raise Closing("this peer is stopping, and begins nothing new")
             job = before = self._by_key.get(key)
-            if job is None or job.cancel.is_set():
+            if job is None or job.cancel.is_set() or self._entries[job].is_dropped:
                 if before is None and len(self._by_key) >= self._limit:
                     raise Busy(f"{self._limit} {self._what} are running, and no more may")
                 job = self._by_key[key] = make()
@@ -101,7 +109,8 @@ class Jobs(Generic[K, J]):
             entry.wanted_until_s = max(entry.wanted_until_s, now_s + linger_s)
             if entry.callers or self._lingers(entry.wanted_until_s - now_s):
                 return
-            job.cancel.set()
+            entry.is_dropped = True
+        job.cancel.set()
 
     @contextmanager
     def joined(self, key: K, make: Callable[[], J], *, linger_s: float = 0.0) -> Iterator[J]:
@@ -138,16 +147,19 @@ class Jobs(Generic[K, J]):
                 self._expiry = self._scope.every(f"{self._name}-linger", self._expire)
         except P2PError:
             return False
-        self._expiry.wake(left_s)
+        self._expiry.wake(0.0 if len(self._entries) > self._unused_max else left_s)
         return True
 
     def _expire(self, now_s: float) -> float | None:
         with self._lock:
-            unused = {
-                job: entry.wanted_until_s - now_s
-                for job, entry in self._entries.items()
-                if not entry.callers
-            }
-            for job in (job for job, left_s in unused.items() if left_s <= 0):
-                job.cancel.set()
-        return min((left_s for left_s in unused.values() if left_s > 0), default=None)
+            entries = self._entries
+            unused = [job for job, one in entries.items() if not (one.callers or one.is_dropped)]
+            unused.sort(key=lambda job: entries[job].wanted_until_s)
+            expired = sum(entries[job].wanted_until_s <= now_s for job in unused)
+            count = max(expired, len(unused) - self._unused_max)
+            for job in unused[:count]:
+                entries[job].is_dropped = True
+            left_s = entries[unused[count]].wanted_until_s - now_s if unused[count:] else None
+        for job in unused[:count]:
+            job.cancel.set()
+        return left_s

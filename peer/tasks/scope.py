@@ -6,7 +6,7 @@ Rules
   exception is a defect, which the boundary counts and logs.
 * A step does a bounded piece of work and returns. It gets the time, and reads no clock.
 * A task that blocks does so on its token (:meth:`Cancel.wait`, :meth:`Cancel.waking`). The
-  cancellation of a loop interrupts the calls to the trackers in its step.
+  cancellation of a scope interrupts the calls to the trackers in its tasks.
 """
 
 from __future__ import annotations
@@ -131,10 +131,12 @@ class Scope:
         cannot be woken, such as a request to a name server. Raises as :meth:`every`.
         """
         future: Future[T] = Future()
+        future.set_running_or_notify_cancel()  # only the token cancels it
 
         def run() -> None:
             try:
-                result = work()
+                with interrupted_by(self.cancel):
+                    result = work()
             except P2PError as error:
                 future.set_exception(error)
             except Exception as error:  # noqa: BLE001  # the thread's boundary

@@ -17,6 +17,7 @@ class Cancel(threading.Event):
     def __init__(self, *parents: Cancel) -> None:
         super().__init__()
         self._guard = threading.RLock()  # a signal handler may set it
+        self._parents = parents  # they hold their children weakly, so the chain must stay whole
         self._children: WeakSet[Cancel] = WeakSet()
         self._wakers: dict[object, Callable[[], object]] = {}
         for parent in parents:

@@ -1,12 +1,13 @@
 """Scopes, loops and shared jobs."""
 
 import threading
+from concurrent.futures import Future
 
 import pytest
 from virtual_runner import VirtualRunner
 from waiting import LIMIT_S
 
-from peer.tasks import Cancel, Job, Jobs, Scope
+from peer.tasks import Cancel, Job, Jobs, Pool, Scope, Slots, result_of
 from peer.tasks.scope import RETRY_S, Closing
 from tracker_raft.errors import Busy, Internal, NotFound
 
@@ -127,3 +128,62 @@ def test_a_job_lingers_for_a_next_caller(runner):
     assert not job.cancel.is_set()
     runner.advance(1)
     assert job.cancel.is_set()
+
+
+def test_a_token_is_set_through_one_that_nobody_else_holds():
+    top = Cancel()
+    bottom = Cancel(Cancel(top))
+    top.set()
+    assert bottom.is_set()
+
+
+class Lasting(Job):
+    def run(self):
+        assert self.cancel.wait(LIMIT_S)
+
+
+def test_the_waker_of_a_job_may_wait_for_a_thread_that_uses_the_table():
+    with Scope() as scope:
+        jobs, seen = Jobs(scope, "job", limit=2, what="jobs"), []
+        job = jobs.join("a", Lasting)
+        with job.cancel.waking(lambda: seen.append(scope.spawn("other", ask).result(LIMIT_S))):
+
+            def ask():
+                return jobs.join("a", Lasting)
+
+            jobs.leave(job)
+        assert seen[0] is not job
+
+
+def test_only_a_few_jobs_linger():
+    with Scope() as scope:
+        jobs = Jobs(scope, "job", limit=9, what="jobs", unused_max=2)
+        first, *others = [jobs.join(key, Lasting) for key in range(3)]
+        for job in (first, *others):
+            jobs.leave(job, linger_s=10 * LIMIT_S)
+        first.done.result(LIMIT_S)
+        assert not any(job.cancel.is_set() for job in others)
+
+
+def test_a_token_ends_the_wait_for_a_future_and_for_a_slot():
+    slots = Slots(1)
+    with Scope() as scope:
+        assert slots.acquire(scope.cancel)
+        slot = scope.spawn("slot", lambda: slots.acquire(scope.cancel))
+        result = scope.spawn("result", lambda: result_of(Future(), scope.cancel))
+    assert slot.result() is False
+    assert isinstance(result.exception(), Closing)
+    slots.release()
+    assert [slots.acquire(scope.cancel) for _ in range(2)] == [True, False]
+
+
+def test_a_pool_keeps_its_limit_and_finishes_what_it_has_accepted():
+    with Scope() as scope:
+        pool = Pool(scope, "pool", limit=2)
+        work = [lambda: scope.cancel.wait(LIMIT_S) and threading.current_thread()] * 5
+        futures = [*map(pool.submit, work)]
+    threads = {one.result(0) for one in futures}
+    assert len(threads) <= 2
+    assert not any(one.is_alive() for one in threads)
+    with pytest.raises(Closing):
+        pool.submit(print)

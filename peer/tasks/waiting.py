@@ -1,0 +1,67 @@
+"""Waits that a token ends at once: for futures, and for one of a few slots."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterable
+from concurrent.futures import FIRST_COMPLETED, Future, InvalidStateError, wait
+from contextlib import suppress
+from typing import Any, TypeVar
+
+from peer.tasks.scope import Closing
+from tracker_raft.system.cancel import Cancel
+
+T = TypeVar("T")
+
+
+def wait_for(
+    futures: Iterable[Future[Any]], cancel: Cancel, timeout_s: float | None = None
+) -> bool:
+    """Wait for the first of ``futures``. False: the token or the time-out came before."""
+    awaited, cancelled = [*futures], Future[None]()
+
+    def wake() -> None:
+        with suppress(InvalidStateError):  # a signal handler has come first
+            cancelled.set_result(None)
+
+    with cancel.waking(wake):
+        wait([*awaited, cancelled], timeout_s, FIRST_COMPLETED)
+    return any(one.done() for one in awaited)
+
+
+def result_of(future: Future[T], cancel: Cancel) -> T:
+    """Wait for it. Raises its error, or :class:`Closing` if the token comes before."""
+    if not wait_for([future], cancel):
+        raise Closing("the caller has gone, or this peer is stopping")
+    return future.result()
+
+
+class Slots:
+    """A semaphore. Any thread."""
+
+    def __init__(self, count: int) -> None:
+        self._free = count
+        self._lock = threading.Lock()
+        self._waiting: dict[Future[None], None] = {}
+        """The first to come is the first to get a slot."""
+
+    def acquire(self, cancel: Cancel) -> bool:
+        """Wait for a slot. False: the token came before. Else :meth:`release` must follow."""
+        with self._lock:
+            if self._free:
+                self._free -= 1
+                return True
+            turn = Future[None]()
+            self._waiting[turn] = None
+        wait_for([turn], cancel)
+        with self._lock:
+            self._waiting.pop(turn, None)
+            return turn.done()
+
+    def release(self) -> None:
+        with self._lock:
+            if (turn := next(iter(self._waiting), None)) is None:
+                self._free += 1
+            else:
+                del self._waiting[turn]
+                turn.set_result(None)
