@@ -15,7 +15,7 @@ import os
 import secrets
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Self
 
@@ -171,7 +171,7 @@ class Peer:
         except P2PError:
             self._close_trackers()
             raise
-        host = self._host = Host(meant.agent, self.trackers)
+        host = self.host = Host(meant.agent, self.trackers)
         self._offline = meant.offline
         self._resolver = Resolver(self.trackers, signed_by, host)
         sources = self.sources = Sources(
@@ -268,6 +268,10 @@ class Peer:
         health."""
         if self._monitoring is not None:
             self._monitoring.add_pages(handle)
+
+    def unlisted(self) -> Collection[bytes]:
+        """Internal: the served contents that the trackers may not list."""
+        return self._service.unlisted()
 
     def withdraw(self, content: bytes) -> None:
         """Stop serving a content."""
@@ -475,7 +479,7 @@ class Peer:
 
     def has(self, name: str) -> bool:
         """Whether this host can resolve a name without trackers, to a content of its store."""
-        return self._host.binding(name) is not None
+        return self.host.binding(name) is not None
 
     def is_offline(self, fresh: bool, offline: bool | None) -> bool:
         """Whether a call with these arguments asks no tracker."""
@@ -483,7 +487,7 @@ class Peer:
 
     def own_store(self, store: ContentStore) -> None:
         """This peer is the agent of ``store``, so it is never offline by a setting."""
-        self._host.own, self._offline = store, False
+        self.host.own, self._offline = store, False
 
     def _request(
         self,

@@ -215,7 +215,7 @@ def test_share_serves_until_it_is_stopped(tmp_path: Path, number: int) -> None:
         "import sys; from peer import node; from peer.cli import group; "
         "from fake_client import FakeClient;"
         "node.TrackerClient = lambda **_: FakeClient();"
-        "node.Peer.client = property(lambda peer: peer._trackers);"
+        "node.Peer.client = property(lambda peer: peer.trackers);"
         "group.main(['share', 'f', '--name', 'n', '--json', '--trackers', '127.0.0.1:1'])"
     )
     process = subprocess.Popen(

@@ -60,7 +60,7 @@ def test_names_are_made_from_paths(
     assert peer.share("data").name == "data"
     (tmp_path / "elsewhere").mkdir()
     monkeypatch.chdir(tmp_path / "elsewhere")
-    with Peer(client=peer._trackers) as other:
+    with Peer(client=peer.trackers) as other:
         assert other.fetch("deep/er/name").path == tmp_path / "elsewhere/name"
         assert other.fetch("data").path == tmp_path / "elsewhere/data"
         (tmp_path / "elsewhere/name").unlink()

@@ -21,7 +21,8 @@ configured one). Besides the errors in its own description it may raise:
   each tracker.
 * :class:`~tracker_raft.errors.OutcomeUnknown` (writes only): the operation may have happened, and
   its reply was lost. A read shows which.
-* :class:`~tracker_raft.errors.LocalError`: the client is closed.
+* :class:`~tracker_raft.errors.LocalError`: the client is closed, or the call was interrupted
+  (:mod:`tracker_raft.client.transport.interruption`).
 
 :mod:`tracker_raft.client.transport.requester` describes failover and retries.
 """

@@ -20,6 +20,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from tracker_raft.config import Address
+from tracker_raft.net.waking import shut_down_by
+from tracker_raft.system.cancel import Cancel
 
 STAGGER_S = 0.2
 LOOKUPS_MAX = 32
@@ -32,7 +34,7 @@ Found = tuple[socket.AddressFamily, Place]
 
 class _Lookup:
     def __init__(self) -> None:
-        self.done = threading.Event()
+        self.done = Cancel()
         self.found: Sequence[Found] = ()
         self.error: OSError | None = None
 
@@ -59,10 +61,11 @@ def is_number(host: str) -> bool:
     return True
 
 
-def places(address: Address, wait_s: float) -> Sequence[Found]:
+def places(address: Address, wait_s: float, cancel: Cancel | None = None) -> Sequence[Found]:
     """The socket addresses of ``address``, in the order of the system's resolver.
 
-    Raises :class:`OSError` for an unknown name, :class:`TimeoutError` after ``wait_s``.
+    Raises :class:`OSError` for an unknown name, :class:`TimeoutError` after ``wait_s`` or when
+    ``cancel`` is set.
     """
     if is_number(address.host):
         return _ask(address)
@@ -80,7 +83,8 @@ def places(address: Address, wait_s: float) -> Sequence[Found]:
             except RuntimeError as error:
                 del _under_way[address]
                 raise OSError(errno.EAGAIN, f"no thread to look a name up: {error}") from error
-    if not lookup.done.wait(max(wait_s, 0.0)):
+    (lookup.done if cancel is None else Cancel(lookup.done, cancel)).wait(max(wait_s, 0.0))
+    if not lookup.done.is_set():
         raise TimeoutError(f"its name was not resolved within {wait_s:.3g} s")
     if lookup.error is not None:
         raise OSError(*lookup.error.args) from lookup.error
@@ -108,17 +112,25 @@ def _ask(address: Address) -> Sequence[Found]:
 
 
 def connect_first(
-    targets: Sequence[Found], timeout_s: float, prepare: Callable[[socket.socket, Place], None]
+    targets: Sequence[Found],
+    timeout_s: float,
+    prepare: Callable[[socket.socket, Place], None],
+    cancel: Cancel | None = None,
 ) -> socket.socket:
     """A connected, blocking socket to the first of ``targets`` that answers.
 
     ``prepare`` is handed each socket before it connects. Raises :class:`TimeoutError`, or the
-    :class:`OSError` of the last one that failed when all have.
+    :class:`OSError` of the last one that failed when all have. ``cancel`` ends the time.
     """
     until_s = time.monotonic() + timeout_s
     waiting, trying = list(targets), dict[int, socket.socket]()
     poll, problem = select.poll(), OSError(errno.EADDRNOTAVAIL, "the name has no address")
+    stack = contextlib.ExitStack()
     try:
+        if cancel is not None:
+            bell, _ = map(stack.enter_context, socket.socketpair())
+            stack.enter_context(shut_down_by(cancel, bell))
+            poll.register(bell, select.POLLIN)
         while waiting or trying:
             if waiting:
                 family, place = waiting.pop(0)
@@ -136,7 +148,10 @@ def connect_first(
                     continue
             left_s = until_s - time.monotonic()
             wait_s = min(left_s, STAGGER_S) if waiting else left_s
-            for fd, _ in poll.poll(max(wait_s, 0.0) * 1000):
+            ready = poll.poll(max(wait_s, 0.0) * 1000)
+            if cancel is not None and cancel.is_set():
+                raise TimeoutError(errno.ECANCELED, "cancelled")
+            for fd, _events in ready:
                 made = trying[fd]
                 number = made.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
                 if not number:
@@ -149,6 +164,7 @@ def connect_first(
                 raise TimeoutError(errno.ETIMEDOUT, "timed out")
         raise problem
     finally:
+        stack.close()
         for made in trying.values():
             made.close()
 

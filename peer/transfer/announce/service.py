@@ -293,6 +293,11 @@ class SharingService:
     def bans(self) -> int:
         return self._running.seeder.bans if self._running else 0
 
+    def unlisted(self) -> frozenset[bytes]:
+        """See :meth:`PeerLease.unlisted`."""
+        lease = self._running.lease if self._running else None
+        return frozenset() if lease is None else lease.unlisted()
+
     def lease_problem(self) -> str:
         """Why the trackers may not list this peer; empty: they do, or there is nothing to list."""
         lease = self._running.lease if self._running else None

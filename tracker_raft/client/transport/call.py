@@ -161,18 +161,18 @@ class Call:
         final = [answer for answer in answers if isinstance(answer, Unsupported | Forbidden)]
         return final[-1] if final and len(final) == len(answers) else None
 
-    def failure(self, addresses: Sequence[Address], *, closed: bool = False) -> P2PError:
-        """The error of a call that ends without a conclusive reply."""
+    def failure(self, addresses: Sequence[Address], ended: str = "") -> P2PError:
+        """The error of a call without a conclusive reply. ``ended``: why this side gave up."""
         elapsed_s = self.deadline.seconds - self.deadline.left_s()
         tries = f"{self.attempts} attempt{'' if self.attempts == 1 else 's'}"
         text = f"in {elapsed_s:.2f} s and {tries}: {self.story(addresses)}"
         op = (self.first_for or self.operation).op
         if self.may_have_run:
-            closing = "; the client was closed" if closed else ""
+            closing = f"; {ended}" if ended else ""
             return OutcomeUnknown(f"{op} may or may not have happened; no answer {text}{closing}")
         nothing = f"{op} did not happen" if self.session or self.first_for else op
-        if closed:
-            return LocalError(f"{nothing}: the client was closed; no answer {text}")
+        if ended:
+            return LocalError(f"{nothing}: {ended}; no answer {text}")
         for error in reversed(self.declined.values()):
             if isinstance(error, Unavailable):
                 text = f"{nothing}: no tracker could serve it {text}"

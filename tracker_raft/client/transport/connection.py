@@ -32,7 +32,9 @@ from tracker_raft.client.transport.dial import ConnectionLost, TlsClient, broken
 from tracker_raft.config import PROTOCOL_VERSION, Address, ClientConfig
 from tracker_raft.errors import BadRequest
 from tracker_raft.net import blocking_tls
+from tracker_raft.net.waking import shut_down_by
 from tracker_raft.output import log_format
+from tracker_raft.system.cancel import interrupting
 
 RECEIVE_BYTES = 64 * 1024
 ROUND_TRIPS = 4.0
@@ -105,10 +107,15 @@ class TrackerConnection:
             for each in outgoing:
                 self._log.debug("%s <- %s", self.address, wire.elide(each))
         self.usable = False
-        self._send(data, deadline)
-        reply = self._receive(number, deadline, silence_s)
+        if (cancel := interrupting()) is None:
+            self._send(data, deadline)
+            reply = self._receive(number, deadline, silence_s)
+        else:
+            with shut_down_by(cancel, self._sock):
+                self._send(data, deadline)
+                reply = self._receive(number, deadline, silence_s)
         self.replies += 1
-        self.usable = reply["id"] == number
+        self.usable = reply["id"] == number and not (cancel is not None and cancel.is_set())
         return reply
 
     def _take_id(self) -> int:

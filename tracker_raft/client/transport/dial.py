@@ -6,6 +6,7 @@ With an identity every connection begins with TLS, and only a tracker's certific
 
 from __future__ import annotations
 
+import contextlib
 import math
 import socket
 import ssl
@@ -16,6 +17,8 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Credentials, Trust, client_context, trust_in
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.net import blocking_tls, dialling, tcp
+from tracker_raft.net.waking import shut_down_by
+from tracker_raft.system.cancel import interrupting
 
 JOIN = "'p2p-cluster join LINE' gets a certificate, and an operator's 'invite' prints LINE"
 HANDSHAKE_SILENCES = 4.0
@@ -89,12 +92,12 @@ def dial(
 
 def _connect(address: Address, deadline: Deadline) -> socket.socket:
     try:
-        found = dialling.places(address, deadline.left_s())
+        found = dialling.places(address, deadline.left_s(), interrupting())
     except OSError as error:
         raise ConnectionLost(f"has no known address ({error})") from error
     try:
         return dialling.connect_first(
-            found, deadline.left_s(), lambda sock, place: tcp.prompt(sock)
+            found, deadline.left_s(), lambda sock, place: tcp.prompt(sock), interrupting()
         )
     except TimeoutError as error:
         raise ConnectionLost("accepted no connection in time") from error
@@ -130,7 +133,11 @@ class TlsClient:
         """``sock`` with TLS. Raises :class:`ConnectionLost`, and ``sock`` is then closed."""
         context = self.context()
         try:
-            secure, principal = blocking_tls.handshake(sock, context, deadline.left_s())
+            with contextlib.ExitStack() as stack:
+                stack.callback(sock.close)  # does nothing once TLS has taken it over
+                if (cancel := interrupting()) is not None:
+                    stack.enter_context(shut_down_by(cancel, stack.enter_context(sock.dup())))
+                secure, principal = blocking_tls.handshake(sock, context, deadline.left_s())
         except TimeoutError as error:
             raise ConnectionLost("did not answer the TLS handshake in time", silent=True) from error
         except OSError as error:

@@ -14,9 +14,12 @@ client:
 from __future__ import annotations
 
 import threading
+from contextlib import nullcontext
 
 from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.interruption import require_uninterrupted
 from tracker_raft.errors import Busy
+from tracker_raft.system.cancel import interrupting
 
 
 class RequestSession:
@@ -43,11 +46,18 @@ class RequestSession:
                         f"{len(self._waiting)} operations of this client are unanswered, limit "
                         f"{self.window_max}; this one was not sent within {deadline.seconds} s"
                     )
-                self._changed.wait(deadline.left_s())
+                cancel = interrupting()
+                with nullcontext() if cancel is None else cancel.waking(self._wake):
+                    require_uninterrupted()
+                    self._changed.wait(deadline.left_s())
             seq = self._next_seq
             self._next_seq += 1
             self._waiting.add(seq)
             return seq
+
+    def _wake(self) -> None:
+        with self._changed:
+            self._changed.notify_all()
 
     def answered(self, seq: int) -> None:
         """``seq`` has a reply or was given up: it will not be sent again."""

@@ -32,6 +32,8 @@ A refusal that may not be recorded (``bad_request``, ``forbidden``) does not rul
 earlier attempt of the same write ran, or is still on its way to the log. So after an attempt that
 may have run, it is reported as OutcomeUnknown too.
 
+A caller can interrupt each wait of its call (``interruption.py``).
+
 What to re-check when you change it: the table above against ``docs/protocol.md``, and
 ``tests/integration/test_client_exactly_once.py``.
 """
@@ -49,6 +51,7 @@ from weakref import WeakSet
 
 from tracker_raft import wire
 from tracker_raft.backoff import backoff_s
+from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call, Reply
 from tracker_raft.client.transport.connection import ConnectionPool, TrackerConnection
@@ -74,6 +77,7 @@ from tracker_raft.errors import (
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import NOWHERE, place_of
 from tracker_raft.protocol.commands import Level, Operation
+from tracker_raft.system.cancel import Cancel, interrupted_by
 
 CLOSE_SESSION_S = 0.5
 """Time for closing the request session when the client is closed."""
@@ -116,7 +120,7 @@ class Requester:
         self._tls = tls
         self._random = random
         self._clock = clock
-        self._closed = threading.Event()
+        self._closed = Cancel()
         self._trackers = tuple(trackers)
         self._siblings: WeakSet[Requester] = WeakSet()
         self.renew: Callable[[Deadline], bool] = lambda deadline: False
@@ -187,8 +191,8 @@ class Requester:
             raise
 
     def pause(self, seconds: float) -> None:
-        """Sleep for ``seconds``. Raises :class:`LocalError` as soon as this is closed."""
-        self._closed.wait(seconds)
+        """Sleep for ``seconds``. Raises :class:`LocalError` when closed or interrupted."""
+        interruption.sleep(seconds, self._closed)
         self._check_usable()
 
     def sibling(self) -> Requester:
@@ -224,8 +228,9 @@ class Requester:
             deadline = Deadline(CLOSE_SESSION_S, self._clock)
             call = Call(commands.CloseSession(session.session), deadline, session=session)
             try:
-                call.seq = session.take(Deadline(0.001, self._clock))
-                self._ask_once(in_use, call)
+                with interrupted_by(None):
+                    call.seq = session.take(Deadline(0.001, self._clock))
+                    self._ask_once(in_use, call)
             except P2PError:
                 pass  # an unused session expires by itself
         self._pool.close()
@@ -253,22 +258,28 @@ class Requester:
                     self._has_warned = False
                     return reply
                 patience = patience or Deadline(NOTICE_S, self._clock)
-                if patience.over and not self._has_warned:
+                if patience.over and not self._has_warned and not self._ended():
                     self._has_warned = True
                     left_s, story = call.deadline.left_s(), call.story(self.rotation.addresses)
                     log.warning("waiting up to %.0f s more for the trackers: %s", left_s, story)
                 wait_s = max(backoff.next_s(), self.rotation.wake_in_s(self._clock()))
-                self._closed.wait(min(wait_s, call.deadline.left_s()))
-                if call.is_over(LAST_ATTEMPT_S) or self._closed.is_set():
-                    raise call.failure(self.rotation.addresses, closed=self._closed.is_set())
+                interruption.sleep(min(wait_s, call.deadline.left_s()), self._closed)
+                if call.is_over(LAST_ATTEMPT_S) or self._ended():
+                    raise call.failure(self.rotation.addresses, self._ended())
         except P2PError as error:
             error.request = call.request
             raise
 
+    def _ended(self) -> str:
+        """Why this side gives the call up; empty: it does not."""
+        if self._closed.is_set():
+            return "the client was closed"
+        return "the call was cancelled" if interruption.is_interrupted() else ""
+
     def _round(self, call: Call) -> Reply | None:
         """Try each available endpoint once. None: no conclusive reply."""
         tried: list[Address] = []
-        while not call.is_over(LAST_ATTEMPT_S) and not self._closed.is_set():
+        while not call.is_over(LAST_ATTEMPT_S) and not self._ended():
             choice = self.rotation.choose(tried, self._clock())
             if choice is None:
                 break
@@ -284,6 +295,10 @@ class Requester:
         try:
             answer = self._exchange(choice.address, call)
         except ConnectionLost as lost:
+            if interruption.is_interrupted():
+                call.note_lost(choice.address, "had not answered yet", sent=lost.sent)
+                self.rotation.abandoned(choice)
+                return None
             if lost.outdated and call.renewals < RENEWALS_MAX:
                 call.renewals += 1
                 if self.renew(call.deadline):
@@ -337,7 +352,7 @@ class Requester:
             try:
                 return self._request(connection, call)
             except ConnectionLost as lost:
-                if not lost.stale:
+                if not lost.stale or interruption.is_interrupted():
                     raise
                 call.note_lost(address, str(lost), sent=lost.sent)
                 self._pool.forget(address)  # the others are probably closed too
@@ -382,7 +397,7 @@ class Requester:
             answer = self._exchange(address, call)
         except ConnectionLost as lost:
             call.note_lost(address, str(lost), sent=lost.sent)
-            raise call.failure((address,)) from lost
+            raise call.failure((address,), self._ended()) from lost
         finally:
             if address not in self.rotation.addresses:
                 self._pool.forget(address)
@@ -400,7 +415,8 @@ class Requester:
         session = self._session
         if session is not None and session is not expired:
             return session
-        if not self._opening.acquire(timeout=deadline.left_s()):
+        if not interruption.acquire(self._opening, deadline):
+            interruption.require_uninterrupted()
             raise NoTracker(
                 f"{operation.op} did not happen: another thread was still opening the request "
                 f"session after {deadline.seconds} s"
@@ -439,6 +455,7 @@ class Requester:
     def _check_usable(self) -> None:
         if self._closed.is_set():
             raise LocalError("this client is closed; nothing was sent")
+        interruption.require_uninterrupted()
         if self._pid != os.getpid():
             # A forked child must not use the connections and the request session of its parent: its
             # writes would get the replies to the parent's writes.

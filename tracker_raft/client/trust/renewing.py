@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from tracker_raft.client.calls.decode import bytes_of, read_reply
+from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import PinnedTls
 from tracker_raft.client.transport.requester import Requester
@@ -73,6 +74,9 @@ class CertificateRenewal:
             if self._is_due():
                 _renew(self._own, self._requester, Deadline(RENEW_S))
         except (P2PError, OSError) as error:
+            if interruption.is_interrupted():
+                self._look_s = self._clock()  # the next call renews
+                return
             ends = self._own.expires
             log.warning("the certificate ends at %s and was not renewed: %s", ends, error)
         finally:
@@ -91,7 +95,7 @@ class CertificateRenewal:
     def _refused(self, deadline: Deadline) -> bool:
         """Trackers refuse the certificate: whether there is another one now."""
         before = self._own.certificate
-        if not self._busy.acquire(timeout=max(deadline.left_s(), 0.0)):
+        if not interruption.acquire(self._busy, deadline):
             return False
         try:
             if self._own.certificate == before:
