@@ -13,7 +13,8 @@ What a power cut leaves
 """
 
 # pathlib costs as much as the system calls of a small file:
-# ruff: noqa: PTH
+# ruff: noqa: PTH100, PTH101, PTH102, PTH105, PTH106, PTH108, PTH112, PTH114, PTH115, PTH116
+# ruff: noqa: PTH120, PTH208, PTH211
 
 from __future__ import annotations
 
