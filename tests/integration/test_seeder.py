@@ -100,7 +100,7 @@ def test_a_seeder_that_closes_keeps_its_rate(world: World) -> None:
     with Asker(seeder.address) as asker:
         asker.link.send(messages.encode_request(1, GetPieces(content, 0, 10)))
         wait_until(lambda: seeder.bytes_sent > 0, "it has begun")
-        seeder._closing.set()  # the first step of close, however long the others take
+        seeder._scope.cancel.set()  # the first step of close, however long the others take
         with pytest.raises(Lost):
             asker.payload(asker.reply(1)["bytes"])
     assert seeder.bytes_sent < 10 * PIECE

@@ -46,9 +46,14 @@ def set_timeouts(connection: socket.socket, receive_s: float, send_s: float) -> 
 
 def close(connection: socket.socket) -> None:
     """Close the connection and wake a thread that is blocked on it."""
+    shut(connection)
+    connection.close()
+
+
+def shut(connection: socket.socket) -> None:
+    """Wake a thread that is blocked on the socket, also in ``accept``. Its owner closes it."""
     with contextlib.suppress(OSError):
         connection.shutdown(socket.SHUT_RDWR)
-    connection.close()
 
 
 class Channel:

@@ -73,18 +73,20 @@ class Announcements:
     """The contents of one seeder. Any thread.
 
     ``shared`` has complete contents, owned by the caller; :meth:`add` adds others. A content in
-    both is served from ``shared``.
+    both is served from ``shared``. ``on_behind`` is called when :meth:`listeners_behind` has a new
+    result; it must not block.
     """
 
-    def __init__(self, shared: Mapping[bytes, Content]) -> None:
+    def __init__(
+        self, shared: Mapping[bytes, Content], on_behind: Callable[[], object] = lambda: None
+    ) -> None:
         self._shared = shared
         self._lock = threading.Lock()
         self._served: dict[bytes, _Served] = {}
         self._asking: dict[bytes, dict[Listener, PeerRecord]] = {}
         self._first_copies: OrderedDict[bytes, FirstCopies] = OrderedDict()
         self._begin = random.random()
-        self.changed = threading.Event()
-        """Set when a listener has pending pieces."""
+        self._on_behind, self._is_behind = on_behind, False
 
     def expect(self, content: bytes, on_peer: OnPeer) -> None:
         """Accept requests for ``content`` before :meth:`add`; until then it has no pieces.
@@ -102,7 +104,7 @@ class Announcements:
             if served.unsent:  # they asked before it was added
                 unsent_runs = Ranges((0, content.manifest.pieces.count)) if here is None else here
                 served.unsent = {listener: unsent_runs.copy() for listener in served.unsent}
-                self.changed.set()
+                self._fell_behind()
 
     def gained(self, content: bytes, first: int, count: int) -> None:
         """Serve these pieces as well."""
@@ -114,7 +116,12 @@ class Announcements:
             for unsent in served.unsent.values():
                 unsent.add(first, first + count)
             if served.unsent:
-                self.changed.set()
+                self._fell_behind()
+
+    def _fell_behind(self) -> None:
+        if not self._is_behind:
+            self._is_behind = True
+            self._on_behind()
 
     def remove(self, content: bytes) -> list[Listener]:
         """Stop serving a content; return its listeners."""
@@ -217,7 +224,7 @@ class Announcements:
     def listeners_behind(self) -> list[Listener]:
         """Listeners with pending pieces."""
         with self._lock:
-            self.changed.clear()
+            self._is_behind = False
             return [
                 listener
                 for served in self._served.values()

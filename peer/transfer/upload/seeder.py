@@ -32,16 +32,18 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 
 from peer.boundary import BOUNDARY
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
 from peer.files.shared_files import Content
 from peer.limits import HELLO_TIMEOUT_S, PeerLimits
+from peer.tasks import Scope
 from peer.throttle import Throttle
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.sending import DeltaSender, FindBase
-from peer.transfer.protocol.channel import Channel, close
+from peer.transfer.protocol.channel import Channel, close, shut
 from peer.transfer.protocol.connection import tune
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.announcements import ANNOUNCE_INTERVAL_S, Announcements, Knows, OnPeer
@@ -81,8 +83,9 @@ class Seeder:
     ``contents`` has complete ones. Many threads read it on every request, and it may change
     meanwhile. :meth:`add` and :meth:`remove` are for contents that are being fetched. With
     ``tls`` it serves only peers with a certificate of its cluster. ``other_bases`` finds old
-    versions that it does not serve (:mod:`peer.transfer.delta`). Raises :class:`BadRequest` for a
-    remote address without ``insecure`` or ``tls``, :class:`LocalError` if it cannot listen there.
+    versions that it does not serve (:mod:`peer.transfer.delta`). Its loops belong to ``scope``.
+    Raises :class:`BadRequest` for a remote address without ``insecure`` or ``tls``,
+    :class:`LocalError` if it cannot listen there.
     """
 
     def __init__(
@@ -96,12 +99,13 @@ class Seeder:
         tls: PeerTls | None = None,
         zone: str = "",
         other_bases: FindBase = lambda content: None,
+        scope: Scope | None = None,
     ) -> None:
         require_loopback("peer address", bind, insecure or tls is not None)
         self.tls = tls
         self.peer = peer
         self.limits = limits or PeerLimits()
-        self.announcements = Announcements(contents)
+        self.announcements = Announcements(contents, lambda: self._announcer.wake())
         self.deltas = DeltaSender(self._served_base, other_bases)
         self.up = Throttle(self.limits.up_bytes_s)
         self._listener = _listen(bind)
@@ -112,7 +116,6 @@ class Seeder:
         """Gets the last runs that were sent to a peer that disconnected."""
         self._zone = zone
         self._ended_bytes_sent = {"same": 0, "other": 0}
-        self._closing = threading.Event()
         self._slots = Slots(self.limits.upload_slots_max, self.limits.former)
         self._send_queue: SendQueue[UploadConnection] = SendQueue(self.limits.former)
         self._turn_lock = threading.Lock()
@@ -122,15 +125,14 @@ class Seeder:
         self._sessions: dict[UploadConnection, threading.Thread] = {}
         self._places: dict[UploadConnection, Place] = {}
         self._invited: dict[bytes, TakeIn] = {}
-        # Daemons: an unclosed peer is closed at exit, which waits for all other threads first.
-        self._acceptor = threading.Thread(
-            target=self._accept_all, name="seeder-accept", daemon=True
-        )
-        self._announcer = threading.Thread(
-            target=self._announce_all, name="seeder-announce", daemon=True
-        )
-        self._acceptor.start()
-        self._announcer.start()
+        self._accept_failures, self._log_at_s, self._announce_at_s = 0, 0.0, 0.0
+        self._scope = Scope() if scope is None else scope.child()
+        try:
+            self._announcer = self._scope.every("seeder-announce", self._announce, first_s=None)
+            self._scope.every("seeder-accept", self._accept)
+        except BaseException:
+            self.close()
+            raise
 
     # -- contents under download ------------------------------------------------------------------
 
@@ -242,7 +244,7 @@ class Seeder:
     def wait_turn(self, upload: UploadConnection) -> None:
         """Wait until the connection in the queue may send."""
         going = False
-        while not going and not self._closing.is_set():
+        while not going and not self._scope.cancel.is_set():
             with self._turn_lock:
                 self._start_next()
                 wait_s = self._send_queue.wait_s(time.monotonic())
@@ -261,7 +263,7 @@ class Seeder:
 
     def pause(self, seconds: float) -> None:
         """Wait. Raises ``OSError`` once the seeder closes: nothing is sent faster then."""
-        if self._closing.wait(seconds):
+        if self._scope.cancel.wait(seconds):
             raise ConnectionAbortedError("the seeder closes")
 
     def breach(self, remote: str, reason: str) -> None:
@@ -294,11 +296,8 @@ class Seeder:
 
     def close(self) -> None:
         """Stop serving. When it returns, all threads have ended and all sockets are closed."""
-        self._closing.set()
-        self.announcements.changed.set()
+        self._scope.close()
         close(self._listener)
-        self._acceptor.join()
-        self._announcer.join()
         with self._lock:
             sessions = dict(self._sessions)
         for session in sessions:
@@ -306,25 +305,25 @@ class Seeder:
         for thread in sessions.values():
             thread.join()
 
-    def _accept_all(self) -> None:
-        retries, log_at_s = 0, 0.0
-        while not self._closing.is_set():
-            try:
+    def _accept(self, now_s: float) -> float:
+        """A step: wait for the next connection."""
+        try:
+            with self._scope.cancel.waking(partial(shut, self._listener)):
                 connection, remote = self._listener.accept()
-                retries = 0
-                self._admit(Channel(connection), str(remote[0]))
-            except Exception as error:  # noqa: BLE001  # nothing that comes ends the loop
-                if self._closing.is_set():
-                    return
-                if not isinstance(error, OSError):
-                    BOUNDARY.met("accepting a connection", error)
-                elif error.errno in GONE:
-                    continue
-                elif (now_s := time.monotonic()) >= log_at_s:
-                    log_at_s = now_s + LOG_EVERY_S
-                    _log.warning("cannot accept a connection: %s", error)
-                self._closing.wait(backoff_s(retries, ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S))
-                retries += 1
+            self._accept_failures = 0
+            self._admit(Channel(connection), str(remote[0]))
+        except OSError as error:
+            if self._scope.cancel.is_set() or error.errno in GONE:
+                return 0.0
+            if now_s >= self._log_at_s:
+                self._log_at_s = now_s + LOG_EVERY_S
+                _log.warning("cannot accept a connection: %s", error)
+        except Exception as error:  # noqa: BLE001  # it costs only this connection
+            BOUNDARY.met("accepting a connection", error)
+        else:
+            return 0.0
+        self._accept_failures += 1
+        return backoff_s(self._accept_failures - 1, ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S)
 
     def _admit(self, channel: Channel, host: str) -> None:
         now_s = time.monotonic()
@@ -352,20 +351,14 @@ class Seeder:
             self._forget(session)
             session.turn_away(Busy("this peer has no thread left", retry_after_s=CONNECT_AGAIN_S))
 
-    def _announce_all(self) -> None:
-        while True:
-            self.announcements.changed.wait()
-            if self._closing.is_set():
-                return
-            try:
-                sent = [listener.announce() for listener in self.announcements.listeners_behind()]
-            except Exception as error:  # noqa: BLE001  # the next listeners are still notified
-                BOUNDARY.met("announcing new pieces", error)
-                continue
-            if not all(sent):
-                self.announcements.changed.set()
-            # The first new piece is announced at once, the next ones together.
-            self._closing.wait(self.limits.former.get("tell_interval_s", ANNOUNCE_INTERVAL_S))
+    def _announce(self, now_s: float) -> float | None:
+        """A step. The first new piece is announced at once, the next ones together."""
+        if now_s < self._announce_at_s:
+            return self._announce_at_s - now_s
+        interval_s: float = self.limits.former.get("tell_interval_s", ANNOUNCE_INTERVAL_S)
+        self._announce_at_s = now_s + interval_s
+        sent = [listener.announce() for listener in self.announcements.listeners_behind()]
+        return None if all(sent) else interval_s
 
     def _serve(self, session: UploadConnection) -> None:
         try:
