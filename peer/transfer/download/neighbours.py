@@ -14,14 +14,17 @@ import contextlib
 import json
 import logging
 import os
+import select
 import socket
 import threading
 import time
+from functools import partial
 
-from peer.transfer.protocol.channel import close
+from peer.tasks import Scope
+from peer.transfer.protocol.channel import shut
 from peer.transfer.protocol.connection import is_this_machine
 from tracker_raft.config import Address
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.net.dialling import is_number
 from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.system.syscalls import listening_user
@@ -33,7 +36,8 @@ WAITING_MAX = 256
 TRIES = 3
 LINGER_S = 1.0
 """A finished fetch serves for this long while others on this machine still need it."""
-LOOK_S = 0.01
+RETRY_S = 0.01
+"""After the system has refused a connection."""
 
 _log = logging.getLogger(__name__)
 
@@ -48,14 +52,13 @@ class Neighbours:
         self._name = f"\0p2p-cluster/{os.getuid()}/{content.hex()}"
         self._record = record
         self._listener: socket.socket | None = None
-        self._thread: threading.Thread | None = None
+        self._scope = Scope()
         self._holder: socket.socket | None = None
         self._holder_record = record
         """The record that the holder sent."""
         self._waiting = list[socket.socket]()
         self._here = dict[str, bool]()
         self._lock = threading.Lock()
-        self._closed = False
 
     def is_here(self, address: str) -> bool:
         """Whether ``address`` is on this machine. Resolves no name."""
@@ -100,19 +103,22 @@ class Neighbours:
     def linger(self) -> None:
         """After a fetch: wait for others that still fetch from this one."""
         until_s = time.monotonic() + LINGER_S
-        while time.monotonic() < until_s and any(map(_is_open, tuple(self._waiting))):
-            time.sleep(LOOK_S)
+        while (left_s := until_s - time.monotonic()) > 0:
+            with self._lock:
+                waiting = next(filter(_is_open, self._waiting), None)
+                if waiting is None:
+                    return
+                ends = select.poll()
+                ends.register(waiting, 0)  # a hang-up is always reported
+            ends.poll(left_s * 1000)
 
     def close(self) -> None:
         """Release the turn. Any thread."""
         with self._lock:
-            self._closed = True
+            self._scope.cancel.set()
             listener, holder = self._listener, self._holder
-        if listener is not None:
-            close(listener)
-        if self._thread is not None:
-            self._thread.join()
-        for one in (holder, *self._waiting):
+        self._scope.close()
+        for one in (listener, holder, *self._waiting):
             if one is not None:
                 one.close()
 
@@ -126,14 +132,12 @@ class Neighbours:
             listener.close()
             return False
         with self._lock:
-            if self._closed:
+            try:
+                self._scope.every("fetch-neighbours", partial(self._answer, listener))
+            except P2PError:  # closed, or no thread is left: nobody must wait for an answer
                 listener.close()
-                return True
-            self._listener = listener
-            self._thread = threading.Thread(
-                target=self._answer, args=(listener,), name="fetch-neighbours", daemon=True
-            )
-            self._thread.start()
+            else:
+                self._listener = listener
         return True
 
     def _ask(self) -> PeerRecord:
@@ -145,10 +149,11 @@ class Neighbours:
             holder.connect(self._name)
             if listening_user(holder) != os.getuid():
                 raise BadRequest("another user has taken the name")
-            record = PeerRecord.from_wire(json.loads(holder.recv(ANSWER_BYTES_MAX)))
+            with self._scope.cancel.waking(partial(shut, holder)):
+                record = PeerRecord.from_wire(json.loads(holder.recv(ANSWER_BYTES_MAX)))
             holder.settimeout(None)  # with one, Python would wait in spite of MSG_DONTWAIT
             with self._lock:
-                if self._closed:
+                if self._scope.cancel.is_set():
                     return record
                 before, self._holder, self._holder_record = self._holder, holder, record
                 ends.pop_all()
@@ -156,20 +161,20 @@ class Neighbours:
             before.close()
         return record
 
-    def _answer(self, listener: socket.socket) -> None:
-        answer = json.dumps(self._record.to_wire()).encode()
-        while True:
-            try:
+    def _answer(self, listener: socket.socket, _now_s: float) -> float:
+        """A step: wait for the next fetch, and send it the address."""
+        try:
+            with self._scope.cancel.waking(partial(shut, listener)):
                 one, _ = listener.accept()
+            with self._lock:
                 for gone in [other for other in self._waiting if not _is_open(other)]:
                     self._waiting.remove(gone)
                     gone.close()
                 self._waiting.append(one)
-                one.send(answer, socket.MSG_DONTWAIT)
-            except OSError:
-                if listener.fileno() < 0:
-                    return
-                time.sleep(LOOK_S)
+            one.send(json.dumps(self._record.to_wire()).encode(), socket.MSG_DONTWAIT)
+        except OSError:
+            return RETRY_S
+        return 0.0
 
     def __repr__(self) -> str:
         turn = "has the turn" if self._listener is not None else "waits"
