@@ -28,6 +28,7 @@ from peer.content.ranges import Ranges
 from peer.files.scan import Scanned, scan
 from peer.files.store import Store
 from peer.limits import DELTA_BYTES_MAX
+from peer.tasks import Cancel
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.matching import AnchorIndex, Plan, plan_piece
 from peer.transfer.delta.outline import Chunk, average_bytes
@@ -75,10 +76,10 @@ class DeltaReceiver:
         previous: Scanned | None,
         may_read: Callable[[bytes], bool],
         sender: DeltaSender | None,
-        stopped: Callable[[], bool],
+        cancel: Cancel,
     ) -> None:
         self._store, self._previous, self._may_read = store, previous, may_read
-        self._sender, self._stopped = sender, stopped
+        self._sender, self._cancel = sender, cancel
         self._pieces, self.piece_bytes = store.manifest.pieces, store.manifest.piece_bytes
         self._missing = store.wanted.minus(store.verified)
         self._missing_bytes = sum(self._pieces.bytes_of(a, b - a) for a, b in self._missing)
@@ -195,7 +196,7 @@ class DeltaReceiver:
 
     def _grow(self, index: AnchorIndex, budget: int) -> None:
         until = index.bytes_read + budget
-        while index.bytes_read < until and not self._stopped() and index.grow():
+        while index.bytes_read < until and not self._cancel.is_set() and index.grow():
             pass
 
     def plan(self, span: Span, chunks: Sequence[Chunk]) -> Plan:
@@ -269,7 +270,7 @@ class DeltaReceiver:
         return content_id(found.encoded or found.manifest.encode()), base
 
     def _check_stop(self, done: int, total: int) -> None:
-        if self._stopped():
+        if self._cancel.is_set():
             raise LocalError("stopped")
 
     # -- pieces -----------------------------------------------------------------------------------

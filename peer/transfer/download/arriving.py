@@ -6,11 +6,13 @@ import hashlib
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from threading import TIMEOUT_MAX
 from typing import TYPE_CHECKING
 
 from peer.content.manifest import Manifest
 from peer.content.pieces import Span
 from peer.files.partial import PartialChanged
+from peer.tasks import Cancel
 from tracker_raft.errors import Damaged, LocalError, NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -21,8 +23,8 @@ AHEAD_PIECES = 8
 """Preferred to all others when a read has to wait."""
 AHEAD_BYTES_MAX = 64 * 1024 * 1024
 """Requested ahead of a reader, in a download on demand."""
-LOOK_S = 0.01
-"""Polling interval of a waiting read, for pieces that do not wake it."""
+
+_Wait = Callable[[float | None], None]
 
 
 def file_number(manifest: Manifest, path: str) -> int:
@@ -87,13 +89,14 @@ class ArrivingFile:
         path: str,
         until_s: float | None = None,
         demand: Demand | None = None,
+        cancel: Cancel | None = None,
     ) -> None:
         """Waits for the manifest. ``demand``: the source of the download, if it is one. Raises the
         error of the download if it ends before that, :class:`Unavailable` at the monotonic time
-        ``until_s``, and :class:`NotFound`."""
+        ``until_s``, :class:`LocalError` once ``cancel`` is set, and :class:`NotFound`."""
         self._download, self._demand = download, demand
-        with self._waiting():
-            self._store = self._wait_for_store(until_s)
+        with self._waiting(cancel) as wait:
+            self._store = self._wait_for_store(wait, until_s)
         manifest = self._store.manifest
         self._file = file_number(manifest, path)
         self.entry = manifest.files[self._file]
@@ -142,11 +145,11 @@ class ArrivingFile:
         )
 
     def wait_for(
-        self, position: int, wanted: int = 0, stopped: Callable[[], bool] = lambda: False
+        self, position: int, wanted: int = 0, cancel: Cancel | None = None, stopped=None
     ) -> None:
         """Wait for the piece at ``position``. A download on demand also requests the ``wanted``
         bytes from there on. Raises the error of the download if the piece will not arrive, and
-        :class:`LocalError` once ``stopped`` returns True."""
+        :class:`LocalError` once ``cancel`` is set."""
         store, download, pieces = self._store, self._download, self._pieces
         piece = pieces.first + position // self.piece_bytes
         if self._demand is not None:
@@ -156,31 +159,39 @@ class ArrivingFile:
         if store.has(piece, 1):
             return
         download.prefer(piece, min(AHEAD_PIECES, pieces.end - piece))
-        with self._waiting():
+        with self._waiting(cancel) as wait:
             while not store.has(piece, 1):
                 if download.ended:
                     raise download.error or LocalError("the download has ended")
-                if stopped():
+                if stopped and stopped():
                     raise LocalError("the file is closed")
-                download.changed.wait(LOOK_S)
+                wait(0.01 if stopped else None)
 
     @contextmanager
-    def _waiting(self) -> Iterator[None]:
-        """Holds the lock of the download."""
-        with self._download.changed:
+    def _waiting(self, cancel: Cancel | None) -> Iterator[_Wait]:
+        """Holds the lock of the download, except during the waits."""
+        download, cancel = self._download, cancel or Cancel()
+
+        def wait(seconds: float | None) -> None:
+            if cancel.is_set():
+                raise LocalError("the file is closed")
+            download.arrived.wait(seconds)
+
+        with cancel.waking(download.wake_readers), download.arrived:
             demand = self._demand or Demand()
             demand.waiting += 1
             try:
-                yield
+                yield wait
             finally:
                 demand.waiting -= 1
 
-    def _wait_for_store(self, until_s: float | None) -> Store:
+    def _wait_for_store(self, wait: _Wait, until_s: float | None) -> Store:
         download = self._download
         while (store := download.store) is None and not download.ended:
-            if until_s is not None and time.monotonic() >= until_s:
+            left_s = None if until_s is None else min(until_s - time.monotonic(), TIMEOUT_MAX)
+            if left_s is not None and left_s <= 0:
                 raise Unavailable("deadline exceeded: no peer sent the manifest")
-            download.changed.wait(LOOK_S)
+            wait(left_s)
         if store is None:
             raise download.error or LocalError("the download ended before it began")
         return store

@@ -454,6 +454,7 @@ class DownloadConnection:
                 self._receive(self._buffer[:size])
                 self.bytes_payload += size
                 written = store.put(batch, self._buffer[:size])
+                self._task.wake_readers()
                 right += written
                 if written < len(batch):
                     right_bytes += sum(span.length for span in batch[:written])

@@ -2,9 +2,10 @@
 error.
 
 There are three kinds of threads: that of the caller, which starts connections, checks time limits
-and reports progress; one that talks to the trackers (:mod:`peer.transfer.download.peer_search`);
-and one for each connection (:mod:`peer.transfer.download.connection`). They share one lock, the
-condition ``changed``, for the swarm and the tables. Pieces are not handled under it.
+and reports progress; those of its scope, which talk to the trackers
+(:mod:`peer.transfer.download.peer_search`); and one for each connection
+(:mod:`peer.transfer.download.connection`). They share one lock, the condition ``changed``, for the
+swarm and the tables. Pieces are not handled under it.
 
 Every wait has a limit. A peer that sends too little is disconnected, retried with back-off, and
 given up after some fruitless connections. A download without a byte of content for
@@ -21,6 +22,7 @@ import random
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -36,6 +38,8 @@ from peer.files.scan import Scanned
 from peer.files.store import Store
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress, RateMeter
+from peer.tasks import Cancel, Scope
+from peer.tasks.scope import Closing
 from peer.throttle import Throttle
 from peer.transfer.download.arriving import Demand
 from peer.transfer.download.connections import DownloadConnections
@@ -145,15 +149,20 @@ class Download:
         selection: PeerSelection | None = None,
         random_source: random.Random | None = None,
         source: PieceSource | None = None,
+        cancel: Cancel | None = None,
     ) -> None:
         """``own``: this peer, with the address where ``service`` is reached, or an empty one.
         ``tls``: its identity; it then uses only peers of its cluster. ``neighbours``: other fetches
         of the content on this machine; None: use the network at once. ``source``: brings pieces
         that no peer has. ``progress`` is called in the thread of :meth:`run`, about ten times a
-        second."""
+        second. ``cancel``: acts as :meth:`cancel`."""
         limits, chance = limits or PeerLimits(), random_source or random.Random()
-        self.content, self.own, self.tls, self.stopped = content, own, tls, False
-        self.changed = threading.Condition()
+        self.content, self.own, self.tls = content, own, tls
+        self._scope, self._cancel = Scope(), cancel or Cancel()
+        lock = threading.RLock()
+        self.changed = threading.Condition(lock)
+        self.arrived = threading.Condition(lock)
+        """Notified when the manifest or a piece has arrived, and when the download has ended."""
         self.store: Store | None = None
         self.swarm = Swarm(chance, sequential=options.sequential, former=limits.former)
         self.down, self.waiting = Throttle(limits.down_bytes_s), set[IdleConnection]()
@@ -167,6 +176,7 @@ class Download:
         self._peers = PeerTable(own, self.swarm, selection, places, chance, neighbours)
         self._connections = DownloadConnections(self, self._peers, limits, trackers.are_local)
         self._search = PeerSearch(
+            self._scope,
             self,
             self._connections,
             trackers.find_peers,
@@ -178,6 +188,11 @@ class Download:
         self._stalled_s = self._reported_at_s = 0.0
         self._checking = False
         self._hopeless_since_s: float | None = None
+
+    @property
+    def stopped(self) -> bool:
+        """Whether it takes no more pieces: it has all of them, or has failed."""
+        return self._scope.cancel.is_set()
 
     @property
     def served_at(self) -> tuple[str, str]:
@@ -193,7 +208,7 @@ class Download:
         content), :class:`Cancelled`.
         """
         try:
-            with self._counters.fetching(self):
+            with self._counters.fetching(self), self._cancel.waking(self.cancel):
                 return self._run()
         except BaseException as error:
             self.error = error
@@ -201,22 +216,24 @@ class Download:
         finally:
             with self.changed:
                 self.ended = True
+                self.arrived.notify_all()
                 self.changed.notify_all()
 
     def _run(self) -> Fetched:
         check_destination(self._destination, update=self._options.update)
         started_s = time.monotonic()
         seconds = None
-        self._service.begin(self._learn, self._connections.take_in)
+        self._service.begin(self._scope, self._learn, self._connections.take_in)
         if self._source is not None and (encoded := self._source.encoded):
             self.describe(bytearray(encoded))
-        self._search.start()
         try:
             try:
+                with suppress(Closing):  # it has failed already, and the next line says why
+                    self._search.start()
                 self._supervise(RateMeter(started_s))
             finally:
                 with self.changed:
-                    self.stopped = True
+                    self._scope.cancel.set()
                     self.wake()
                 self._connections.stop()
                 if self.deltas is not None:
@@ -233,10 +250,10 @@ class Download:
         finally:
             if self._neighbours is not None:
                 self._neighbours.close()
+            self._scope.close()  # first, so that no announcement follows the last one
             self._service.end(self.store, failed=seconds is None or self._failure is not None)
             if self.store is not None:
                 self.store.close()
-            self._search.join(TICK_S)
         saved = 0 if self.deltas is None else self.deltas.bytes_saved
         return Fetched(
             path=self._destination,
@@ -311,16 +328,20 @@ class Download:
     def wake(self) -> None:
         self.changed.notify_all()
         self._connections.wake()
+        self._search.wake()
 
     def pause(self, seconds: float) -> None:
-        with self.changed:
-            self.changed.wait_for(lambda: self.stopped, seconds)
+        self._scope.cancel.wait(seconds)
+
+    def wake_readers(self) -> None:
+        with self.arrived:
+            self.arrived.notify_all()
 
     def gained(self, first: int, count: int) -> None:
         self._service.gained(first, count)
-        if not self._service.is_announced:
-            with self.changed:
-                self.changed.notify_all()
+        with self.changed:
+            self.arrived.notify_all()
+            self._search.wake()
 
     @property
     def pieces_max(self) -> int:
@@ -361,7 +382,7 @@ class Download:
                 local=self._options.local,
                 free=self._options.free or free_bytes,
                 open_files_max=self._limits.former.get("open_files_max"),
-                stopped=lambda: self.stopped,
+                stopped=self._scope.cancel.is_set,
                 sparse=isinstance(self._source, Demand),
             )
         except P2PError as error:
@@ -378,6 +399,7 @@ class Download:
                 self.swarm.withhold(start, end)
             for start, end in here:
                 self.swarm.verified(start, end - start)
+            self.arrived.notify_all()
             self.wake()
         self._service.add(store, here, self._knows)
 
@@ -389,7 +411,7 @@ class Download:
         from peer.transfer.delta.receiving import DeltaReceiver  # most fetches have no base
 
         sender = self._service.deltas
-        return DeltaReceiver(store, previous, self._may_read, sender, lambda: self.stopped)
+        return DeltaReceiver(store, previous, self._may_read, sender, self._scope.cancel)
 
     def learned(self, first: int, count: int) -> None:
         """The hashes of these pieces are known now: peers may be asked for them. Any thread."""
@@ -440,6 +462,7 @@ class Download:
                     now_s = time.monotonic()
                     self._connections.connect(now_s)
                     self._service.invite(partial(self._peers.unreached, now_s))
+                    self._search.wake()  # a neighbour ends without a notification
                     self.changed.wait(TICK_S)
                 done = self.swarm.done and self._failure is None
                 moment = self._moment()
@@ -518,7 +541,7 @@ class Download:
     def fail(self, error: P2PError) -> None:
         with self.changed:
             self._failure = self._failure or error
-            self.stopped = True  # before the caller's thread runs: connections would ask again
+            self._scope.cancel.set()  # before the caller's thread runs: connections would ask again
             self.wake()
 
     # -- for people -------------------------------------------------------------------------------

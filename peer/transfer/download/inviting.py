@@ -8,10 +8,13 @@ from __future__ import annotations
 
 import logging
 import secrets
-import threading
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial
 
 from peer.boundary import BOUNDARY
+from peer.tasks import Scope, interrupted_by
 from peer.transfer.download.interfaces import Announcer, PieceServer
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.errors import P2PError, UnknownOperation
@@ -25,12 +28,17 @@ class Inviter:
     invited peer that connects to ``seeder``."""
 
     def __init__(
-        self, lease: Announcer, seeder: PieceServer, take: Callable[[str, Channel], object]
+        self,
+        scope: Scope,
+        lease: Announcer,
+        seeder: PieceServer,
+        take: Callable[[str, Channel], object],
     ) -> None:
+        self._scope = scope
         self._lease = lease
         self._seeder = seeder
         self._token = secrets.token_bytes(TOKEN_BYTES)
-        self._asking: threading.Thread | None = None
+        self._asking: Future[None] | None = None
         self._in_vain = False
         """The trackers do not support invitations."""
         seeder.accept_invited(self._token, take)
@@ -38,19 +46,19 @@ class Inviter:
     @property
     def is_free(self) -> bool:
         """Whether :meth:`ask` may be called: one request to the trackers at a time."""
-        asking = self._asking is not None and self._asking.is_alive()
+        asking = self._asking is not None and not self._asking.done()
         return not asking and not self._in_vain
 
     def ask(self, peers: Sequence[str]) -> None:
         """Invite these peers in the background."""
-        self._asking = threading.Thread(
-            target=self._ask, args=(tuple(peers),), name="fetch-invite", daemon=True
-        )
-        self._asking.start()
+        with suppress(P2PError):  # they are invited again later
+            ask = partial(self._ask, tuple(peers))
+            self._asking = self._scope.spawn("fetch-invite", ask, abandon=True)
 
     def _ask(self, peers: Sequence[str]) -> None:
         try:
-            self._lease.invite(peers, self._token)
+            with interrupted_by(self._scope.cancel):
+                self._lease.invite(peers, self._token)
         except UnknownOperation:
             self._in_vain = True
         except P2PError as error:  # they are invited again later

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 
 from peer.content.ranges import Ranges
 from peer.files.store import Store
+from peer.tasks import Scope, interrupted_by
 from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.download.interfaces import Announcer, PieceServer
 from peer.transfer.download.inviting import Inviter
@@ -35,6 +36,8 @@ class PartialService:
         self._lease = lease
         self._seed = seed
         self._announced = False
+        self._may_be_known = False
+        """An announcement was begun, and may have arrived although it was interrupted."""
         self._inviter: Inviter | None = None
 
     @property
@@ -54,6 +57,7 @@ class PartialService:
 
     def begin(
         self,
+        scope: Scope,
         on_peer: Callable[[PeerRecord, bool], object],
         take_in: Callable[[str, Channel], object],
     ) -> None:
@@ -62,7 +66,7 @@ class PartialService:
         if self._seeder is not None:
             self._seeder.expect(self._content, on_peer)
             if self._lease is not None:
-                self._inviter = Inviter(self._lease, self._seeder, take_in)
+                self._inviter = Inviter(scope, self._lease, self._seeder, take_in)
 
     def add(self, store: Store, here: Ranges, knows: Callable[[str], Ranges]) -> None:
         """Serve the pieces that are ``here``. ``knows``: the pieces that a peer has."""
@@ -77,6 +81,7 @@ class PartialService:
     def announce(self) -> None:
         """Tell the trackers, if they answer now; the download does not depend on it."""
         if self._lease is not None:
+            self._may_be_known = True
             with contextlib.suppress(P2PError):
                 self._lease.join(self._content, complete=False)
                 self._announced = True
@@ -98,5 +103,6 @@ class PartialService:
                     self._lease.join(self._content, complete=True)
             return
         self._seeder.remove(self._content)
-        if self._announced and self._lease is not None:
-            self._lease.leave(self._content)
+        if self._may_be_known and self._lease is not None:
+            with interrupted_by(None):  # also that of a cancelled download
+                self._lease.leave(self._content)

@@ -1,14 +1,13 @@
-"""The thread of a download that talks to the trackers: it looks for peers and announces this one.
+"""The loop of a download that talks to the trackers: it looks for peers and announces this one.
 
 Trackers that are away cost the download nothing but further peers.
 """
 
 from __future__ import annotations
 
-import threading
-import time
-
 from peer.boundary import BOUNDARY
+from peer.tasks import Loop, Scope
+from peer.tasks.foreign import call_aside
 from peer.transfer.download.connections import DownloadConnections
 from peer.transfer.download.interfaces import FindPeers
 from peer.transfer.download.neighbours import Neighbours
@@ -16,16 +15,18 @@ from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.task import Task
 from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import P2PError
+from tracker_raft.protocol.commands import PeerRecord
 
 ASK_INTERVAL_MIN_S = 0.1
 """First pause between two requests for peers; it doubles up to ``PeerLimits.ask_interval_s``."""
 
 
 class PeerSearch:
-    """From :meth:`start` until the task has stopped."""
+    """From :meth:`start` until ``scope`` is cancelled."""
 
     def __init__(
         self,
+        scope: Scope,
         task: Task,
         connections: DownloadConnections,
         find_peers: FindPeers,
@@ -33,6 +34,7 @@ class PeerSearch:
         neighbours: Neighbours | None,
         ask_interval_s: float,
     ) -> None:
+        self._scope = scope
         self._task = task
         self._connections = connections
         self._peers = connections.peers
@@ -44,47 +46,68 @@ class PeerSearch:
         """Why the last request for peers failed; empty: it did not."""
         self.asked_at_s = -1.0
         """When the last request that was answered began."""
-        self._thread = threading.Thread(target=self._run, name="fetch-find", daemon=True)
+        self._idle: Loop | None = None
+        """The loop, between two turns. Under the lock of the download."""
+        self._loop: Loop
+        self._turns = self._retries = 0
+        self._announce_at_s = 0.0
+        """After an announcement has failed, a new piece is no reason to try again before."""
 
     def start(self) -> None:
-        self._thread.start()
+        """Raises as :meth:`Scope.every`."""
+        self._loop = self._scope.every("fetch-find", self._step, first_s=None)
+        self._loop.wake()
 
-    def join(self, timeout_s: float) -> None:
-        """The thread may be waiting for a tracker that is away; it holds nothing."""
-        self._thread.join(timeout_s)
+    def wake(self) -> None:
+        """Take the next turn now, if there is a reason. Under the lock of the download."""
+        if self._idle is not None and self._has_work(self._scope.now_s()):
+            self._idle.wake()
+            self._idle = None
 
-    def _run(self) -> None:
-        task, retries = self._task, 0
+    def _step(self, now_s: float) -> float:
+        task = self._task
+        with task.changed:
+            self._idle = None
         min_s = task.swarm.former.get("ask_interval_min_s", ASK_INTERVAL_MIN_S)
-        while not task.stopped:
-            more = self._ask()
-            with task.changed:
-                wants_network = self._peers.wants_network
-            if wants_network:
-                self._take_turn()
-            with task.changed:
-                task.changed.notify_all()
-                interval_s = backoff_s(retries, min_s, self._ask_interval_s)
-                task.changed.wait_for(self._has_work, interval_s)
-                # Each answer names a part of a large swarm, and no known peer has sent anything.
-                retries += not more
-            if not task.stopped and (self._can_announce() or self._is_among_others()):
-                self._service.announce()
+        interval_s = backoff_s(self._retries, min_s, self._ask_interval_s)
+        if self._turns and (self._can_announce() or self._is_among_others()):
+            self._announce_at_s = now_s + interval_s
+            call_aside(self._scope, "fetch-announce", self._service.announce)
+        self._turns += 1
+        # Each answer names a part of a large swarm, and no known peer has sent anything.
+        self._retries += not self._ask(now_s)
+        with task.changed:
+            wants_network = self._peers.wants_network
+        if wants_network and not task.stopped:
+            self._take_turn()
+        with task.changed:
+            task.changed.notify_all()
+            self._idle = self._loop
+            self.wake()
+        return interval_s
 
-    def _ask(self) -> bool:
+    def _ask(self, started_s: float) -> bool:
         """Ask the trackers; whether there may be more peers to find at once."""
-        started_s = time.monotonic()
         try:
-            records, trouble = list(self._find_peers()), ""
+            records = call_aside(self._scope, "fetch-ask", self._find)
+            trouble = ""
         except P2PError as error:
             records, trouble = [], str(error)
-        except Exception as error:  # noqa: BLE001  # what trackers say ends no download
-            records, trouble = [], str(BOUNDARY.met("asking trackers for peers", error))
         with self._task.changed:
+            if self._task.stopped:
+                return False  # the interruption is no trouble of the trackers
             self.trouble = trouble
             if not trouble:
                 self.asked_at_s = started_s
             return self._peers.add(records) and not self._connections.payload_bytes
+
+    def _find(self) -> list[PeerRecord]:
+        try:
+            return list(self._find_peers())
+        except P2PError:
+            raise
+        except Exception as error:  # what trackers say ends no download
+            raise BOUNDARY.met("asking trackers for peers", error) from error
 
     def _take_turn(self) -> None:
         """Use the network, or learn which process of this machine does."""
@@ -95,8 +118,8 @@ class PeerSearch:
             else:
                 self._peers.learn_from_peer(holder, named_locally=True)
 
-    def _has_work(self) -> bool:
-        if self._task.stopped or self._can_announce():
+    def _has_work(self, now_s: float) -> bool:
+        if self._can_announce() and now_s >= self._announce_at_s:
             return True
         neighbours = self._neighbours
         return not self._peers.uses_network and neighbours is not None and neighbours.left_alone

@@ -67,6 +67,9 @@ class Task(Protocol):
     def wake(self) -> None:
         """Wake the supervisor and all idle connections. Under ``changed``."""
 
+    def wake_readers(self) -> None:
+        """The store has more pieces, which may be reported later."""
+
     def gained(self, first: int, count: int) -> None:
         """These pieces are verified and on disk. Without any lock."""
 
