@@ -10,7 +10,6 @@ import io
 import logging
 import os
 import tempfile
-import threading
 from abc import abstractmethod
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
@@ -21,6 +20,7 @@ from peer.at_exit import close_at_exit
 from peer.collector import close_outside_collector
 from peer.files.partial import PartialChanged
 from peer.files.removal import remove
+from peer.tasks import Scope
 from peer.transfer.download.arriving import ArrivingFile, Demand, ReadAhead
 from tracker_raft.errors import LocalError, P2PError
 
@@ -134,8 +134,8 @@ class ContentReader(SeekableFile):
     def _begin(self) -> None:
         self._demand = Demand() if self._on_demand else None
         self._download = self._start(self._directory / "content", self._demand)
-        self._thread = threading.Thread(target=self._run, name="peer-open", daemon=True)
-        self._thread.start()
+        self._scope = Scope()
+        self._scope.spawn("peer-open", self._run)
 
     def _read(self, view: memoryview) -> int:
         wanted = self._ahead.wanted(self._position, len(view))
@@ -160,7 +160,7 @@ class ContentReader(SeekableFile):
 
     def _stop(self) -> None:
         self._download.cancel()
-        self._thread.join()
+        self._scope.close()
 
     def __repr__(self) -> str:
         return f"<ContentReader {self.size} bytes at {self._position}>"
