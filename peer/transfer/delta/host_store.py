@@ -5,12 +5,14 @@ from __future__ import annotations
 
 import logging
 import threading
-import time
 from collections.abc import Callable
-from contextlib import suppress
+from concurrent.futures import wait
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+from peer.tasks import Job, Jobs, Scope
+from peer.tasks.foreign import call_aside
 from peer.transfer.delta.base import Base
 from tracker_raft.errors import P2PError
 
@@ -27,20 +29,37 @@ class HostStore:
     """``agent``: the setting that names its socket. ``may_read``: whether the cluster of the seeder
     has a name for a content; the store may belong to another cluster. Any thread."""
 
-    def __init__(self, agent: str | None, may_read: Callable[[bytes], bool]) -> None:
-        self._agent, self._may_read = agent, may_read
+    def __init__(
+        self, agent: str | None, may_read: Callable[[bytes], bool], scope: Scope | None = None
+    ) -> None:
+        self._agent, self._may_read, self._scope = agent, may_read, scope or Scope()
+        self._jobs: Jobs[bytes, _LookUp] = Jobs(
+            self._scope, "seeder-base", limit=KEPT_MAX, what="look-ups of bases"
+        )
         self._lock = threading.Lock()
-        self._asked: dict[bytes, _LookUp] = {}
+        self._recent: dict[bytes, _LookUp] = {}
+        """Those that began within :data:`KEPT_S`, with their answers once they have ended."""
 
     def __call__(self, content: bytes) -> Base | None:
-        now_s = time.monotonic()
+        now_s = self._scope.now_s()
+        try:
+            if (job := self._look_up(content, now_s)) is None:
+                return None
+            done, _ = wait([job.done], max(job.began_s + WAIT_S - now_s, 0.0))
+            return job.done.result() if done else None
+        except P2PError:  # too many at a time, or this peer stops
+            return None
+
+    def _look_up(self, content: bytes, now_s: float) -> _LookUp | None:
         with self._lock:
-            self._asked = {key: one for key, one in self._asked.items() if one.counts(now_s)}
-            if content not in self._asked and len(self._asked) < KEPT_MAX:
-                with suppress(RuntimeError):  # no thread is left
-                    self._asked[content] = _LookUp(lambda: self._find(content), now_s)
-            found = self._asked.get(content)
-        return None if found is None else found.wait()
+            self._recent = {
+                k: one for k, one in self._recent.items() if now_s < one.began_s + KEPT_S
+            }
+            if content not in self._recent and len(self._recent) < KEPT_MAX:
+                # It is never left: a request that comes later uses its answer.
+                make = partial(_LookUp, self._scope, partial(self._find, content), now_s)
+                self._recent[content] = self._jobs.join(content, make)
+            return self._recent.get(content)
 
     def _find(self, content: bytes) -> Base | None:
         # Imported here: few seeders are ever asked for a base that they do not serve.
@@ -62,21 +81,11 @@ class HostStore:
         return None if stored is None else Base.scanned(stored)
 
 
-class _LookUp:
-    def __init__(self, find: Callable[[], Base | None], now_s: float) -> None:
-        self._began_s = now_s
-        self._found: Base | None = None
-        self._thread = threading.Thread(
-            target=self._run, args=(find,), name="seeder-base", daemon=True
-        )
-        self._thread.start()
+class _LookUp(Job[Base | None]):
+    def __init__(self, scope: Scope, find: Callable[[], Base | None], now_s: float) -> None:
+        super().__init__()
+        self._scope, self._find, self.began_s = scope, find, now_s
 
-    def _run(self, find: Callable[[], Base | None]) -> None:
-        self._found = find()
-
-    def counts(self, now_s: float) -> bool:
-        return now_s < self._began_s + KEPT_S or self._thread.is_alive()
-
-    def wait(self) -> Base | None:
-        self._thread.join(max(self._began_s + WAIT_S - time.monotonic(), 0.0))
-        return self._found
+    def run(self) -> Base | None:
+        """Nothing wakes the store while it verifies a content."""
+        return call_aside(self._scope, "seeder-base-find", self._find)
