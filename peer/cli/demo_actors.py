@@ -6,8 +6,6 @@ The peers run the commands ``share`` and ``get``, and end with this process, eve
 from __future__ import annotations
 
 import secrets
-import threading
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +14,7 @@ from typing import Self
 import psutil
 
 from peer.files import hash_cache
+from peer.tasks import Scope, interrupted_by
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.command_process import CommandProcess
 from tracker_raft.errors import P2PError
@@ -65,11 +64,10 @@ class WritingClient:
         self._client = TrackerClient([endpoint])
         self.acknowledged: list[Acknowledged] = []
         self.error: P2PError | None = None
-        self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._write, name="writer")
+        self._scope = Scope()
 
     def __enter__(self) -> Self:
-        self._thread.start()
+        self._scope.every("writer", self._write)
         return self
 
     def __exit__(self, *exc_info: object) -> None:
@@ -77,8 +75,7 @@ class WritingClient:
 
     def stop(self) -> None:
         """End after the present write. Idempotent."""
-        self._stop.set()
-        self._thread.join()
+        self._scope.close()
         self._client.close()
 
     @property
@@ -97,12 +94,10 @@ class WritingClient:
                 return write
         return None
 
-    def _write(self) -> None:
-        count = 0
-        while not self._stop.is_set():
-            count += 1
-            name = f"{WRITES}{secrets.token_hex(4)}-{count:06d}"
-            try:
+    def _write(self, _now_s: float) -> float | None:
+        name = f"{WRITES}{secrets.token_hex(4)}-{len(self.acknowledged) + 1:06d}"
+        try:
+            with interrupted_by(None):  # the outcome of each write must be known
                 self._client.publish(
                     name,
                     content=secrets.token_bytes(32),
@@ -110,9 +105,9 @@ class WritingClient:
                     manifest_bytes=1,
                     piece_bytes=PIECE_BYTES,
                 )
-            except P2PError as error:
-                self.error = error
-                return
-            by = self.attached_to or "nobody"
-            self.acknowledged.append(Acknowledged(name, time.monotonic(), by))
-            self._stop.wait(WRITE_PAUSE_S)
+        except P2PError as error:
+            self.error = error
+            return None
+        by = self.attached_to or "nobody"
+        self.acknowledged.append(Acknowledged(name, self._scope.now_s(), by))
+        return WRITE_PAUSE_S
