@@ -13,6 +13,6 @@ reading it.
   :mod:`others`: the kinds; :mod:`opening`: chooses one, and refuses what this machine does not
   allow; :mod:`urls`: their spelling.
 * :mod:`session`: HTTP requests; :mod:`connections`: pools, proxies and the address guard;
-  :mod:`credentials`: passwords and tokens of this user.
+  :mod:`waking`: cancels a request; :mod:`credentials`: passwords and tokens of this user.
 * :mod:`lingering`: goes on serving a draft to those that are not done.
 """

@@ -28,6 +28,7 @@ from peer.transfer.origin.files import (
     OriginRefused,
     without_queries,
 )
+from peer.transfer.origin.waking import make_wakeable, reading
 from tracker_raft.versions import SOFTWARE
 
 TIMEOUT_S: Final = 30.0
@@ -100,7 +101,7 @@ class Session:
         proxy = proxy_for(url)
         with self._lock:
             if proxy not in self._pools:
-                self._pools[proxy] = new_pools(proxy, guarded=self._guarded)
+                self._pools[proxy] = make_wakeable(new_pools(proxy, guarded=self._guarded))
             pools = self._pools[proxy]
         return pools.urlopen(
             method,
@@ -118,7 +119,11 @@ class Session:
 def chunks_of(url: str, reply: Reply) -> Iterator[bytes]:
     """The body as it arrives. Raises :class:`Interrupted`."""
     with _failures(url):
-        while chunk := reply.read1(CHUNK_BYTES):
+        while True:
+            with reading(reply):
+                chunk = reply.read1(CHUNK_BYTES)
+            if not chunk:
+                return
             yield chunk
 
 
@@ -166,7 +171,8 @@ def _redirected(url: str, at: str, location: str) -> str:
 def _finish(reply: Reply) -> None:
     left = reply.length_remaining
     if left is not None and left <= DRAIN_BYTES_MAX:
-        reply.drain_conn()
+        with suppress(OSError), reading(reply):
+            reply.drain_conn()
     reply.close()
     reply.release_conn()
 

@@ -1,0 +1,65 @@
+"""Lets the token of :func:`~tracker_raft.system.cancel.interrupted_by` end the wait for a silent
+origin. Connecting is not interrupted."""
+
+from __future__ import annotations
+
+import functools
+import socket
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from typing import Any
+from weakref import WeakKeyDictionary
+
+import urllib3
+from urllib3.connection import HTTPConnection
+from urllib3.util.ssltransport import SSLTransport
+
+from tracker_raft.system.cancel import interrupting
+
+_sockets: WeakKeyDictionary[urllib3.BaseHTTPResponse, Any] = WeakKeyDictionary()
+"""A connection forgets its socket if the reply is its last one."""
+
+
+def make_wakeable(pools: urllib3.PoolManager) -> urllib3.PoolManager:
+    """Let the wait for the headers be interrupted, in whatever kind of pools these are."""
+    kinds = pools.pool_classes_by_scheme
+    pools.pool_classes_by_scheme = {scheme: _wakeable(kind) for scheme, kind in kinds.items()}
+    return pools
+
+
+def reading(reply: urllib3.BaseHTTPResponse) -> AbstractContextManager[None]:
+    """Around a read of the body. Raises :class:`OSError` if that is interrupted."""
+    return _waiting(_sockets.get(reply) if reply.connection is not None else None)
+
+
+class _Wakeable(HTTPConnection):
+    def getresponse(self) -> urllib3.HTTPResponse:  # type: ignore[override]  # as in urllib3
+        sock = self.sock
+        with _waiting(sock):
+            reply = super().getresponse()
+        _sockets[reply] = sock
+        return reply
+
+
+@functools.cache
+def _wakeable(pool: Any) -> Any:
+    connection = type(pool.ConnectionCls.__name__, (_Wakeable, pool.ConnectionCls), {})
+    return type(pool.__name__, (pool,), {"ConnectionCls": connection})
+
+
+@contextmanager
+def _waiting(sock: Any) -> Iterator[None]:
+    if sock is None or (cancel := interrupting()) is None:
+        yield
+        return
+    with cancel.waking(functools.partial(_shut, sock)):
+        yield
+    if cancel.is_set():  # else the end of the socket could pass for that of the reply
+        raise ConnectionAbortedError("this peer stops reading")
+
+
+def _shut(sock: Any) -> None:
+    # Not the method of an SSLSocket: after that, its reader would get the encrypted bytes.
+    with suppress(OSError):
+        plain = sock.socket if isinstance(sock, SSLTransport) else sock
+        socket.socket.shutdown(plain, socket.SHUT_RDWR)
