@@ -17,6 +17,7 @@ If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times.
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
@@ -27,11 +28,12 @@ from peer.content.manifest import Kind, Manifest, content_id
 from peer.files.scan import Scanned
 from peer.files.store import Store
 from peer.progress import Fetched
+from peer.tasks import Cancel, interrupted_by
+from peer.trackers import Trackers
 from peer.transfer.download.downloader import Download
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import draft_of, part_pieces_for
 from peer.transfer.origin.files import Origin, OriginChanged, OriginError, describe_all, reason_of
-from peer.transfer.origin.interfaces import OriginTrackers
 from peer.transfer.origin.opening import open_origin
 from peer.transfer.origin.work import FinalManifest, OriginWork
 from tracker_raft.client import OriginState, PartClaim
@@ -69,20 +71,24 @@ class Read:
 
 class BoundFetch:
     """One fetch of ``name``. ``allowed``: what this machine may read
-    (:mod:`peer.transfer.origin.opening`). ``stopped``: it is cancelled, or its time is over."""
+    (:mod:`peer.transfer.origin.opening`). ``until_s``: the monotonic time at which it stops."""
 
     def __init__(
         self,
         name: str,
-        trackers: OriginTrackers,
+        trackers: Trackers,
         peer: str,
         allowed: Sequence[str],
         start: DownloadStarter,
         final: FinalManifest,
-        stopped: Callable[[], bool],
+        stopped: Callable[[], bool] = lambda: False,
+        cancel: Cancel | None = None,
+        until_s: float | None = None,
     ) -> None:
         self._name, self._trackers, self._peer, self._allowed = name, trackers, peer, allowed
-        self._start, self._final, self._stopped = start, final, stopped
+        self._start, self._final, self._old = start, final, stopped
+        self._cancel = cancel or Cancel()
+        self._until_s = math.inf if until_s is None else until_s
 
     def run(self) -> Read | None:
         """None: the name is published by now, or not bound; look it up again.
@@ -140,7 +146,11 @@ class BoundFetch:
     def _describe(self, state: OriginState, claim: PartClaim) -> bytes:
         holder = ClaimHolder(self._trackers, self._peer, state, self._wait)
         try:
-            with closing(holder), closing(open_origin(state.url, self._allowed)) as origin:
+            with (
+                closing(holder),
+                closing(open_origin(state.url, self._allowed)) as origin,
+                interrupted_by(self._cancel),
+            ):
                 holder.hold(claim)
                 holder.alive(LISTING_S)
                 files = describe_all(origin, self._wait, holder.hold_fleet, state.sha256)
@@ -153,7 +163,7 @@ class BoundFetch:
                 in_parts = origin.has_ranges and all(file.is_pinned for file in files)
         except P2PError as error:
             reason = "" if self._stopped() else reason_of(error)
-            with suppress(P2PError):
+            with suppress(P2PError), interrupted_by(None):
                 self._trackers.release_part(self._name, self._peer, claim, reason=reason)
             raise
         encoded, pieces = manifest.encode(), manifest.pieces
@@ -173,10 +183,9 @@ class BoundFetch:
 
     def _wait(self, seconds: float) -> None:
         """Raises :class:`OriginError` if the fetch is stopped."""
-        until_s = time.monotonic() + seconds
-        while not self._stopped():
-            left_s = until_s - time.monotonic()
-            if left_s <= 0:
-                return
-            time.sleep(min(left_s, DESCRIBED_POLL_S))
-        raise OriginError(f"stopped before it was known what {self._name} has")
+        self._cancel.wait(max(min(seconds, self._until_s - time.monotonic()), 0.0))
+        if self._stopped():
+            raise OriginError(f"stopped before it was known what {self._name} has")
+
+    def _stopped(self) -> bool:
+        return self._cancel.is_set() or time.monotonic() >= self._until_s or self._old()

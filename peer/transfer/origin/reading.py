@@ -9,7 +9,9 @@ from contextlib import suppress
 from typing import Final
 
 from peer.content.pieces import HASH_BYTES, Span
+from peer.tasks import Cancel, interrupted_by
 from peer.throttle import Throttle
+from peer.trackers import Trackers
 from peer.transfer.origin.claims import RENEWALS, ClaimHolder
 from peer.transfer.origin.draft import Draft
 from peer.transfer.origin.files import (
@@ -20,7 +22,7 @@ from peer.transfer.origin.files import (
     back_off,
     read_all,
 )
-from peer.transfer.origin.interfaces import OriginTrackers, PieceTaker
+from peer.transfer.origin.interfaces import PieceTaker
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import P2PError
 
@@ -115,7 +117,7 @@ class PartReader:
 
     def __init__(
         self,
-        trackers: OriginTrackers,
+        trackers: Trackers,
         peer: str,
         state: OriginState,
         draft: Draft,
@@ -134,9 +136,9 @@ class PartReader:
         self._pause_s = REPORT_S
         self._unreported = b""
 
-    def read(self, claim: PartClaim, stopped: Callable[[], bool], *, lost: bool = False) -> None:
-        """Read a part, or less if ``stopped``. ``lost``: also the pieces that others have reported
-        and no connected peer has any more.
+    def read(self, claim: PartClaim, cancel: Cancel, *, lost: bool = False) -> None:
+        """Read a part, or less once ``cancel`` is set. ``lost``: also the pieces that others have
+        reported and no connected peer has any more.
 
         Raises :class:`~tracker_raft.errors.Conflict` or :class:`~tracker_raft.errors.NotFound` if
         the claim is over, :class:`~peer.transfer.origin.files.OriginError`, and
@@ -151,7 +153,7 @@ class PartReader:
         gone = self._download.unavailable()
         try:
             for span in self._draft.pieces.spans(first + begin, count - begin):
-                if stopped():
+                if cancel.is_set():
                     break
                 is_reported = span.piece - first < claim.done
                 if not is_reported or span.piece in gone:
@@ -162,7 +164,8 @@ class PartReader:
                 with suppress(P2PError):
                     self._report()
         if self._claim.done < count or claim.done == count:
-            self._trackers.release_part(self._state.name, self._peer, self._claim)
+            with interrupted_by(None):
+                self._trackers.release_part(self._state.name, self._peer, self._claim)
 
     def _take(self, span: Span, end: int, *, is_reported: bool) -> None:
         store, draft = self._download.store, self._draft
@@ -196,9 +199,10 @@ class PartReader:
 
     def _report(self) -> None:
         begun_s = time.monotonic()
-        self._claim = self._trackers.report_part(
-            self._state.name, self._peer, self._claim, self._unreported
-        )
+        with interrupted_by(None):  # a reader that stops still reports what it has read
+            self._claim = self._trackers.report_part(
+                self._state.name, self._peer, self._claim, self._unreported
+            )
         self._unreported = b""
         self._holder.hold(self._claim)
         self._reported_at_s = time.monotonic()

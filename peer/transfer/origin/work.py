@@ -1,6 +1,6 @@
 """The part of one download in reading its origin: learns what others read, and reads itself.
 
-One thread asks the trackers which pieces were read, and starts others that claim parts and read
+A loop asks the trackers which pieces were read, and starts tasks that claim parts and read
 them. The download exchanges pieces with its peers meanwhile, as always.
 """
 
@@ -10,6 +10,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import Future, wait
 from contextlib import closing, suppress
 from functools import partial
 from typing import Final
@@ -17,6 +18,9 @@ from typing import Final
 from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest, content_id
 from peer.files.store import Store
+from peer.tasks import Scope, interrupted_by
+from peer.tasks.foreign import call_aside
+from peer.trackers import Trackers
 from peer.transfer.origin.checking import check_expected, damaged_file
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import Draft, draft_of
@@ -29,7 +33,7 @@ from peer.transfer.origin.files import (
     describe_all,
     reason_of,
 )
-from peer.transfer.origin.interfaces import OriginTrackers, PieceTaker
+from peer.transfer.origin.interfaces import PieceTaker
 from peer.transfer.origin.reading import PartReader, PieceStream
 from tracker_raft.client import OriginState, OriginUpdate, PartClaim
 from tracker_raft.errors import (
@@ -61,6 +65,7 @@ GIVE_UP_S: Final = 240.0
 RESET_S: Final = 10.0
 """The longest wait for the claim that is needed to tell the trackers of a change."""
 JOIN_S: Final = 10.0
+"""For the last reports of the readers. One that nothing wakes is abandoned after this time."""
 
 _log = logging.getLogger(__name__)
 
@@ -74,7 +79,7 @@ class OriginWork:
 
     def __init__(
         self,
-        trackers: OriginTrackers,
+        trackers: Trackers,
         peer: str,
         state: OriginState,
         open_origin: Callable[[], Origin],
@@ -89,9 +94,10 @@ class OriginWork:
         self._trackers, self._peer, self._state = trackers, peer, state
         self._open_origin, self._final, self.encoded = open_origin, final, encoded
         self._lock, self._listing = threading.Lock(), threading.Lock()
-        self._closing = threading.Event()
+        self._scope = Scope()
         self._seen, self._known = 0, state.known
-        self._readers: dict[threading.Thread, ClaimHolder] = {}
+        self._readers: set[ClaimHolder] = set()
+        self._reading: list[Future[None]] = []
         self._is_describing = False
         self._missing: dict[int, float] = {}
         """Since when no peer had all known pieces of a part."""
@@ -99,20 +105,18 @@ class OriginWork:
         """Those of them to read again."""
         self._files: Mapping[str, OriginFile] | None = None
         self._trouble: OriginError | None = None
-        self._alive_at_s = self._asked_at_s = time.monotonic()
+        self._alive_at_s = self._asked_at_s = self._scope.now_s()
         self._download: PieceTaker
-        self._thread = threading.Thread(target=self._run, name="origin-follow", daemon=True)
 
     def start(self, download: PieceTaker) -> None:
         """``download``: that of the draft, which is about to run."""
         self._download = download
-        self._thread.start()
+        self._scope.every("origin-follow", self._step, first_s=POLL_S)
 
     def close(self) -> None:
         """Stop reading. What was read is reported first."""
-        self._closing.set()
-        for thread in (self._thread, *[*self._readers]):
-            thread.join(JOIN_S)
+        self._scope.close()
+        wait(self._reading, JOIN_S)
 
     # -- what the download asks -------------------------------------------------------------------
 
@@ -122,7 +126,7 @@ class OriginWork:
             return True
         # With trouble a little longer than `_give_up_alone`, whose error says more.
         patience_s = ALONE_S if self._trouble is None else (IN_COMPANY + 1) * ALONE_S
-        return time.monotonic() - self._alive_at_s < patience_s
+        return self._scope.now_s() - self._alive_at_s < patience_s
 
     def opened(self, manifest: Manifest) -> Manifest:
         draft = Draft.of(manifest)
@@ -152,27 +156,26 @@ class OriginWork:
 
     # -- following what others read ---------------------------------------------------------------
 
-    def _run(self) -> None:
+    def _step(self, _now_s: float) -> float | None:
         try:
-            while not self._closing.wait(POLL_S) and self._follow():
-                pass
-        except Interrupted:
-            pass  # closed during a pause
+            return POLL_S if self._follow() else None
         except P2PError as error:
-            self._download.fail(error)
-        except Exception as error:  # noqa: BLE001  # the fetch must not wait for a dead thread
+            if not self._scope.cancel.is_set():  # else it was interrupted
+                self._download.fail(error)
+        except Exception as error:  # noqa: BLE001  # the fetch must not wait for a dead loop
             self._download.fail(BOUNDARY.met("reading an origin", error))
+        return None
 
     def _follow(self) -> bool:
         """Take what is new; False: there will be nothing more."""
         try:
             update = self._ask()
         except NotFound:
-            self._learn_all(self._final())
+            self._learn_all(call_aside(self._scope, "origin-final", self._final))
             return False
         except (Unavailable, OutcomeUnknown):
             return True  # the pieces that are known go on being exchanged
-        now_s = time.monotonic()
+        now_s = self._scope.now_s()
         if update.origin.draft != self._state.draft:
             raise OriginChanged(f"{self._state.url} changed while it was read")
         others_read = not update.is_free and update.origin.known < update.origin.pieces
@@ -212,9 +215,9 @@ class OriginWork:
     def _reset(self, why: OriginError, *, only_complete: bool = False) -> None:
         """Have the trackers forget what was read. ``only_complete``: not if another peer has done
         that already, which the id of the draft does not show."""
-        name, draft, until_s = self._state.name, self._state.draft, time.monotonic() + RESET_S
+        name, draft, until_s = self._state.name, self._state.draft, self._scope.now_s() + RESET_S
         with suppress(P2PError):
-            while time.monotonic() < until_s:
+            while self._scope.now_s() < until_s:
                 state = self._ask().origin
                 if state.draft != draft or (only_complete and state.known < state.pieces):
                     return
@@ -254,19 +257,19 @@ class OriginWork:
         self._is_describing = True
         try:
             with closing(self._holder()) as holder:
-                encoded = self._list(holder)
+                encoded = call_aside(self._scope, "origin-list", partial(self._list, holder))
         except OriginError as error:
             self._trouble = error
         else:
             self._download.describe(bytearray(encoded))
         finally:
-            self._is_describing, self._alive_at_s = False, time.monotonic()
+            self._is_describing, self._alive_at_s = False, self._scope.now_s()
 
     def _holder(self) -> ClaimHolder:
         return ClaimHolder(self._trackers, self._peer, self._state, self._pause)
 
     def _pause(self, seconds: float) -> None:
-        if self._closing.wait(seconds):
+        if self._scope.cancel.wait(seconds):
             raise Interrupted("this peer stops reading")
 
     def _list(self, holder: ClaimHolder) -> bytes:
@@ -286,7 +289,7 @@ class OriginWork:
     def _read_more(self, update: OriginUpdate, now_s: float) -> None:
         """Start a reader if there is a part to read, and this peer can."""
         self._find_lost(update, now_s)
-        stalled_s = min((one.stalled_s for one in [*self._readers.values()]), default=0)
+        stalled_s = min((one.stalled_s for one in [*self._readers]), default=0)
         if min(stalled_s, now_s - self._alive_at_s) > GIVE_UP_S:
             raise OriginError(f"{self._state.url} has sent nothing for over {GIVE_UP_S:.0f} s")
         if not (update.is_free or self._lost):
@@ -298,10 +301,13 @@ class OriginWork:
         own_max = max(self._state.readers // max(update.peers, 1), 1)
         if len(self._readers) < (1 if self._state.in_order else own_max):
             holder = self._holder()
-            read = partial(self._read, holder)
-            thread = threading.Thread(target=read, name="origin-read", daemon=True)
-            self._readers[thread] = holder
-            thread.start()
+            self._readers.add(holder)
+            try:
+                new = self._scope.spawn("origin-read", partial(self._read, holder), abandon=True)
+            except P2PError:
+                self._readers.remove(holder)
+                raise
+            self._reading = [new, *(one for one in self._reading if not one.done())]
 
     def _find_lost(self, update: OriginUpdate, now_s: float) -> None:
         """Find the parts of which known pieces are missing here and at all connected peers."""
@@ -312,10 +318,11 @@ class OriginWork:
         self._missing = {part + 1: self._missing.get(part + 1, now_s) for part in sorted(parts)}
         self._lost = [part for part, at_s in self._missing.items() if now_s - at_s >= patience_s]
 
+    @interrupted_by(None)  # no claim is granted unseen
     def _claim(self) -> tuple[PartClaim | None, bool]:
         """A part that nobody has any more, else the next one; and whether known pieces of it are
         lost. None: there is none now, or this peer stops."""
-        if self._closing.is_set():
+        if self._scope.cancel.is_set():
             return None, False
         name, draft = self._state.name, self._state.draft
         while self._lost:
@@ -323,12 +330,12 @@ class OriginWork:
             claim = self._trackers.claim_part(name, self._peer, draft=draft, lost=lost)
             if claim is not None:
                 return claim, True
-            self._missing[lost] = time.monotonic()  # not yet: ask again after a while
+            self._missing[lost] = self._scope.now_s()  # not yet: ask again after a while
         claim = self._trackers.claim_part(name, self._peer, draft=draft)
         if claim is None:
             return None, False
         # Its last reader may have died with the pieces, so they need not be waited for again.
-        now_s = time.monotonic()
+        now_s = self._scope.now_s()
         return claim, now_s - self._missing.get(claim.part, now_s) >= LOST_ALONE_S
 
     def _read(self, holder: ClaimHolder) -> None:
@@ -349,8 +356,8 @@ class OriginWork:
             self._download.fail(BOUNDARY.met("reading an origin", error))
         finally:
             holder.close()
-            self._alive_at_s = time.monotonic()
-            del self._readers[threading.current_thread()]
+            self._alive_at_s = self._scope.now_s()
+            self._readers.remove(holder)
 
     def _find_files(self, holder: ClaimHolder) -> None:
         """Make sure that the origin has the files of the draft. Not during a claim: a peer that
@@ -387,7 +394,7 @@ class OriginWork:
                 reader = PartReader(*parts, learn, holder)
                 try:
                     while claim is not None:
-                        reader.read(claim, self._closing.is_set, lost=lost)
+                        reader.read(claim, self._scope.cancel, lost=lost)
                         claim, lost = self._claim()
                 finally:
                     stream.close()
@@ -403,7 +410,7 @@ class OriginWork:
 
     def _give_back(self, claim: PartClaim, error: LocalError) -> None:
         changed = isinstance(error, OriginChanged)
-        with suppress(P2PError):
+        with suppress(P2PError), interrupted_by(None):
             self._trackers.release_part(
                 self._state.name, self._peer, claim, reason=reason_of(error), changed=changed
             )
