@@ -15,8 +15,9 @@ from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
 from peer.files.shared_files import Content
+from peer.tasks import Loop, Scope
+from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService
-from peer.transfer.origin.interfaces import OriginTrackers
 from tracker_raft.errors import NotFound, P2PError
 
 LINGER_S: Final = 120.0
@@ -61,13 +62,17 @@ class ServedDraft:
 class Lingering:
     """The drafts that one peer serves."""
 
-    def __init__(self, service: SharingService, trackers: object) -> None:
+    def __init__(
+        self, service: SharingService, trackers: Trackers, scope: Scope | None = None
+    ) -> None:
         self._service = service
         self._trackers = trackers
         self._lock = threading.Lock()
         self._names: dict[bytes, str] = {}
-        self._closing = threading.Event()
-        self._thread: threading.Thread | None = None
+        self._settled: set[bytes] = set()
+        """Drafts whose names were published at the last turn."""
+        self._scope = (scope or Scope()).child()
+        self._loop: Loop | None = None
 
     def serve(self, name: str, encoded: bytes, content: bytes) -> None:
         """Serve the complete and served ``content`` under the id of its draft, until ``name`` has
@@ -77,27 +82,21 @@ class Lingering:
         self._service.serve_content(draft)
         with self._lock:
             self._names[draft.id] = name
-            if self._thread is None and not self._closing.is_set():
-                self._thread = threading.Thread(target=self._run, name="draft-linger", daemon=True)
-                self._thread.start()
+            if self._loop is None:
+                self._loop = self._scope.every("draft-linger", self._step, first_s=None)
+            self._loop.wake(LINGER_S)
 
-    def _run(self) -> None:
-        settled: set[bytes] = set()
-        while not self._closing.wait(LINGER_S):
-            for draft, name in [*self._names.items()]:
-                if draft in settled:
-                    del self._names[draft]
-                    self._service.withdraw(draft)
-                elif not self._still_bound(name):
-                    settled.add(draft)
-            with self._lock:
-                if not self._names:
-                    self._thread = None
-                    return
+    def _step(self, _now_s: float) -> float | None:
+        for draft, name in [*self._names.items()]:
+            if draft in self._settled:
+                self._settled.remove(draft)
+                del self._names[draft]
+                self._service.withdraw(draft)
+            elif not self._still_bound(name):
+                self._settled.add(draft)
+        return LINGER_S if self._names else None
 
     def _still_bound(self, name: str) -> bool:
-        if not isinstance(self._trackers, OriginTrackers):
-            return False
         try:
             self._trackers.origin(name)
         except NotFound:
@@ -110,6 +109,4 @@ class Lingering:
 
     def close(self) -> None:
         """Idempotent."""
-        self._closing.set()
-        if (thread := self._thread) is not None:
-            thread.join()
+        self._scope.close()

@@ -6,9 +6,9 @@ import logging
 
 from peer.content.manifest import content_id
 from peer.files.scan import Scanned
+from peer.trackers import Trackers
 from peer.transfer.announce.publishing import publish_one
 from peer.transfer.announce.service import SharingService, Withdrawn
-from peer.transfer.announce.trackers import FileRegistry
 from peer.transfer.origin.fetching import Read
 from peer.transfer.origin.lingering import Lingering
 from tracker_raft.errors import Refused
@@ -17,7 +17,7 @@ _log = logging.getLogger(__name__)
 
 
 def publish_read(
-    trackers: FileRegistry,
+    trackers: Trackers,
     service: SharingService,
     lingering: Lingering,
     name: str,
