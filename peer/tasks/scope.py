@@ -16,7 +16,7 @@ import math
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Final, Self, TypeVar
+from typing import Any, Final, Self, TypeVar
 
 from peer.boundary import BOUNDARY
 from peer.tasks.runner import THREADS, Runner, Running
@@ -96,6 +96,7 @@ class Scope:
         self._runner = runner
         self._lock = threading.RLock()
         self._tasks: dict[object, Running] = {}
+        self._lasting: dict[Future[Any], str] = {}
         self._children: dict[Scope, None] = {}
         self._parent: Scope | None = None
 
@@ -124,11 +125,14 @@ class Scope:
             self._tasks[loop] = self._runner.repeat(loop)
         return loop
 
-    def spawn(self, name: str, work: Callable[[], T], *, abandon: bool = False) -> Future[T]:
+    def spawn(
+        self, name: str, work: Callable[[], T], *, abandon: bool = False, lasting: bool = False
+    ) -> Future[T]:
         """Run ``work`` once. The future fails only with a :class:`P2PError`.
 
         ``abandon``: :meth:`close` does not wait for it. This is for a call that holds nothing and
-        cannot be woken, such as a request to a name server. Raises as :meth:`every`.
+        cannot be woken, such as a request to a name server. ``lasting``: it ends only when it is
+        cancelled, so :meth:`lost` names it otherwise. Raises as :meth:`every`.
         """
         future: Future[T] = Future()
         future.set_running_or_notify_cancel()  # only the token cancels it
@@ -150,14 +154,18 @@ class Scope:
             running = self._runner.once(name, run)
             if not abandon:
                 self._tasks[future] = running
+            if lasting:
+                self._lasting[future] = name
         return future
 
     def lost(self) -> list[str]:
-        """The names of loops that have ended although nobody cancelled them."""
+        """The names of loops and lasting tasks that have ended although nobody cancelled them."""
         with self._lock:
             tasks, children = [*self._tasks.items()], [*self._children]
+            lasting = [name for future, name in self._lasting.items() if future.done()]
         ended = (task for task, running in tasks if not running.is_alive())
         own = [one.name for one in ended if isinstance(one, Loop) and not one.cancel.is_set()]
+        own += [] if self.cancel.is_set() else lasting
         return own + [name for child in children for name in child.lost()]
 
     def close(self) -> None:
