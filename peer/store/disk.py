@@ -158,6 +158,15 @@ class Disk:
         finally:
             os.close(fd)
 
+    def append(self, place: Place, data: bytes) -> None:
+        """Add to a file, which is created if need be. A failure may leave a part of ``data``."""
+        flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_CLOEXEC
+        fd = os.open(place, flags, 0o666)
+        try:
+            _write_all(fd, data)
+        finally:
+            os.close(fd)
+
     def copy(self, source: Place, target: Place) -> None:
         """A new file with the data, mode and time of another one."""
         shutil.copy2(source, target)
