@@ -15,6 +15,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
+from peer.tasks.runner import THREADS
+from tracker_raft.errors import Busy
+
 THREAD_NAME = "peer-close"
 
 _phases: OrderedDict[str, object] = OrderedDict.fromkeys(("start", "stop"))
@@ -26,12 +29,12 @@ _CALLBACKS: list[Any] = [_phases.__setitem__, _phases.move_to_end, _this_thread.
 gc.callbacks.extend(_CALLBACKS)
 
 
-def close_outside_collector(close: Callable[[], object]) -> None:
+def close_outside_collector(close: Callable[[], None]) -> None:
     """Call ``close``: in a new thread if this one is collecting garbage, else here. The program
     waits for that thread when it ends."""
     if _is_collecting() and not sys.is_finalizing():
-        with suppress(RuntimeError):  # no more threads
-            threading.Thread(target=close, name=THREAD_NAME, daemon=True).start()
+        with suppress(Busy):  # no more threads
+            THREADS.once(THREAD_NAME, close)
             return
     close()
 

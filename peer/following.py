@@ -15,7 +15,9 @@ from peer.files.destination import partials_of_others
 from peer.files.partial import remove_left
 from peer.node import Peer
 from peer.progress import Fetched, Progress
+from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download.latest_version import RETRY_S, Follow
+from peer.transfer.fetcher.cancelling import cancellable
 from tracker_raft.backoff import backoff_s
 from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
@@ -29,7 +31,7 @@ ORIGIN_RETRY_MAX_S: Final = 300.0
 """An origin that has failed may be large, and its hash wrong."""
 
 
-class CancelWhenSuperseded(threading.Event):
+class CancelWhenSuperseded(Cancel):
     """The ``cancel`` and the ``progress`` of one fetch of a follower. It ends the fetch when the
     follower ends, or when the fetch is stalled and its name means another version."""
 
@@ -38,18 +40,15 @@ class CancelWhenSuperseded(threading.Event):
         client: TrackerClient,
         name: str,
         record: FileRecord,
-        cancel: threading.Event | None = None,
+        cancel: Cancel | None = None,
         progress: Callable[[Progress], object] | None = None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        super().__init__()
+        super().__init__(*([] if cancel is None else [cancel]))
         self._client, self._name, self._content = client, name, record.content
-        self._cancel, self._progress, self._clock = cancel, progress, clock
+        self._progress, self._clock = progress, clock
         self._bytes_done = -1
         self._ask_at_s = 0.0
-
-    def is_set(self) -> bool:
-        return super().is_set() or (self._cancel is not None and self._cancel.is_set())
 
     def __call__(self, moment: Progress) -> None:
         if self._progress is not None:
@@ -64,7 +63,8 @@ class CancelWhenSuperseded(threading.Event):
 
     def _is_another(self) -> bool:
         try:
-            return self._client.lookup(self._name, deadline_s=ASK_S).content != self._content
+            with interrupted_by(self):
+                return self._client.lookup(self._name, deadline_s=ASK_S).content != self._content
         except P2PError:
             return False
 
@@ -104,71 +104,80 @@ def follow(
     Raises :class:`BadRequest`, :class:`LocalError`, :class:`NotTrusted`, and
     :class:`~tracker_raft.errors.Unavailable` when no tracker answered for that long.
     """
-    served: list[bytes] = []
-    follower = Follow(client, name, deadline_s=deadline_s, on_wait=on_wait, cancel=cancel)
-    offline = peer.is_offline(fresh, offline)
-    if offline or (not fresh and not seed and peer.has(follower.name)):
-        first = None
-        with suppress(NotFound):
-            first = peer.resolve(
-                follower.name,
-                signed_by=signed_by,
-                fresh=fresh,
-                offline=offline,
-                deadline_s=deadline_s,
-            )
-        if first is not None and first.record is not None and first.is_local:
-            here = first.record
-            fetched = peer.fetch(
-                here.versioned, dest, update=True, offline=True, link=link, seed=seed, cancel=cancel
-            )
-            follower.fetched(here)
-            on_version(here)
-            yield fetched
-        if offline:
-            return
-    binding = _Binding(client, follower.name)
-    for published in _verified(follower, peer, signed_by):
-        if (record := published or binding.due()) is None:
-            continue
-        served.clear()
-        superseded = CancelWhenSuperseded(client, follower.name, record, cancel, progress)
-        try:
-            fetched = peer.fetch(
-                record.versioned if published else record.name,
-                dest,
-                signed_by=() if published else signed_by,
-                update=True,
-                offline=False,
-                link=link,
-                seed=seed,
-                progress=superseded,
-                stall_timeout_s=stall_timeout_s,
-                cancel=superseded,
-                on_withdrawn=partial(_withdrawn, served, record.content, on_withdrawn),
-            )
-        except P2PError as error:
-            is_final = isinstance(error, BadRequest | LocalError | NotTrusted)
-            if is_final and (published or not _is_of_origin(error)):
-                raise
+    with cancellable(cancel, progress) as (token, report):
+        served: list[bytes] = []
+        follower = Follow(client, name, deadline_s=deadline_s, on_wait=on_wait, cancel=token)
+        offline = peer.is_offline(fresh, offline)
+        if offline or (not fresh and not seed and peer.has(follower.name)):
+            first = None
+            with suppress(NotFound):
+                first = peer.resolve(
+                    follower.name,
+                    signed_by=signed_by,
+                    fresh=fresh,
+                    offline=offline,
+                    deadline_s=deadline_s,
+                )
+            if first is not None and first.record is not None and first.is_local:
+                here = first.record
+                fetched = peer.fetch(
+                    here.versioned,
+                    dest,
+                    update=True,
+                    offline=True,
+                    link=link,
+                    seed=seed,
+                    cancel=token,
+                )
+                follower.fetched(here)
+                on_version(here)
+                yield fetched
+            if offline:
+                return
+        binding = _Binding(client, follower.name)
+        for published in _verified(follower, peer, signed_by):
+            if (record := published or binding.due()) is None:
+                continue
             if cancel is not None and cancel.is_set():
                 return
-            if superseded.is_set():
-                follower.look_again()
-            else:
-                binding.failed()
-                if on_failed is not None:
-                    on_failed(record, error)
-            continue
-        _remove_given_up(fetched)
-        served.append(record.content)
-        if not published:
-            record = binding.read(record, fetched)
-            if follower.is_fetched(record.content):
+            served.clear()
+            superseded = CancelWhenSuperseded(client, follower.name, record, token, report)
+            try:
+                fetched = peer.fetch(
+                    record.versioned if published else record.name,
+                    dest,
+                    signed_by=() if published else signed_by,
+                    update=True,
+                    offline=False,
+                    link=link,
+                    seed=seed,
+                    progress=superseded,
+                    stall_timeout_s=stall_timeout_s,
+                    cancel=superseded,
+                    on_withdrawn=partial(_withdrawn, served, record.content, on_withdrawn),
+                )
+            except P2PError as error:
+                is_final = isinstance(error, BadRequest | LocalError | NotTrusted)
+                if is_final and (published or not _is_of_origin(error)):
+                    raise
+                if cancel is not None and cancel.is_set():
+                    return
+                if superseded.is_set():
+                    follower.look_again()
+                else:
+                    binding.failed()
+                    if on_failed is not None:
+                        on_failed(record, error)
                 continue
-        follower.fetched(record)
-        on_version(record)
-        yield fetched
+            _remove_given_up(fetched)
+            served.append(record.content)
+            if not published:
+                record = binding.read(record, fetched)
+                if follower.is_fetched(record.content):
+                    continue
+            follower.fetched(record)
+            on_version(record)
+            yield fetched
 
 
 class _Binding:

@@ -12,6 +12,7 @@ from typing import Final
 from peer.boundary import BOUNDARY
 from peer.counters import DownloadCounts, FetchCounters
 from peer.files.hash_cache import LOOKUPS
+from peer.tasks import Scope
 from peer.transfer.announce.service import SharingService, parse_bind
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import BadRequest
@@ -113,7 +114,9 @@ class PeerMonitoring:
         service: SharingService,
         fetches: FetchCounters,
         identity: Credentials | None,
+        scope: Scope,
     ) -> None:
+        self._scope = scope
         self._more: Handler | None = None
         self._service = service
         self._fetches = fetches
@@ -147,7 +150,8 @@ class PeerMonitoring:
             return said(421, f"this is not {request.host[:80]!a}; use the address of the peer")
         match request.path:
             case "/livez":
-                return health.respond({"thread": ""})
+                lost = ", ".join(self._scope.lost())
+                return health.respond({"thread": lost and f"ended: {lost}"})
             case "/readyz":
                 return health.respond({"lease": self._service.lease_problem()})
             case "/metrics":

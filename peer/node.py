@@ -43,6 +43,7 @@ from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
+from peer.transfer.fetcher.cancelling import cancellable
 from peer.transfer.fetcher.fetcher import Fetcher
 from peer.transfer.fetcher.host import Host
 from peer.transfer.fetcher.resolver import Resolved, Resolver
@@ -162,6 +163,7 @@ class Peer:
                 self.id,
                 meant,
                 location,
+                self.scope,
                 limits=limits,
                 lease_s=lease_s,
                 watch_s=watch_s,
@@ -169,11 +171,12 @@ class Peer:
             )
             self._monitoring = None if http is None else self._serve_http(http)
         except P2PError:
+            self.scope.close()
             self._close_trackers()
             raise
         host = self.host = Host(meant.agent, self.trackers)
         self._offline = meant.offline
-        self._resolver = Resolver(self.trackers, signed_by, host)
+        self._resolver = Resolver(self.trackers, signed_by, host, self.scope)
         sources = self.sources = Sources(
             self.id,
             meant,
@@ -191,7 +194,9 @@ class Peer:
         # Imported here: it loads libraries that others do not need.
         from peer.monitoring import PeerMonitoring
 
-        return PeerMonitoring(bind, self._service, self._fetches, self.trackers.identity)
+        return PeerMonitoring(
+            bind, self._service, self._fetches, self.trackers.identity, self.scope
+        )
 
     def share(
         self,
@@ -378,14 +383,13 @@ class Peer:
             verify=verify,
             seed=seed,
             stall_timeout_s=timeout_s if stall_timeout_s is None else stall_timeout_s,
-            cancel=cancel,
-            progress=progress,
             on_start=on_start,
             on_withdrawn=on_withdrawn,
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
         )
-        return self._fetcher.fetch(request)
+        with cancellable(cancel, progress) as (token, report):
+            return self._fetcher.fetch(dataclasses.replace(request, cancel=token, progress=report))
 
     def open(
         self,
@@ -454,7 +458,8 @@ class Peer:
         have it. The path stays the same when a tag moves, and lasts until the store evicts the
         content. Arguments and errors are those of :meth:`fetch`."""
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
-        return self._fetcher.path(dataclasses.replace(request, progress=progress, cancel=cancel))
+        with cancellable(cancel, progress) as (token, report):
+            return self._fetcher.path(dataclasses.replace(request, cancel=token, progress=report))
 
     def resolve(
         self,
@@ -521,8 +526,9 @@ class Peer:
         published by now.
         """
         options = DownloadOptions(on_manifest=on_manifest)
-        request = FetchRequest(name, options, seed=True, cancel=cancel, on_start=on_start)
-        return self._fetcher.read_origin(request, place)
+        with cancellable(cancel) as (token, _):
+            request = FetchRequest(name, options, seed=True, cancel=token, on_start=on_start)
+            return self._fetcher.read_origin(request, place)
 
     def publish_read(
         self,
@@ -537,7 +543,7 @@ class Peer:
         from peer.transfer.origin.publishing import publish_read
 
         if self._lingering is None:
-            self._lingering = Lingering(self._service, self.trackers)
+            self._lingering = Lingering(self._service, self.trackers, self.scope)
         to = self.trackers, self._service, self._lingering
         publish_read(*to, name, read, scanned, on_withdrawn)
 

@@ -10,7 +10,8 @@ import math
 import os
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Final, Unpack
 
@@ -20,8 +21,10 @@ from peer.api import PeerSettings
 from peer.files.scan import HashProgress, share_name
 from peer.files.shared_files import SharedFiles
 from peer.node import Peer
+from peer.tasks import Cancel
 from peer.transfer.delta import pushed_files
 from peer.transfer.download.downloader import Cancelled
+from peer.transfer.fetcher.cancelling import cancellable, reading_until
 from tracker_raft.client import AgentRecord, RolloutHost, TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.omitted import OMITTED
@@ -56,6 +59,7 @@ ASK_S: Final = 5.0
 STARTING_S: Final = 3.0
 """An agent that was started just before the push has reported by then."""
 NAMED_MAX: Final = 10
+CANCELLED: Final = "the push was cancelled; no tag was moved"
 
 _log = logging.getLogger(__name__)
 
@@ -168,7 +172,8 @@ class Push:
         self._agent = agent
         self._limit_s = math.inf if deadline_s is None else Deadline(deadline_s).seconds
         self._began_s = time.monotonic()
-        self._cancel = cancel or threading.Event()
+        self._event = cancel
+        self._cancel = cancel or Cancel()
         self._withdrawn: list[str] = []
 
     def run(
@@ -180,7 +185,8 @@ class Push:
         request = self._request
         if not os.path.lexists(request.path):
             raise LocalError(f"{os.fspath(request.path)} does not exist; nothing was published")
-        local, apart = self._find_agents()
+        with self._interruptible():
+            local, apart = self._find_agents()
 
         def hashed(done: int, total: int) -> None:
             if self._is_late():
@@ -209,7 +215,8 @@ class Push:
             apart=apart,
             or_fewer=request.copies is None,
         )
-        found = self._wait(found, on_copies or (lambda _: None))
+        with self._interruptible():
+            found = self._wait(found, on_copies or (lambda _: None))
         holders = tuple(one for one in found.hosts if one.state is RolloutState.HAS)
         failed = tuple(one for one in found.hosts if one.state is RolloutState.FAILED)
         before, warning = 0, ""
@@ -219,6 +226,12 @@ class Push:
         is_local = [one.peer for one in holders] == [local]
         sent = self._peer.bytes_served - served
         return Pushed(record, holders, failed, is_local, request.tag, before, warning, sent)
+
+    @contextmanager
+    def _interruptible(self) -> Iterator[None]:
+        """For reads. A write is awaited, so that a cancelled push knows what it has done."""
+        with cancellable(self._event) as (cancel, _), reading_until(cancel, CANCELLED):
+            yield
 
     def _find_agents(self) -> tuple[str, str]:
         """The peer id of this machine's agent, and the same if it is to be avoided. Raises
@@ -267,7 +280,7 @@ class Push:
     def _is_late(self) -> bool:
         """Raises :class:`Cancelled`."""
         if self._cancel.is_set():
-            raise Cancelled("the push was cancelled; no tag was moved")
+            raise Cancelled(CANCELLED)
         return time.monotonic() >= self._began_s + self._limit_s
 
 

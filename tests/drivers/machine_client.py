@@ -5,19 +5,25 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
+from contextlib import nullcontext
+from types import SimpleNamespace
 from typing import Any
 
 from machine_driver import Driver
 
 from tracker_raft.client import Reply, TrackerClient
+from tracker_raft.client.transport.interruption import require_uninterrupted
 from tracker_raft.config import Address, ClientConfig, MachineLimits
-from tracker_raft.errors import from_wire
+from tracker_raft.errors import NotFound, NoTracker, UnknownOperation, from_wire
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.system.cancel import interrupting
 from tracker_raft.versions import NEWEST
 
 HERE = Address("127.0.0.1", 1)
+TICK_S = 0.25
+"""A long poll looks this often for what time alone has changed."""
 
 
 class MachineClient(TrackerClient):
@@ -26,16 +32,31 @@ class MachineClient(TrackerClient):
     identity = tickets = None
     configured = endpoints = (HERE,)
 
-    def __init__(self, limits: MachineLimits | None = None) -> None:
+    def __init__(self, limits: MachineLimits | None = None, *, version: int = NEWEST) -> None:
         self.config = ClientConfig()
         self._signed = self._renewal = None
-        self._lock = threading.Lock()
+        self._requester = SimpleNamespace(wait=self._poll)
+        self._lock = threading.Condition()
+        self._away = False
         self._clock: Callable[[], float] = time.monotonic
         self._began_s = self._clock()
         self._driver = Driver(limits)
-        self._driver.entry((0, 0, 0, {"op": "raise_version", "version": NEWEST}))
+        self._driver.entry((0, 0, 0, {"op": "raise_version", "version": version}))
         self.refused: dict[str, Exception] = {}
         """Errors to raise, by operation."""
+        self.operations: list[Operation] = []
+        """Those that reached the machine, in order, without long polls."""
+
+    @property
+    def away(self) -> bool:
+        """While it is set, no tracker answers. Setting it ends long polls."""
+        return self._away
+
+    @away.setter
+    def away(self, away: bool) -> None:
+        with self._lock:
+            self._away = away
+            self._lock.notify_all()
 
     def stop_clock(self) -> None:
         """From now on logical time passes only by :meth:`skip`."""
@@ -47,6 +68,7 @@ class MachineClient(TrackerClient):
         """So much logical time passes at once."""
         with self._lock:
             self._began_s -= seconds
+            self._lock.notify_all()
 
     def call(
         self,
@@ -55,27 +77,66 @@ class MachineClient(TrackerClient):
         level: Level | None = None,
         deadline_s: float | None = None,
     ) -> Reply:
-        if (error := self.refused.get(operation.op)) is not None:
-            raise error
         with self._lock:
+            self._admit(operation)
+            self.operations.append(operation)
             return Reply(self._run(operation), self._driver.index, 0, HERE, 1)
 
+    def _admit(self, operation: Operation) -> None:
+        require_uninterrupted()
+        if self._away:
+            raise NoTracker(f"{operation.op}: no tracker answered")
+        if (error := self.refused.get(operation.op)) is not None:
+            raise error
+
+    def _tick(self) -> int:
+        """Let leases expire, as a leader does; returns the logical time."""
+        now_ms = round((self._clock() - self._began_s) * 1000)
+        if now_ms > self._driver.machine.time_ms:
+            self._driver.entry(at_ms=now_ms)
+        return now_ms
+
+    def _poll(self, operation: commands.AwaitAssignments, *_: object, **__: object) -> Reply:
+        until_s, cancel = time.monotonic() + operation.wait_ms / 1000, interrupting()
+        with nullcontext() if cancel is None else cancel.waking(self._wake), self._lock:
+            while True:
+                self._admit(operation)
+                self._tick()
+                found = self._driver.machine.placements.assignments(operation.peer)
+                left_s = until_s - time.monotonic()
+                if found["revision"] != operation.revision or left_s <= 0:
+                    return Reply(found, self._driver.index, 0, HERE, 1)
+                self._lock.wait(min(left_s, TICK_S))
+
+    def _wake(self) -> None:
+        with self._lock:
+            self._lock.notify_all()
+
     def _run(self, operation: Operation) -> dict[str, Any]:
-        driver, now_ms = self._driver, round((self._clock() - self._began_s) * 1000)
+        driver, now_ms = self._driver, self._tick()
         if isinstance(operation, commands.Renew):
             driver.run({"op": "renew", "peers": (operation.peer,)})
-            return {"lease_ms": driver.machine.lease_left_ms(operation.peer) or 0}
+            if (left_ms := driver.machine.lease_left_ms(operation.peer)) is None:
+                raise NotFound(f"peer {operation.peer!r} has no lease")
+            return {"lease_ms": left_ms}
         if not isinstance(operation, commands.WRITES):
             return driver.machine.query(operation, None, now_ms)
         driver.index += 1
         driver.seq += 1
         row = driver.session, driver.seq, driver.seq, operation.to_wire()
         applied = driver.machine.apply(driver.index, pack_entry(now_ms, [pack_operation(*row)]))
+        self._lock.notify_all()
         (reply,) = applied.replies
         if "error" in reply:
             raise from_wire(reply)
         ok: dict[str, Any] = reply["ok"]
         return ok
+
+    def lookup_at(self, tracker: object, name: str, *, deadline_s: float | None = None) -> Any:
+        return TrackerClient.lookup(self, name, deadline_s=deadline_s)
+
+    def invitations(self, peer: str) -> Any:
+        raise UnknownOperation("all peers are on this machine")
 
     def invite(self, *_: object, **__: object) -> tuple[str, ...]:
         """All peers are on this machine."""

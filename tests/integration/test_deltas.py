@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from agent_world import FakeAgentTrackers, running_agent, socket_directory
+from agent_world import running_agent, socket_directory
 from certified_client import CertifiedPeers
+from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK
 from test_seeder import Asker
@@ -60,7 +61,7 @@ class Versions:
 
     def __init__(self, directory: Path, ends: ExitStack) -> None:
         self.directory, self._ends = directory, ends
-        self.trackers = FakeAgentTrackers()
+        self.trackers = MachineClient()
         self.publisher = self.peer()
 
     def peer(self, **options: Any) -> Peer:
@@ -287,12 +288,11 @@ def test_an_agent_updates_a_placed_name_from_its_store(versions: Versions) -> No
         versions.publisher.close()
         publisher = versions.peer(agent=str(one.socket))
         publisher.share(write(versions.directory / "v2", stepped(old)), "m", replace=True)
-        trackers.moved()
         wait_until(lambda: any("deltas saved 2.9" in line for line in one.said), "it has both")
         assert publisher.bytes_served < 0.05 * len(old)
 
         third = b"x" + stepped(old)
-        trackers.place()
+        trackers.unplace("m")
         wait_until(lambda: not any(c.placed for c in one.store.contents()), "nothing is placed")
         publisher.share(write(versions.directory / "v3", third), "m", replace=True)
         fetched = versions.peer(agent=str(one.socket)).fetch("m@v3", versions.directory / "copy")

@@ -18,6 +18,7 @@ import tracker_raft
 from peer import NoSource, Peer, Progress
 from peer.api import PeerSettings
 from peer.following import STALLED_S, CancelWhenSuperseded
+from peer.tasks import Cancel
 from tracker_raft import BadRequest, ContentId, FileRecord, P2PError, Unavailable, errors
 
 CONTENT = ContentId(bytes(32))
@@ -150,7 +151,7 @@ def test_a_stalled_fetch_moves_on_to_a_newer_version_and_no_other() -> None:
 
 def test_the_end_of_a_follower_ends_its_fetch() -> None:
     """Broken: a follower that is cancelled goes on until its fetch is done."""
-    cancel = threading.Event()
+    cancel = Cancel()
     fetch = CancelWhenSuperseded(Newest(1), "n", record(1), cancel)  # type: ignore[arg-type]
     assert not fetch.is_set()
     cancel.set()

@@ -6,7 +6,7 @@ import logging
 import time
 from collections.abc import Callable
 
-from peer.transfer.announce.trackers import PeerLookup
+from peer.trackers import Trackers
 from tracker_raft.errors import Unavailable
 
 COPIES_POLL_S = 0.5
@@ -17,7 +17,7 @@ _log = logging.getLogger(__name__)
 
 
 def wait_for_copies(
-    trackers: PeerLookup,
+    trackers: Trackers,
     own_peer: str,
     content: bytes,
     copies: int,

@@ -1,4 +1,4 @@
-"""Monitors shared files in one thread, and reports those that have changed.
+"""Monitors shared files in one loop, and reports those that have changed.
 
 The seeder compares a file before it sends it, so changed files are never sent. The monitor is for
 the other peers: one that cannot serve any more leaves the swarm instead of refusing requests.
@@ -11,22 +11,22 @@ pieces sent to it last are read and hashed again.
 from __future__ import annotations
 
 import hashlib
-import threading
-import time
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import islice
 from typing import Protocol, runtime_checkable
 
 from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest
 from peer.content.pieces import Run, Span
+from peer.tasks import Scope
 from tracker_raft.errors import Busy, Damaged, P2PError
 
 INTERVAL_S = 1.0
 SUSPECTS_MAX = 16
 """Runs, of 2 MiB at most, that are checked again at a time."""
-PAUSE_FACTOR = 20
-"""Checking a million files takes seconds; the thread then pauses this many times as long."""
+FILES_MAX = 10_000
+"""Files that one turn compares. This bounds the idle load; the next turn goes on from there."""
 
 
 class MonitoredContent(Protocol):
@@ -59,36 +59,54 @@ class FileMonitor:
         self,
         contents: Mapping[bytes, MonitoredContent],
         on_damage: Callable[[bytes, str], None],
+        scope: Scope,
         interval_s: float = INTERVAL_S,
     ) -> None:
         self._contents = contents
         self._on_damage = on_damage
         self._interval_s = interval_s
         self._suspects: deque[tuple[bytes, Run]] = deque(maxlen=SUSPECTS_MAX)
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="peer-watch", daemon=True)
-        self._thread.start()
+        self._round: Iterator[tuple[MonitoredContent, int]] = iter(())
+        self._scope = scope.child()
+        self._closing = self._scope.cancel
+        self._scope.every("peer-watch", self._step, first_s=interval_s)
 
     def suspect(self, sent: Iterable[tuple[bytes, Run]]) -> None:
         """Check these pieces: they were the last ones sent to a peer that disconnected. Any
         thread."""
         self._suspects.extend(sent)
 
-    def _run(self) -> None:
-        pause_s = self._interval_s
-        while not self._closing.wait(pause_s):
-            began_s = time.monotonic()
-            for _ in range(len(self._suspects)):
-                try:
-                    self._read_again(*self._suspects.popleft())
-                except Exception as error:  # noqa: BLE001  # the others are still checked
-                    BOUNDARY.met("checking sent pieces", error)
-            for content in list(self._contents.values()):
-                try:
-                    self._look(content)
-                except Exception as error:  # noqa: BLE001  # the others are still checked
-                    BOUNDARY.met("checking shared files", error)
-            pause_s = max(self._interval_s, PAUSE_FACTOR * (time.monotonic() - began_s))
+    def _step(self, _now_s: float) -> float:
+        for _ in range(len(self._suspects)):
+            try:
+                self._read_again(*self._suspects.popleft())
+            except Exception as error:  # noqa: BLE001  # the others are still checked
+                BOUNDARY.met("checking sent pieces", error)
+        due = [*islice(self._round, FILES_MAX)]
+        if not due:
+            self._round = self._files()
+            due = [*islice(self._round, FILES_MAX)]
+        for content, file in due:
+            if self._closing.is_set():
+                break
+            try:
+                if self._is_served(content):
+                    self._look(content, file)
+            except Exception as error:  # noqa: BLE001  # the others are still checked
+                BOUNDARY.met("checking shared files", error)
+        return self._interval_s
+
+    def _files(self) -> Iterator[tuple[MonitoredContent, int]]:
+        for key in list(self._contents):
+            if (content := self._contents.get(key)) is not None:
+                for file in range(len(content.manifest.files)):
+                    if not self._is_served(content):
+                        break
+                    yield content, file
+
+    def _is_served(self, content: MonitoredContent) -> bool:
+        """False: it was withdrawn, or is served from another place by now."""
+        return self._contents.get(content.id) is content
 
     def _read_again(self, of: bytes, run: Run) -> None:
         content = self._contents.get(of)
@@ -109,25 +127,18 @@ class FileMonitor:
                 )
                 return
 
-    def _look(self, content: MonitoredContent) -> None:
-        for file in range(len(content.manifest.files)):
-            if self._closing.is_set():
+    def _look(self, content: MonitoredContent, file: int) -> None:
+        try:
+            content.check(file)
+        except Busy:
+            return
+        except Damaged as error:
+            if isinstance(content, Renewable) and content.renew(file, self._closing.is_set):
                 return
-            try:
-                content.check(file)
-            except Busy:
-                continue
-            except Damaged as error:
-                if isinstance(content, Renewable) and content.renew(file, self._closing.is_set):
-                    continue
-                if self._closing.is_set() or self._contents.get(content.id) is not content:
-                    return  # it was withdrawn, or is served from another place by now
+            if not self._closing.is_set() and self._is_served(content):
                 # The message is for other peers; the cause has the path on this machine.
                 self._on_damage(content.id, str(error.__cause__ or error))
-                return
 
     def close(self) -> None:
         """Stop monitoring. Idempotent."""
-        self._closing.set()
-        if threading.current_thread() is not self._thread:
-            self._thread.join()
+        self._scope.close()

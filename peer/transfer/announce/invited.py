@@ -20,20 +20,20 @@ from __future__ import annotations
 import contextlib
 import logging
 import threading
-import time
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
 
 from peer.boundary import BOUNDARY
 from peer.limits import HELLO_TIMEOUT_S, PEER_PROTOCOL_VERSION
-from peer.transfer.announce.trackers import InvitationFeed, ReceivedInvitation
+from peer.tasks import Scope
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import PeerConnection
 from peer.transfer.protocol.messages import Hello, Invited
 from peer.transfer.swarm.reach import Dials, not_to_be_dialled
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.backoff import backoff_s
+from tracker_raft.client.calls.invitations import Invitation, InvitationStream
 from tracker_raft.errors import P2PError, UnknownOperation
 
 CONNECTING_MAX, CONNECTING_HOST_MAX = 32, 4
@@ -43,9 +43,6 @@ RETRY_MIN_S, RETRY_MAX_S = 0.5, 30.0
 """Pause after trackers failed, doubled up to the second value."""
 UNKNOWN_S = 300.0
 """The same for trackers of a release without invitations."""
-
-CLOSE_S = 0.2
-"""For the listening thread: it may be connecting to an unavailable tracker, and holds nothing."""
 
 _log = logging.getLogger(__name__)
 
@@ -57,8 +54,9 @@ class InvitationListener:
     def __init__(
         self,
         seeder: Seeder,
-        open_feed: Callable[[], InvitationFeed],
+        open_feed: Callable[[], InvitationStream],
         trackers_local: Callable[[], bool],
+        scope: Scope,
     ) -> None:
         self._seeder = seeder
         self._open_feed = open_feed
@@ -67,53 +65,42 @@ class InvitationListener:
         self._lock = threading.Lock()
         self._hosts: Counter[str] = Counter()
         """Connections that are being established, by host."""
-        self._feed: InvitationFeed | None = None
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._listen, name="peer-invited", daemon=True)
-        self._thread.start()
+        self._feed: InvitationStream | None = None
+        self._retries = 0
+        self._scope = scope.child()
+        self._scope.every("peer-invited", self._step, first_s=SETTLE_S)
 
     def close(self) -> None:
         """Stop. The seeder gets no further connections; those being established are dropped."""
         with self._lock:
-            self._closing.set()
-            feed = self._feed
-        if feed is not None:
-            feed.close()
-        self._thread.join(CLOSE_S)
+            self._scope.cancel.set()
+        self._scope.close()
+        if self._feed is not None:
+            self._feed.close()
 
-    def _listen(self) -> None:
-        if self._closing.wait(SETTLE_S):
-            return
-        retries = 0
-        while not self._closing.is_set():
-            try:
-                for invitation in self._next():
-                    self._follow(invitation)
-                retries = 0
-                continue
-            except UnknownOperation:
-                wait_s = UNKNOWN_S
-            except P2PError as error:
-                _log.debug("cannot ask for invitations: %s", error)
-                wait_s, retries = backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S), retries + 1
-            except Exception as error:  # noqa: BLE001  # the next one is still followed
-                BOUNDARY.met("following an invitation", error)
-                wait_s, retries = backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S), retries + 1
-            self._closing.wait(wait_s)
+    def _step(self, _now_s: float) -> float:
+        try:
+            feed = self._feed = self._feed or self._open_feed()
+            with self._scope.cancel.waking(feed.close):  # nothing else wakes a foreign client
+                invitations = feed.wait()
+            for invitation in invitations:
+                self._follow(invitation)
+        except UnknownOperation:
+            return UNKNOWN_S
+        except P2PError as error:
+            _log.debug("cannot ask for invitations: %s", error)
+        except Exception as error:  # noqa: BLE001  # the next one is still followed
+            BOUNDARY.met("following an invitation", error)
+        else:
+            self._retries = 0
+            return 0.0
+        self._retries += 1
+        return backoff_s(self._retries - 1, RETRY_MIN_S, RETRY_MAX_S)
 
-    def _next(self) -> Iterable[ReceivedInvitation]:
-        if self._feed is None:
-            feed = self._open_feed()
-            with self._lock:
-                if self._closing.is_set():
-                    feed.close()
-                    return ()
-                self._feed = feed
-        return self._feed.wait()
-
-    def _follow(self, invitation: ReceivedInvitation) -> None:
-        """Connect in a new thread, within the limits above."""
-        address, host, now_s = str(invitation.address), invitation.address.host, time.monotonic()
+    def _follow(self, invitation: Invitation) -> None:
+        """Connect in a task of its own, within the limits above."""
+        address, host = str(invitation.address), invitation.address.host
+        now_s = self._scope.now_s()
         with self._lock:
             if self._hosts.total() >= CONNECTING_MAX or self._hosts[host] >= CONNECTING_HOST_MAX:
                 return
@@ -122,34 +109,30 @@ class InvitationListener:
             self._dials.began(address, address)
             self._hosts[host] += 1
         try:
-            threading.Thread(
-                target=self._go, args=(invitation,), name="peer-invited-connect", daemon=True
-            ).start()
-        except RuntimeError:  # the system has no more threads
+            self._scope.spawn("peer-invited-connect", partial(self._go, invitation), abandon=True)
+        except P2PError:  # it is closing, or the system has no more threads
             self._ended(invitation, failed=True)
 
-    def _go(self, invitation: ReceivedInvitation) -> None:
+    def _go(self, invitation: Invitation) -> None:
         failed = True
         try:
             self._connect(invitation)
             failed = False
         except P2PError as error:
             _log.debug("cannot follow the invitation to %s: %s", invitation.address, error)
-        except Exception as error:  # noqa: BLE001  # the thread's boundary
-            BOUNDARY.met("connecting where it was invited", error)
         finally:
             self._ended(invitation, failed=failed)
 
-    def _ended(self, invitation: ReceivedInvitation, *, failed: bool) -> None:
+    def _ended(self, invitation: Invitation, *, failed: bool) -> None:
         with self._lock:
             host = invitation.address.host
             self._hosts[host] -= 1
             if not self._hosts[host]:
                 del self._hosts[host]
             address = str(invitation.address)
-            self._dials.ended(address, time.monotonic(), failed=failed, fruitless=False)
+            self._dials.ended(address, self._scope.now_s(), failed=failed, fruitless=False)
 
-    def _connect(self, invitation: ReceivedInvitation) -> None:
+    def _connect(self, invitation: Invitation) -> None:
         limits = self._seeder.limits
         link = PeerConnection.connect(
             invitation.address,
@@ -166,7 +149,7 @@ class InvitationListener:
             messages.parse_hello(ask(0, Hello(PEER_PROTOCOL_VERSION, self._seeder.peer)))
             ask(1, Invited(invitation.token))
             with self._lock:  # not after `close`, for the seeder is closed then
-                if not self._closing.is_set():
+                if not self._scope.cancel.is_set():
                     self._seeder.serve(link.release())
                     undo.pop_all()
 

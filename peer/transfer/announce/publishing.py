@@ -16,8 +16,8 @@ from peer.content.manifest import Kind, Manifest, content_id, piece_bytes_for
 from peer.files import hash_cache
 from peer.files.scan import HashProgress, Scanned, scan
 from peer.files.shared_files import SharedFiles
+from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService, Withdrawn
-from peer.transfer.announce.trackers import FileRegistry
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft import deprecated
 from tracker_raft.config import Address
@@ -103,7 +103,7 @@ def hashed(
     )
 
 
-def version_meant(trackers: FileRegistry, name: str) -> FileRecord | None:
+def version_meant(trackers: Trackers, name: str) -> FileRecord | None:
     """The record of ``name@vN`` or ``name@tag``; None for a bare name, which may be new.
 
     Raises :class:`BadRequest` and what the trackers raise.
@@ -116,7 +116,7 @@ def version_meant(trackers: FileRegistry, name: str) -> FileRecord | None:
 
 
 def publish_one(
-    trackers: FileRegistry,
+    trackers: Trackers,
     serving: SharingService,
     name: str,
     scanned: Scanned,
@@ -155,7 +155,7 @@ def publish_one(
 
 
 def publish_each(
-    trackers: FileRegistry,
+    trackers: Trackers,
     serving: SharingService,
     prefix: str,
     tree: Scanned,

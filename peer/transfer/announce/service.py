@@ -20,11 +20,13 @@ from peer.files.open_files import OpenFiles
 from peer.files.scan import Scanned
 from peer.files.shared_files import Content, SharedFiles
 from peer.limits import PeerLimits
+from peer.tasks import Scope, interrupted_by
+from peer.trackers import Trackers
 from peer.transfer.announce.file_monitor import FileMonitor
 from peer.transfer.announce.invited import InvitationListener
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.announce.tracker_location import LOOPBACK, TrackerLocation
-from peer.transfer.announce.trackers import InvitationRelay, ServiceTrackers, may_read
+from peer.transfer.announce.trackers import may_read
 from peer.transfer.delta.host_store import HostStore
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.seeder import Seeder
@@ -65,10 +67,11 @@ class SharingService:
 
     def __init__(
         self,
-        trackers: ServiceTrackers,
+        trackers: Trackers,
         peer: str,
         settings: Settings,
         location: TrackerLocation,
+        scope: Scope,
         *,
         limits: PeerLimits,
         lease_s: float,
@@ -89,11 +92,12 @@ class SharingService:
         has_port = advertise is not None and _PORT.search(advertise)
         self._ports = SHARED_PORTS if settings.bind_is_shared and not has_port else 1
         self._location = location
+        self._scope = scope.child()
         self._trackers = trackers
         self._peer = peer
         self._advertise = advertise
         self._zone = settings.zone
-        self._host_store = HostStore(settings.agent, partial(may_read, trackers))
+        self._host_store = HostStore(settings.agent, partial(may_read, trackers), self._scope)
         self._tls = tls
         self._limits = limits
         self._lease_s = lease_s
@@ -123,10 +127,11 @@ class SharingService:
                     self._trackers,
                     self._peer,
                     str(address),
+                    scope=self._scope,
                     zone=self._zone,
                     lease_s=self._lease_s,
                 )
-                watch = FileMonitor(self.contents, self.withdraw, self._watch_s)
+                watch = FileMonitor(self.contents, self.withdraw, self._scope, self._watch_s)
                 seeder.on_left = watch.suspect
                 if self._tls is not None:
                     self._tls.tickets.on_unknown_signer = lease.renew_soon
@@ -148,6 +153,7 @@ class SharingService:
                     tls=self._tls,
                     zone=self._zone,
                     other_bases=self._host_store,
+                    scope=self._scope,
                 )
             except LocalError as error:
                 if getattr(error.__cause__, "errno", 0) != errno.EADDRINUSE or last == first.port:
@@ -166,14 +172,10 @@ class SharingService:
         self, seeder: Seeder, address: Address
     ) -> InvitationListener | None:
         """Not for peers on this machine, which can always connect."""
-        trackers = self._trackers
         if self._advertise is None and is_loopback(address.host):
             return None
-        if not isinstance(trackers, InvitationRelay):
-            return None
-        return InvitationListener(
-            seeder, lambda: trackers.invitations(self._peer), self._location.any_local
-        )
+        open_feed = partial(self._trackers.invitations, self._peer)
+        return InvitationListener(seeder, open_feed, self._location.any_local, self._scope)
 
     def for_download(self, *, seed: bool, local: bool) -> RunningService | None:
         """The service for a content that is being fetched. ``seed``: it is served afterwards.
@@ -188,7 +190,12 @@ class SharingService:
             if self._local is None:
                 loopback = Address(LOOPBACK, 0)
                 seeder = Seeder(
-                    self._peer, self.contents, loopback, limits=self._limits, tls=self._tls
+                    self._peer,
+                    self.contents,
+                    loopback,
+                    limits=self._limits,
+                    tls=self._tls,
+                    scope=self._scope,
                 )
                 self._local = RunningService(seeder, seeder.address)
             return self._local
@@ -314,10 +321,12 @@ class SharingService:
         if self._invited is not None:
             self._invited.close()
         if self._running is not None and self._running.lease is not None:
-            self._running.lease.close()
+            with interrupted_by(None):  # a task of the monitor may be the one that closes
+                self._running.lease.close()
         for running in (self._running, self._local):
             if running is not None:
                 running.seeder.close()
+        self._scope.close()
         self._open_files.close()
 
     def __repr__(self) -> str:

@@ -29,6 +29,7 @@ from peer.transfer.download.downloader import Cancelled, Download, DownloadOptio
 from peer.transfer.download.interfaces import PieceSource
 from peer.transfer.download.reader import ContentReader, buffered
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.fetcher.cancelling import reading_until
 from peer.transfer.fetcher.resolver import Resolved, Resolver
 from peer.transfer.fetcher.sources import Sources
 from tracker_raft.errors import LocalError, NotFound, Unavailable
@@ -76,7 +77,8 @@ class Fetcher:
 
     def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, Resolved]:
         """After a binding has replaced the trackers, the rest of the request does without them."""
-        found = self._resolver.resolve(replace(request, fresh=request.fresh or request.seed))
+        with reading_until(request.cancel, f"cancelled; {request.name} was not fetched"):
+            found = self._resolver.resolve(replace(request, fresh=request.fresh or request.seed))
         offline = request.offline or found.age_s is not None
         request = replace(request, name=found.asked, offline=offline, is_local=found.is_local)
         return request, found
@@ -202,4 +204,7 @@ class Fetcher:
             return self.list_files(FetchRequest(name, options, signed_by=request.signed_by))
 
         trackers, peer, allowed = sources.trackers, sources.peer, sources.settings.origins
-        return BoundFetch(name, trackers, peer, allowed, start, final, request.stopped).run()
+        cancel, until_s = request.cancel, request.options.until_s
+        return BoundFetch(
+            name, trackers, peer, allowed, start, final, cancel=cancel, until_s=until_s
+        ).run()

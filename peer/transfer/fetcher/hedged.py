@@ -6,33 +6,37 @@ the answer is late, each tracker is asked at once too.
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Final
 
-from tracker_raft.client import TrackerClient
+from peer.tasks import Cancel, Scope, interrupted_by
+from peer.trackers import Trackers
 from tracker_raft.errors import Refused
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.system.cancel import interrupting
 
 HEAD_START: Final = 0.2
 """The share of the time in which only the usual look-up runs."""
 
 
-def hedged_lookup(client: TrackerClient, name: str, deadline_s: float) -> FileRecord:
-    """As :meth:`TrackerClient.lookup`. The first record or refusal counts."""
+def hedged_lookup(scope: Scope, client: Trackers, name: str, deadline_s: float) -> FileRecord:
+    """As :meth:`TrackerClient.lookup`. The first record or refusal counts. The other look-ups go
+    on until their deadline or the end of ``scope``, so that the client learns who is dead."""
+    cancel = Cancel(scope.cancel, interrupting() or scope.cancel)
     results = SimpleQueue[FileRecord | Exception]()
 
     def ask(look_up: Callable[[], FileRecord], conclusive: type[Exception]) -> None:
         try:
-            results.put(look_up())
+            with interrupted_by(cancel):
+                results.put(look_up())
         except Exception as error:  # noqa: BLE001  # the caller raises it
             if isinstance(error, conclusive):
                 results.put(error)
 
     def start(look_up: Callable[[], FileRecord], conclusive: type[Exception]) -> None:
-        threading.Thread(target=ask, args=(look_up, conclusive), name="lookup", daemon=True).start()
+        scope.spawn("lookup", partial(ask, look_up, conclusive), abandon=True)
 
     start(partial(client.lookup, name, deadline_s=deadline_s), Exception)
     try:

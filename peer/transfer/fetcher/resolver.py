@@ -22,6 +22,7 @@ from functools import cached_property
 from typing import Final
 
 from peer.store.local.bindings import Binding
+from peer.tasks import Scope
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.fetcher import short_ids
@@ -83,7 +84,10 @@ class Resolved:
 class Resolver:
     """The first step of a fetch. ``signed_by`` applies to requests that name no signer."""
 
-    def __init__(self, trackers: Trackers, signed_by: str | Sequence[str], host: Host) -> None:
+    def __init__(
+        self, trackers: Trackers, signed_by: str | Sequence[str], host: Host, scope: Scope
+    ) -> None:
+        self._scope = scope
         self._trackers, self._signed_by, self._host = trackers, signed_by, host
         self._silent_s = -math.inf
         """When the trackers last let all of :data:`PATIENCE_S` pass."""
@@ -263,7 +267,7 @@ class Resolver:
             trackers, limit = self._trackers, _limit(until_s)
             is_hurried = limit.get("deadline_s", math.inf) <= PATIENCE_S
             if is_hurried and trackers.endpoints:
-                return checked_record(hedged_lookup(trackers, asked, **limit), asked)
+                return checked_record(hedged_lookup(self._scope, trackers, asked, **limit), asked)
             return checked_record(trackers.lookup(asked, **limit), asked)
         except NotFound:
             self._host.end(asked, whole_name="@" not in asked)

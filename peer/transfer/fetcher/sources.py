@@ -10,7 +10,6 @@ from peer.agent.client.fetching import AgentFetch
 from peer.agent.client.location import find_socket
 from peer.counters import FetchCounters
 from peer.limits import PeerLimits
-from peer.progress import Progress
 from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService, local_address
 from peer.transfer.announce.tracker_location import TrackerLocation
@@ -83,12 +82,6 @@ class Sources:
                 f"be asked; nothing was fetched"
             )
 
-        def report(moment: Progress) -> None:
-            if request.cancelled():
-                download.cancel()
-            if request.progress is not None:
-                request.progress(moment)
-
         content, record, limits = request.content, request.record, self.limits
         if request.stall_timeout_s is not None:
             limits = replace(limits, stall_timeout_s=request.stall_timeout_s)
@@ -118,7 +111,8 @@ class Sources:
             neighbours=neighbours,
             limits=limits,
             tls=self.tls,
-            progress=report,
+            progress=request.progress,
+            cancel=request.cancel,
             counters=self.counters,
             source=source,
         )

@@ -15,6 +15,7 @@ from peer.files.open_files import OpenFiles
 from peer.files.partial import remove_left
 from peer.files.scan import Scanned, scan
 from peer.files.shared_files import SharedFiles
+from peer.tasks import Scope
 from peer.transfer.announce.file_monitor import FileMonitor
 from tracker_raft.errors import Damaged, LocalError
 
@@ -149,7 +150,9 @@ def test_a_hard_link_or_a_new_mode_withdraws_nothing(tmp_path: Path) -> None:
     with pytest.raises(Damaged):
         content.check(0)
     withdrawn: list[str] = []
-    watch = FileMonitor({content.id: content}, lambda _, reason: withdrawn.append(reason), 0.01)
+    watch = FileMonitor(
+        {content.id: content}, lambda _, reason: withdrawn.append(reason), Scope(), 0.01
+    )
 
     def right() -> bool:
         try:
