@@ -1,145 +1,273 @@
 """Keeps a path for each name that is placed on this host (:mod:`peer.store.local.directory`).
 
-A link switches once its new version is here, and goes when the trackers no longer place its name.
-Without trackers, and while no agent runs, all links stay.
+Rules
+-----
+* The data, the version's path and the binding are durable before a link switches. The link is
+  durable before :meth:`PlacedPaths.switch` returns.
+* A call for one name costs the same however many there are, and its failure touches no other.
+* A link goes when the trackers no longer place its name. Without trackers, and while no agent
+  runs, all links stay.
 """
 
 from __future__ import annotations
 
 import logging
+import math
 import threading
-import time
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, Generic, TypeVar
 
-from peer.boundary import BOUNDARY
 from peer.files.destination import explained
-from peer.node import Peer
 from peer.store import ContentStore
 from peer.store.local.bindings import Bindings
-from peer.store.local.directory import Readers, is_prepared, prepare
-from peer.store.local.links import link_of, links_for, read_links, write_links
+from peer.store.local.directory import Readers, prepare
+from peer.store.local.links import Links, link_of
 from peer.store.local.versions import VersionPaths
-from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.errors import BadRequest, NotFound, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.protocol.commands import FileRecord
 
+T = TypeVar("T")
+
 LOOK_S: Final = 2.0
-"""Between two looks at the paths. Other processes change the store too."""
+"""Between two turns of :meth:`PlacedPaths.tend`. Other processes change paths and the store too."""
+LINKS_A_TURN: Final = 16
+OTHERS_A_TURN: Final = 4
+"""Paths that no link leads to. ``path`` looks at those itself before it hands one out."""
+ENTRIES_A_LOOK: Final = 32
+"""A path with more files and directories counts as several."""
 PRUNE_S: Final = 3600.0
 ASK_S: Final = 2.0
 
 _log = logging.getLogger(__name__)
 
 
+class _Round(Generic[T]):
+    """Looks at each of ``items()`` in turn, a few at a time."""
+
+    def __init__(self, items: Callable[[], Iterable[T]], look: Callable[[T], int]) -> None:
+        """``look`` returns how many entries it has examined."""
+        self._items, self._look = items, look
+        self._left = deque[T]()
+
+    def advance(self, looks: int) -> float:
+        """Returns how many looks it has taken."""
+        if not self._left:
+            self._left.extend(self._items())
+        taken = 0.0
+        while self._left and taken < looks:
+            taken += max(self._look(self._left.popleft()) / ENTRIES_A_LOOK, 1)
+        return taken
+
+
 class PlacedPaths:
-    """From its creation until :meth:`close`. Raises :class:`LocalError` for a ``directory`` that
-    cannot be used."""
+    """Any thread. Raises :class:`LocalError` for a ``directory`` that cannot be used.
+
+    ``cluster`` gives the cluster of the bindings. ``ask`` looks a reference up at the trackers: a
+    name may have gone because it was removed or closed, and that ends its binding.
+    """
 
     def __init__(
-        self, store: ContentStore, peer: Peer, directory: Path | None, readers: Readers
+        self,
+        store: ContentStore,
+        cluster: Callable[[], Collection[str]],
+        directory: Path | None = None,
+        readers: Readers | None = None,
+        *,
+        ask: Callable[[str], object] | None = None,
     ) -> None:
-        self._store, self._peer = store, peer
-        self._readers = readers
-        self.directory = prepare(store.directory, directory, readers)
-        if (barrier := readers.barred_at(self.directory)) is not None:
+        self._store, self._cluster, self._ask = store, cluster, ask
+        self._readers = readers or Readers()
+        self.directory = prepare(store.directory, directory, self._readers, store.disk)
+        if (barrier := self._readers.barred_at(self.directory)) is not None:
             _log.warning(
                 "other users cannot pass %s, so only containers that mount %s can read it; name "
                 "another directory with --paths",
                 *(barrier, self.directory),
             )
+        self.on_change: Callable[[], object] = lambda: None
+        """Called when :meth:`tend` has found or ended a :meth:`problem`."""
         self._versions = VersionPaths(store)
-        self._bindings = Bindings(store.directory)
+        self._bindings = Bindings(store.directory, store.disk)
+        self._links = Links(self.directory, store.disk)
         self._lock = threading.Lock()
-        self._assigned: dict[str, FileRecord | None] | None = None
-        self._unplaced: set[str] = set()
-        self._problems: dict[object, str] = {}
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="agent-paths", daemon=True)
-        self._thread.start()
+        """Held while a link changes."""
+        with explained(f"read {self.directory}"):
+            self._shown = self._links.all()
+        """The content of each link."""
+        self._placed: dict[str, str] = {}
+        """The link of each reference that the trackers place here."""
+        self._surplus = set[str]()
+        """Links that are to go."""
+        self._unplaced = set[str]()
+        self._problems: dict[str, str] = {}
+        self._warned: dict[object, str] = {}
+        self._prune_at_s = -math.inf
+        self._rounds = (
+            (_Round(lambda: sorted(self._problems), self._look_at_link), OTHERS_A_TURN),
+            (_Round(lambda: sorted(self._shown), self._look_at_link), LINKS_A_TURN),
+            (_Round(self._all_versions, self._look_at_version), OTHERS_A_TURN),
+        )
 
-    def assign(self, assigned: Mapping[str, FileRecord | None]) -> set[bytes]:
-        """These references are placed here, each with its verified record if it has one. Returns
-        the contents that links lead to, which must stay in the store."""
-        with self._lock:
-            self._unplaced.update((self._assigned or {}).keys() - assigned.keys())
-            self._assigned = dict(assigned)
-            return self._switch()
+    # -- one name ---------------------------------------------------------------------------------
 
-    def close(self) -> None:
-        """The paths stay. Idempotent."""
-        self._closing.set()
-        self._thread.join()
+    def prepare(self, reference: str, record: FileRecord) -> None:
+        """Make a version and its path durable. Jobs still get what they got.
 
-    def _switch(self) -> set[bytes]:
-        contents: dict[str, bytes] = {}
-        try:
-            with explained(f"keep paths in {self.directory}"):
-                if not is_prepared(self._store.directory, self.directory, self._readers):
-                    prepare(self._store.directory, self.directory, self._readers)
-                if self._assigned is None:
-                    return set()
-                present = read_links(self.directory)
-                for reference, record in self._assigned.items():
-                    if content := self._shown(record, present.get(link_of(reference))):
-                        contents[reference] = content
-                wanted = links_for(contents, self._assigned)
-                for content in {*present.values()} - {*wanted.values()}:
-                    with suppress(P2PError):  # jobs may still read it, so it is evicted last
-                        self._versions.use(content)
-                write_links(self.directory, present, wanted)
-            self._problems.pop(None, None)
-        except P2PError as error:
-            self._warn(None, error)
-        return set(contents.values())
+        Raises :class:`NotFound` unless the store has all of it, and :class:`LocalError`.
+        """
+        link_of(reference)  # refuses a name that can have no link
+        self._prepare_directory()
+        self._versions.secure(record.content)
 
-    def _shown(self, record: FileRecord | None, before: bytes | None) -> bytes | None:
-        """The content to link to: the new one if it is here, else the one before."""
-        if record is not None and self._bindings.is_here(record.content):
+    def switch(self, reference: str, record: FileRecord) -> None:
+        """Let jobs get this version, newer or older: by its link and by its name, also without
+        trackers and after a power cut. Raises as :meth:`prepare`, which it includes."""
+        self.prepare(reference, record)
+        self._bindings.secure(reference, record, self._cluster())
+        link, content = link_of(reference), record.content
+        with self._lock, explained(f"switch the path of {reference}"):
+            self._surplus.discard(link)
             try:
-                self._versions.provide(record.content)
-            except NotFound:
-                pass  # it has just left
+                self._links.set(link, content)
+            except OSError:
+                with suppress(OSError):  # the first error says more
+                    if self._links.get(link) == content:  # only a later step has failed
+                        self._show(link, content)
+                    elif link not in self._shown:
+                        self._links.remove(link)  # the directories that were made for it
+                raise
+            self._show(link, content)
+            self._problems.pop(link, None)
+
+    def current(self, reference: str) -> bytes | None:
+        """The content that its link leads to."""
+        return self._shown.get(link_of(reference))
+
+    def problem(self, reference: str) -> str | None:
+        """Why its link is of no use now, as far as :meth:`tend` has found."""
+        return self._problems.get(link_of(reference)) if self._problems else None
+
+    def _show(self, link: str, content: bytes) -> None:
+        before, self._shown[link] = self._shown.get(link), content
+        if before not in (None, content):
+            self._versions.touch(before)  # jobs may still read it, so it is evicted last
+
+    # -- all names --------------------------------------------------------------------------------
+
+    def contents(self) -> set[bytes]:
+        """Those that links lead to. They must stay in the store."""
+        return set(self._shown.copy().values())
+
+    def retain(self, references: Collection[str]) -> None:
+        """The trackers place these here, and the links of others go. Raises nothing."""
+        with self._lock:
+            before, self._placed = self._placed, {}
+            for reference in references:
+                with suppress(BadRequest):  # switching it gives the reason
+                    self._placed[reference] = before.get(reference) or link_of(reference)
+            self._unplaced.update(before.keys() - self._placed.keys())
+            self._surplus = self._shown.keys() - self._placed.values()
+            self._remove_surplus()
+
+    def _remove_surplus(self) -> None:
+        for link in sorted(self._surplus):
+            try:
+                with explained(f"remove the path {link}"):
+                    self._links.remove(link)
             except P2PError as error:
-                self._warn(record.content, error)
+                self._warn(link, error)
             else:
-                return record.content
-        return before
+                self._surplus.remove(link)
+                self._versions.touch(self._shown.pop(link))
+                self._problems.pop(link, None)
+                self._warned.pop(link, None)
+
+    # -- what others do to the paths --------------------------------------------------------------
+
+    def tend(self, now_s: float) -> float:
+        """A step that looks at a few links and paths, and mends them. Raises
+        :class:`LocalError`."""
+        before = self._problems.copy()
+        try:
+            with self._lock:
+                self._remove_surplus()
+            try:
+                self._prepare_directory()
+            except P2PError as error:  # each link shows what follows from that
+                self._warn(None, error)
+            looks = sum(one.advance(looks) for one, looks in self._rounds)
+        finally:
+            if self._problems != before:
+                self.on_change()
+        if now_s >= self._prune_at_s:
+            self._prune_at_s = now_s + PRUNE_S
+            self._bindings.prune()
+        self._ask_unplaced()
+        return LOOK_S * max(looks / (LINKS_A_TURN + 2 * OTHERS_A_TURN), 1)
+
+    def _prepare_directory(self) -> None:
+        """Somebody may have deleted it."""
+        with self._lock:
+            prepare(self._store.directory, self.directory, self._readers, self._store.disk)
+
+    def _look_at_link(self, link: str) -> int:
+        if (content := self._shown.get(link)) is None or link in self._surplus:
+            return 0
+        try:
+            try:
+                entries = self._versions.secure(content)
+            except NotFound:
+                self._versions.tend(content)  # takes damaged files out of the path
+                raise
+            with self._lock, explained(f"mend the path {link}"):
+                if self._shown.get(link) == content:
+                    if not self._links.leads_to(link, content):
+                        self._links.set(link, content)
+                    self._problems.pop(link, None)
+                    self._warned.pop(link, None)
+        except P2PError as error:
+            with self._lock:
+                if self._shown.get(link) == content:
+                    self._problems[link] = str(error)
+                    self._warn(link, error)
+            return 0
+        return entries
+
+    def _all_versions(self) -> list[bytes | None]:
+        """None stands for one that a link leads to, so that a long list lasts for many turns."""
+        linked, found = self.contents(), self._versions.all()
+        return [*sorted(found - linked), *(None for _ in found & linked)]
+
+    def _look_at_version(self, content: bytes | None) -> int:
+        if content is None:
+            return 0
+        try:
+            entries = self._versions.tend(content)
+        except NotFound:
+            entries = 0
+        except P2PError as error:
+            self._warn(content, error)
+            return 0
+        self._warned.pop(content, None)
+        return entries
 
     def _warn(self, about: object, error: P2PError) -> None:
-        if self._problems.get(about) != str(error):
-            self._problems[about] = str(error)
+        if self._warned.get(about) != str(error):
+            self._warned[about] = str(error)
             _log.warning("%s", error)
 
-    def _run(self) -> None:
-        is_first, prune_at_s = True, 0.0
-        while not self._closing.wait(0 if is_first else LOOK_S):
-            try:
-                self._tend(recheck=is_first)
-                self._ask_unplaced()
-                if time.monotonic() >= prune_at_s:
-                    prune_at_s = time.monotonic() + PRUNE_S
-                    self._bindings.prune()
-            except Exception as error:  # noqa: BLE001  # the next turn may work
-                BOUNDARY.met("keeping paths", error)
-            is_first = False
-
-    def _tend(self, *, recheck: bool) -> None:
-        for content in self._versions.all():
-            if self._closing.is_set():
-                return
-            try:
-                self._versions.tend(content, recheck=recheck)
-            except NotFound:
-                continue  # it has just left
-            except P2PError as error:
-                self._warn(content, error)
-        with self._lock:
-            self._switch()
-
     def _ask_unplaced(self) -> None:
-        """A name may have gone because it was removed or closed. That ends its binding."""
-        while self._unplaced and not self._closing.is_set():
-            with suppress(P2PError):
-                self._peer.resolve(self._unplaced.pop(), fresh=True, deadline_s=ASK_S)
+        """Until the trackers fail to answer: each such call takes its whole time."""
+        while self._unplaced:
+            with self._lock:
+                reference = self._unplaced.pop()
+            try:
+                if self._ask is not None:
+                    self._ask(reference)
+            except (Unavailable, OutcomeUnknown):
+                return
+            except P2PError:
+                continue  # the refusal has ended the binding

@@ -7,13 +7,16 @@ import os
 import random
 import shutil
 import subprocess
-from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from agent_world import FakeAgentTrackers, running_agent, socket_directory
 from content_store_driver import put, rot, stored_files
+from faulty_disk import FaultyDisk, PowerCut
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
 from store_driver import PIECE
@@ -23,27 +26,47 @@ from peer import Peer
 from peer.agent import paths
 from peer.files.scan import scan
 from peer.store import ContentStore
+from peer.store.disk import DISK, Disk
 from peer.store.inventory import Inventory
+from peer.store.local import binding_files
 from peer.store.local.directory import Readers, prepare
 from peer.store.local.links import link_of
 from peer.store.local.versions import VersionPaths
-from tracker_raft.errors import BadRequest, LocalError
+from peer.transfer.fetcher.host import Host as JobHost
+from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.protocol.commands import FileRecord
 
 NOBODY = 65534
+CLUSTER = ["trackers"]
 
 
 class Host:
     """A store and its paths, without trackers: the test says what is placed."""
 
-    def __init__(self, directory: Path) -> None:
-        self.directory, self.top = directory, directory / "paths"
-        self.store = ContentStore(directory / "store")
+    def __init__(self, directory: Path, disk: Disk = DISK) -> None:
+        self.directory, self.top, self.disk = directory, directory / "paths", disk
         self.asked: list[str] = []
-        self.paths = paths.PlacedPaths(self.store, self, self.top, Readers())
+        self.start()
 
-    def resolve(self, name: str, **_) -> None:
-        self.asked.append(name)
+    def start(self) -> None:
+        self.store = ContentStore(self.directory / "store", disk=self.disk)
+        self.paths = paths.PlacedPaths(self.store, lambda: CLUSTER, self.top, ask=self.asked.append)
+
+    def place(self, placed: dict[str, FileRecord]) -> set[bytes]:
+        self.paths.retain(placed)
+        for reference, record in placed.items():
+            self.paths.switch(reference, replace(record, name=reference.partition("@")[0]))
+        return self.paths.contents()
+
+    def job(self) -> JobHost:
+        """What a new process finds."""
+        host = JobHost(None, SimpleNamespace(identity=None, endpoints=CLUSTER))
+        host.own = ContentStore(self.store.directory, disk=self.disk)
+        return host
+
+    def bound(self, reference: str) -> bytes | None:
+        found = self.job().binding(reference)
+        return found and found.record.content
 
     def stored(self, text: str) -> FileRecord:
         source = self.directory / f"source-{text}"
@@ -63,45 +86,45 @@ def record_of(content: bytes) -> FileRecord:
 
 
 @pytest.fixture(autouse=True)
-def _quick(monkeypatch) -> None:
-    monkeypatch.setattr(paths, "LOOK_S", 0.02)
+def _own_places(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(binding_files, "user_state", lambda: tmp_path / "state")
+    monkeypatch.setattr(binding_files, "user_runtime", lambda: (tmp_path / "run",))
     be_patient(monkeypatch.setattr)
 
 
 @pytest.fixture
-def host(tmp_path: Path) -> Iterator[Host]:
-    made = Host(tmp_path)
-    yield made
-    made.paths.close()
+def host(tmp_path: Path) -> Host:
+    return Host(tmp_path, FaultyDisk(tmp_path))
 
 
 def test_a_link_switches_once_its_version_is_here(host: Host) -> None:
     one, two = host.stored("one"), host.stored("two")
-    assert host.paths.assign({"team/m@stable": one}) == {one.content}
+    assert host.place({"team/m@stable": one}) == {one.content}
     old = (host.top / "team/m@stable").resolve()
     assert scan(old, piece_bytes=PIECE).manifest == host.store.find(one.content).manifest
     assert not any(p.stat().st_mode & 0o222 for p in (old, *old.rglob("*")))
-    for not_yet in (record_of(b"x" * 32), None):
-        assert host.paths.assign({"team/m@stable": not_yet}) == {one.content}
-        assert host.shows("team/m@stable") == "one"
-    assert host.paths.assign({"team/m@stable": two}) == {two.content}
+    with pytest.raises(NotFound):
+        host.place({"team/m@stable": record_of(b"x" * 32)})
+    host.paths.prepare("team/m@stable", replace(two, name="team/m"))
+    assert (host.shows("team/m@stable"), host.bound("team/m@stable")) == ("one", one.content)
+    assert host.place({"team/m@stable": two}) == {two.content}
     assert (host.shows("team/m@stable"), (old / "version").read_text()) == ("two", "one")
 
     shutil.copytree(host.top, host.directory / "mounted", symlinks=True)
     assert (host.directory / "mounted/team/m@stable").resolve().parts[-3] == "mounted"
-    host.paths.assign({})
+    host.place({})
     assert not (host.top / "team").exists()
-    wait_until(lambda: host.asked == ["team/m@stable"], "the trackers are asked why it has gone")
+    host.paths.tend(0)
+    assert host.asked == ["team/m@stable"]
 
 
 def test_an_old_path_goes_last_and_with_its_content(host: Host) -> None:
     one, other, two = map(host.stored, ("one", "other", "two"))
-    host.store.place(host.paths.assign({"m@stable": one}))
+    host.store.place(host.place({"m@stable": one}))
     old = (host.top / "m@stable").resolve()
     os.utime(host.store.directory / "contents" / other.content.hex() / "manifest", (1e9, 1e9))
     os.utime(host.store.directory / "contents" / one.content.hex() / "manifest", (1, 1))
-    host.store.place(host.paths.assign({"m@stable": two}))
-    host.paths.close()  # no agent is needed for the rest
+    host.store.place(host.place({"m@stable": two}))
 
     host.store.gc(7 * PIECE)
     assert (old.exists(), host.store.find(other.content)) == (True, None)
@@ -116,12 +139,12 @@ def test_names_that_nest_or_are_long_stay_apart(host: Host) -> None:
     long = "é" * 200
     names = ["a", "a@x", "a/version", "a/b@x", "a/b/c", f"{long}1@x", f"{long}2@x", f"{long}/b@x"]
     records = {name: host.stored(str(number)) for number, name in enumerate(names)}
-    host.paths.assign({"a": records["a"]})
+    host.place({"a": records["a"]})
     assert host.shows("a") == "0"
-    host.paths.assign(records)
+    host.place(records)
     assert [host.shows(link_of(name)) for name in names] == [*map(str, range(len(names)))]
     assert (host.shows("a/version"), host.shows("a/b/c")) == ("2", "4")
-    host.paths.assign({"a": records["a"]})
+    host.place({"a": records["a"]})
     assert sorted(one.name for one in host.top.iterdir()) == [".@store", "@versions", "a", "a@"]
     assert host.shows("a") == "0"
     for bad in ("..", "a/../../b@x", "/etc@x", "@versions", "a@../x"):
@@ -130,13 +153,12 @@ def test_names_that_nest_or_are_long_stay_apart(host: Host) -> None:
 
 
 def test_a_path_is_found_without_its_manifest(host: Host, monkeypatch) -> None:
-    """So its time does not grow with the content."""
-    host.paths.close()
+    """So its time does not grow with the number of files."""
     content = host.stored("one").content
     first = VersionPaths(host.store).use(content)
     host.store.sync()
     monkeypatch.setattr(Inventory, "manifest", lambda *_: pytest.fail("the manifest was read"))
-    assert VersionPaths(ContentStore(host.store.directory)).use(content) == first
+    assert VersionPaths(ContentStore(host.store.directory, disk=host.disk)).use(content) == first
 
 
 def test_a_file_with_too_many_links_is_copied(host: Host, monkeypatch) -> None:
@@ -145,32 +167,199 @@ def test_a_file_with_too_many_links_is_copied(host: Host, monkeypatch) -> None:
 
     one = host.stored("one")
     monkeypatch.setattr(os, "link", refuse)
-    host.paths.assign({"m@stable": one})
+    host.place({"m@stable": one})
     assert host.shows("m@stable") == "one"
 
 
 def test_a_damaged_file_leaves_the_path_and_comes_back(host: Host) -> None:
     one = host.stored("one")
-    host.paths.assign({"m@stable": one})
+    host.place({"m@stable": one})
     weights, source = host.top / "m@stable/in/weights", host.directory / "source-one"
     rot(weights)
     assert host.store.verify(one.content) == ["in/weights"]
-    wait_until(lambda: not weights.exists(), "the wrong bytes have gone")
+    host.paths.tend(0)
+    assert not weights.exists()
+    assert "damaged" in host.paths.problem("m@stable")
     assert host.shows("m@stable") == "one"
     put(host.store, scan(source, piece_bytes=PIECE))
-    wait_until(weights.exists, "it is healed")
+    host.paths.tend(0)
+    assert host.paths.problem("m@stable") is None
     assert weights.read_bytes() == (source / "in/weights").read_bytes()
 
 
 def test_a_deleted_directory_is_made_again(host: Host) -> None:
-    host.paths.assign({"m@stable": host.stored("one")})
+    host.place({"m@stable": host.stored("one")})
     host.top.rename(host.directory / "deleted")
-    wait_until((host.top / "m@stable/version").exists, "it is back")
+    host.paths.tend(0)
+    assert host.shows("m@stable") == "one"
+
+
+def _replace(place: Path) -> None:
+    """With the same size and time."""
+    shutil.copy2(place / "version", place / "new")
+    (place / "new").chmod(0o644)
+    found = (place / "new").stat()
+    (place / "new").write_text("two")
+    os.utime(place / "new", ns=(found.st_atime_ns, found.st_mtime_ns))
+    (place / "new").replace(place / "version")
+
+
+def _lead_elsewhere(place: Path) -> None:
+    (place / "in").rename(place.parents[2] / "elsewhere")
+    (place / "in").symlink_to(place.parents[2] / "elsewhere")
+
+
+CHANGES = {
+    "'version' was replaced": _replace,
+    "'in/weights' was removed": lambda place: (place / "in/weights").unlink(),
+    "'in/hollow/note' was added": lambda place: (place / "in/hollow/note").touch(),
+    "'cache' was added": lambda place: (place / "cache/deep").mkdir(parents=True),
+    "'in/hollow' was removed": lambda place: (place / "in/hollow").rmdir(),
+    "'in' was replaced": _lead_elsewhere,
+    "'empty' was replaced": lambda p: ((p / "empty").unlink(), (p / "empty").mkdir()),
+    "'in/alias' was replaced": lambda p: ((p / "in/alias").unlink(), (p / "in/alias").touch()),
+}
+
+
+@pytest.mark.parametrize("by", ["agent", "path", "verify"])
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_change_in_a_path_is_mended(host: Host, change: str, by: str) -> None:
+    one = host.stored("one")
+    host.place({"m@stable": one})
+    place, versions = (host.top / "m@stable").resolve(), VersionPaths(host.store)
+    for directory in (place, place / "in", place / "in/hollow"):
+        directory.chmod(0o755)
+    CHANGES[change](place)
+    assert change in map(str, versions.differences(one.content))
+    if by == "verify":
+        assert change in map(str, versions.verify(one.content))
+    elif by == "path":
+        assert versions.use(one.content) == place
+    else:
+        host.paths.tend(0)
+    assert scan(place, piece_bytes=PIECE).manifest == host.store.find(one.content).manifest
+    assert not any(p.stat().st_mode & 0o222 for p in (place, *place.rglob("*")))
+
+
+def test_a_read_only_store_gives_right_paths_only(host: Host) -> None:
+    one = host.stored("one")
+    host.place({"m@stable": one})
+    place = (host.top / "m@stable").resolve()
+    host.disk.power_cut("none")
+    host.disk.fail(errno.EROFS)
+    host.start()
+    assert VersionPaths(host.store).use(one.content) == place
+    place.chmod(0o755)
+    (place / "note").touch()
+    with pytest.raises(LocalError, match="'note' was added"):
+        VersionPaths(host.store).use(one.content)
+
+
+def test_a_link_that_cannot_be_mended_is_a_problem_of_its_name(host: Host) -> None:
+    host.place({"a@x": host.stored("one"), "b@x": host.stored("two")})
+    changes: list[None] = []
+    host.paths.on_change = lambda: changes.append(None)
+    (host.top / "a@x").unlink()
+    host.disk.fail(errno.ENOSPC)
+    host.paths.tend(0)
+    assert "No space" in host.paths.problem("a@x")
+    assert (host.paths.problem("b@x"), len(changes)) == (None, 1)
+    host.disk.heal()
+    host.paths.tend(0)
+    assert (host.shows("a@x"), host.paths.problem("a@x"), len(changes)) == ("one", None, 2)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("keep", ["none", "names", "empty", 1, 2])
+def test_a_power_cut_leaves_the_old_or_the_new_version(tmp_path: Path, keep) -> None:
+    for at in count():
+        host = Host(tmp_path / str(at), FaultyDisk(tmp_path / str(at)))
+        one = host.stored("one")
+        host.place({"team/m": one})
+        two = replace(host.stored("two"), name="team/m", version=2)
+        cut = host.disk.cut_at(at)
+        with suppress(PowerCut):
+            host.job().remember("team/m", two)
+            host.paths.switch("team/m", two)
+        host.disk.power_cut(random.Random(keep * at) if isinstance(keep, int) else keep)
+        shown = scan((host.top / "team/m").resolve(), piece_bytes=PIECE).manifest
+        bound, store = host.bound("team/m"), host.job().own
+        assert store.find(bound) is not None
+        if cut.hit is None or shown != store.find(one.content).manifest:
+            assert (bound, shown) == (two.content, store.find(two.content).manifest)
+        if cut.hit is None:
+            break
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("number", [errno.ENOSPC, errno.EROFS, errno.EIO])
+def test_a_switch_works_or_raises_and_loses_nothing(tmp_path: Path, number: int) -> None:
+    for at in count():
+        host = Host(tmp_path / str(at), FaultyDisk(tmp_path / str(at)))
+        one = host.stored("one")
+        host.place({"m@stable": one, "m@old": one})
+        two = replace(host.stored("two"), version=2)
+        fault, allowed = host.disk.fail(number, at=at, count=1), {two.content}
+        try:
+            host.paths.switch("m@stable", two)
+        except LocalError:
+            allowed.add(one.content)
+        host.disk.heal()
+        assert {host.bound("m@stable"), host.paths.current("m@stable")} <= allowed
+        assert (host.bound("m@old"), host.shows("m@old")) == (one.content, "one")
+        host.paths.switch("m@stable", two)
+        host.disk.power_cut("none")
+        assert (host.bound("m@stable"), host.shows("m@stable")) == (two.content, "two")
+        if fault.hit is None:
+            break
+
+
+def test_a_name_switches_back(host: Host) -> None:
+    one, two = host.stored("one"), replace(host.stored("two"), version=2)
+    for record in (one, two, one):
+        host.paths.switch("m@stable", record)
+    host.start()
+    assert host.bound("m@stable") == host.paths.current("m@stable") == one.content
+
+
+def test_one_name_costs_the_same_among_many(host: Host) -> None:
+    def calls(reference: str) -> int:
+        before = len(host.disk.calls)
+        host.paths.switch(reference, replace(one, name=reference.partition("@")[0]))
+        host.paths.tend(0)
+        return len(host.disk.calls) - before
+
+    one = host.stored("one")
+    costs = [calls(f"team/m{number}@x") for number in range(3 * paths.LINKS_A_TURN)]
+    assert max(costs[2 * paths.LINKS_A_TURN :]) <= max(costs[: 2 * paths.LINKS_A_TURN])
+
+
+@pytest.mark.parametrize("number", [errno.ENOSPC, errno.EROFS])
+def test_jobs_learn_of_a_move_that_the_store_cannot_record(host: Host, number: int) -> None:
+    one, two = host.stored("one"), replace(host.stored("two"), version=2)
+    host.place({"m@stable": one, "m@old": one, "m@closed": one})
+    host.disk.fail(number, only=lambda call: call.path.startswith(str(host.store.directory)))
+    host.job().remember("m@stable", two)
+    host.job().end("m@closed", whole_name=False)
+    expected = [two.content, one.content, None]
+    assert [host.bound(f"m@{tag}") for tag in ("stable", "old", "closed")] == expected
+    host.disk.heal()
+    host.paths.switch("m@stable", two)
+    assert not any((host.directory / "state/bindings").iterdir())
+    assert [host.bound(f"m@{tag}") for tag in ("stable", "old", "closed")] == expected
+
+
+def test_a_job_warns_if_no_disk_takes_a_binding(host: Host, caplog) -> None:
+    one, two = host.stored("one"), replace(host.stored("two"), version=2)
+    host.place({"m@stable": one, "m@old": one})
+    host.disk.fail(errno.ENOSPC)
+    (job := host.job()).remember("m@stable", two)
+    assert "cannot record that m@stable is v2" in caplog.text
+    assert (job.binding("m@stable").record, host.bound("m@old")) == (two, one.content)
 
 
 def test_the_directory_is_of_one_store_alone(host: Host) -> None:
-    host.paths.assign({"m@stable": host.stored("one")})
-    host.paths.close()
+    host.place({"m@stable": host.stored("one")})
     store, other = host.store.directory, ContentStore(host.directory / "other").directory
     refused = {
         host.top: "paths of the store",
@@ -203,14 +392,13 @@ def test_other_users_read_the_paths_and_nothing_else() -> None:
         directory.chmod(0o755)
         host = Host(directory)
         one = host.stored("one")
-        host.paths.assign({"team/m@stable": one})
-        host.paths.close()
+        host.place({"team/m@stable": one})
         file = host.top / "team/m@stable/in/weights"
         for readers, allowed in (("4242", [True, False]), ("all", [True, True]), ("", [False] * 2)):
             prepare(
                 host.store.directory, host.top, Readers.parse(readers) if readers else Readers()
             )
-            VersionPaths(host.store).tend(one.content, recheck=True)
+            VersionPaths(host.store).tend(one.content)
             assert [reads(file, group) for group in (4242, NOBODY)] == allowed
             for private in (host.top / ".@store", stored_files(host.store)[0]):
                 assert not reads(private, 4242)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote, urlencode
@@ -15,6 +15,8 @@ from peer.content.manifest import FileEntry
 from peer.store.checked_file import PublishedFile
 from tracker_raft.config import Address
 from tracker_raft.errors import from_wire
+from tracker_raft.net.waking import shut_down_by
+from tracker_raft.system.cancel import Cancel
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse
@@ -66,21 +68,29 @@ class LocalAgent:
         raise NoHashes("it is of a release that does not hash what is read")
 
     @contextmanager
-    def fetch(self, content: bytes, name: str = "") -> Iterator[Iterator[dict[str, Any]]]:
+    def fetch(
+        self, content: bytes, name: str = "", cancel: Cancel | None = None
+    ) -> Iterator[Iterator[dict[str, Any]]]:
         """Have it fetch a content into its store, unless that is there. Yields the events until
-        ``done``. ``name``: by which it was asked for."""
+        ``done``. ``name``: by which it was asked for. ``cancel`` ends any wait for the agent."""
         query = urlencode({"name": name, "trackers": self._trackers})
-        with self.get(f"/fetch/{content.hex()}?{query}") as response:
+        with self.get(f"/fetch/{content.hex()}?{query}", cancel=cancel) as response:
             yield _events(response)
 
     @contextmanager
-    def get(self, path: str, headers: Mapping[str, str] | None = None) -> Iterator[HTTPResponse]:
+    def get(
+        self, path: str, headers: Mapping[str, str] | None = None, cancel: Cancel | None = None
+    ) -> Iterator[HTTPResponse]:
         """The response to a request, if it succeeds."""
         from http.client import HTTPConnection  # it takes longer to load than a small fetch
 
-        with closing(HTTPConnection("localhost")) as connection:
+        with closing(HTTPConnection("localhost")) as connection, ExitStack() as waking:
             with explained():
                 connection.sock = connect(self.place)
+                if cancel is not None:  # the response takes the socket over, so use a second handle
+                    waking.enter_context(
+                        shut_down_by(cancel, waking.enter_context(connection.sock.dup()))
+                    )
                 connection.request("GET", path, headers=dict(headers or {}))
                 response = connection.getresponse()
                 if response.status not in (200, 206):

@@ -91,8 +91,13 @@ class AgentFetch:
     def into_store(self) -> tuple[ContentStore, dict[str, Any]]:
         """Have the agent fetch the content. Returns its store and its last event. Raises
         :class:`AgentFailed`."""
-        with self._running().fetch(self._wanted.content, self._wanted.name) as told:
-            done = self._wait(told)
+        wanted = self._wanted
+        try:
+            with self._running().fetch(wanted.content, wanted.name, wanted.cancel) as told:
+                done = self._wait(told)
+        except AgentFailed:
+            self._check_stop()  # a cancellation closes the connection
+            raise
         return _store_of(done), done
 
     def _running(self) -> LocalAgent:

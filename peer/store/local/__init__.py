@@ -2,7 +2,9 @@
 
 * :mod:`location`: finds the store
 * :mod:`bindings`: what each name meant when it was last verified
+* :mod:`binding_files`: where bindings are written, also while the store cannot be
 * :mod:`versions`: the stable path of each stored content
+* :mod:`trees`: compares such a path with its manifest, and mends it
 * :mod:`links`: the paths of placed names, ``DIR/NAME@TAG``
 * :mod:`linked`: whether a destination consists of links to the store
 * :mod:`directory`: the directory of the paths, and who may read it

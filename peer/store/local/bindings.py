@@ -5,29 +5,29 @@ Rules
 * A binding is of one cluster and one reference: ``NAME``, ``NAME@TAG`` or ``NAME@vN``.
 * It is recorded before its content arrives. The newest one whose content is here is used, so a
   version that did not arrive in time leaves the one before it in force.
-* A file is replaced in one step and synced. One that cannot be read has no bindings.
+* The one before it stays until the new content is durable, since a power cut may take that away.
+* A failed write leaves the file as it was (:mod:`binding_files`). A damaged file has no bindings.
 """
 
 from __future__ import annotations
 
-import fcntl
+import errno
 import hashlib
 import logging
-import os
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgpack
 
+from peer.files.destination import explained
+from peer.store.disk import DISK, Disk
 from peer.store.layout import StoreLayout
+from peer.store.local.binding_files import BindingFiles
 from tracker_raft.errors import P2PError
-from tracker_raft.identity import credentials
 from tracker_raft.protocol.commands import FileRecord, split_reference
-from tracker_raft.system.durable import sync_directory
 
 REFRESH_S: Final = 60.0
 """The time of a binding that has not changed is written at most this often."""
@@ -55,11 +55,15 @@ class Binding(NamedTuple):
         return max(time.time() - self.verified_s, 0.0)
 
 
+Change = Callable[[Sequence[Binding]], Sequence[Binding]]
+ContentTest = Callable[[bytes], bool]
+
+
 def with_binding(
-    known: Sequence[Binding], new: Binding, is_here: Callable[[bytes], bool]
+    known: Sequence[Binding], new: Binding, is_here: ContentTest, is_durable: ContentTest
 ) -> list[Binding]:
-    """``known`` and ``new``, the newest first. Of those that it replaces, the newest one whose
-    content is here stays, until the content of ``new`` is here too. Pure."""
+    """``known`` and ``new``, the newest first. Until the content of ``new`` is durable, two of
+    those that it replaces stay: the newest whose content is here, and is durable. Pure."""
     same = [one for one in known if one.answers(new.reference, new.cluster)]
     if (
         same
@@ -67,51 +71,91 @@ def with_binding(
         and 0 <= new.verified_s - same[0].verified_s < REFRESH_S
     ):
         return list(known)
-    before = [] if is_here(new.record.content) else [o for o in same if is_here(o.record.content)]
-    return [new, *before[:1], *(one for one in known if one not in same)]
+    content = new.record.content
+    older = [] if is_durable(content) else [o for o in same if o.record.content != content]
+    here = [one for one in older if is_here(one.record.content)]
+    durable = [one for one in here if is_durable(one.record.content)]
+    before = [one for one in here if one in (*here[:1], *durable[:1])]
+    return [new, *before, *(one for one in known if one not in same)]
+
+
+def in_force(known: Sequence[Binding], new: Binding, is_here: ContentTest) -> list[Binding]:
+    """``known``, changed so that a job gets the content of ``new``, which is durable. A binding
+    that says so already keeps its age, and newer ones that wait for their content stay. Pure."""
+    same = [one for one in known if one.answers(new.reference, new.cluster)]
+    used = next((one for one in same if is_here(one.record.content)), None)
+    if used is None or (used.record.content, used.record.version) != (
+        new.record.content,
+        new.record.version,
+    ):
+        return [new, *(one for one in known if one not in same)]
+    older = same[same.index(used) + 1 :]
+    return [one for one in known if one not in older]
 
 
 class Bindings:
-    """Those of the store in ``store``. Any thread and process. The methods raise nothing."""
+    """Those of the store in ``store``. Any thread and process. The methods raise
+    :class:`LocalError`."""
 
-    def __init__(self, store: Path) -> None:
-        self._layout = StoreLayout(store)
-        self._directory = store / "bindings"
+    def __init__(self, store: Path, disk: Disk = DISK) -> None:
+        self._layout = StoreLayout(store, disk)
+        self._files = BindingFiles(store, disk)
+        self._reading = f"read the bindings of {store}"
 
     def is_here(self, content: bytes) -> bool:
         """Whether the store has all of a content."""
-        return self._layout.stored(content).exists()
+        with explained(self._reading):
+            return self._layout.stored(content).exists()
 
-    def find(self, reference: str, cluster: Collection[str]) -> Binding | None:
-        """The newest binding whose content is here."""
-        known = _read(self._file(reference))
-        found = (one for one in known if one.answers(reference, cluster))
-        return next((one for one in found if self.is_here(one.record.content)), None)
+    def _is_durable(self, content: bytes) -> bool:
+        return self._layout.stored(content).is_synced()
+
+    def find(
+        self, reference: str, cluster: Collection[str], is_intact: ContentTest = lambda _: True
+    ) -> Binding | None:
+        """The newest binding whose content is here. An older one takes the place of a binding whose
+        content fails ``is_intact``."""
+        found = (one for one in self._read(_key(reference)) if one.answers(reference, cluster))
+        here = [one for one in found if self.is_here(one.record.content)]
+        return next((o for o in here if o is here[-1] or is_intact(o.record.content)), None)
 
     def record_of(self, content: bytes, cluster: Collection[str]) -> FileRecord | None:
         """A record of a stored content, by one of the names that it was fetched by."""
-        for name in self._layout.stored(content).names():
-            for one in _read(self._file(name)):
+        with explained(self._reading):
+            names = self._layout.stored(content).names()
+        for name in names:
+            for one in self._read(_key(name)):
                 if one.record.content == content and not one.cluster.isdisjoint(cluster):
                     return one.record
         return None
 
     def all(self) -> list[Binding]:
         """Of all clusters. Those of one reference come the newest first."""
-        return [one for file in self._files() for one in _read(file)]
+        return [one for key in self._keys() for one in self._read(key)]
 
     def remember(self, reference: str, record: FileRecord, cluster: Collection[str]) -> None:
         """The trackers have just answered so. That also binds ``NAME@vN``."""
-        record, now_s = replace(record, tags=(), unseeded_ms=0), time.time()
-        plain = replace(record, pointer=b"", signers=())
+        new = bindings_for(reference, record, cluster)
 
         def added(known: Sequence[Binding]) -> Sequence[Binding]:
-            for text, meant in {record.versioned: plain, reference: record}.items():
-                new = Binding(text, meant, frozenset(cluster), now_s)
-                known = with_binding(known, new, self.is_here)
+            for one in new:
+                known = with_binding(known, one, self.is_here, self._is_durable)
             return known
 
-        self._change(self._file(reference), added)
+        with explained(f"record that {reference} is v{record.version}"):
+            self._change(_key(reference), added)
+
+    def secure(self, reference: str, record: FileRecord, cluster: Collection[str]) -> None:
+        """From now on a job gets ``record``, whose content is durable, also after a power cut."""
+        key, new = _key(reference), bindings_for(reference, record, cluster)
+        with explained(f"record that {reference} is v{record.version}"), self._files.locked():
+            found = self._files.read(key)
+            known = changed = _decode(found.data)
+            for one in new:
+                changed = in_force(changed, one, self.is_here)
+            if changed != known or found.is_spare:
+                self._files.write(key, _encode(changed))
+            self._files.sync()
 
     def end(self, reference: str, cluster: Collection[str], *, whole_name: bool) -> None:
         """The trackers refuse it. ``whole_name``: and so all its tags and versions."""
@@ -119,71 +163,79 @@ class Bindings:
         def ends(one: Binding) -> bool:
             return one.answers(one.reference if whole_name else reference, cluster)
 
-        self._change(self._file(reference), lambda known: [o for o in known if not ends(o)])
+        key = _key(reference)
+        with explained(f"end the binding of {reference}"):
+            try:
+                self._change(key, lambda known: [one for one in known if not ends(one)])
+            except OSError as error:
+                if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                    raise
+                # No place has room. A refusal outranks the name's other tags.
+                self._files.write(key, b"")
 
     def prune(self) -> None:
         """Forget old bindings of contents that have left the store, or never came."""
 
         def stays(one: Binding) -> bool:
             content = one.record.content
-            arriving = self._layout.incoming(content).exists()
-            return arriving or self.is_here(content) or one.age_s < ARRIVAL_S
+            if one.age_s < ARRIVAL_S or self.is_here(content):
+                return True
+            return self._layout.incoming(content).exists() or self.is_here(content)  # it may move
 
-        for file in self._files():
-            self._change(file, lambda known: list(filter(stays, known)))
+        with explained("forget old bindings"):
+            for key in self._keys():
+                self._change(key, lambda known: list(filter(stays, known)))
 
-    def _files(self) -> list[Path]:
-        return sorted(self._directory.glob("[0-9a-f]*"))
+    def _keys(self) -> list[str]:
+        with explained(self._reading):
+            return self._files.keys()
 
-    def _file(self, reference: str) -> Path:
-        name = reference.partition("@")[0]
-        return self._directory / hashlib.sha256(name.encode(errors="replace")).hexdigest()
+    def _read(self, key: str) -> list[Binding]:
+        with explained(self._reading):
+            return _decode(self._files.read(key).data)
 
-    def _change(self, file: Path, change: Callable[[Sequence[Binding]], Sequence[Binding]]) -> None:
-        if change(known := _read(file)) == known:  # the usual case
+    def _change(self, key: str, change: Change) -> None:
+        if change(known := self._read(key)) == known:  # the usual case
             return
-        try:
-            with self._locked():
-                _write(file, changed := change(known := _read(file)))
-                if _meanings(changed) != _meanings(known):  # more than times have changed
-                    sync_directory(self._directory)
-        except (OSError, P2PError) as error:
-            _log.warning("what a name means is not recorded for an outage: %s", error)
-            if _meanings(known) - _meanings(change(known)):
-                with suppress(OSError):  # a binding must end also on a full disk
-                    file.unlink()
-
-    @contextmanager
-    def _locked(self) -> Iterator[None]:
-        self._directory.mkdir(mode=0o700, exist_ok=True)
-        fd = os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX)
-            yield
-        finally:
-            os.close(fd)
+        with self._files.locked():
+            changed = change(known := _decode(self._files.read(key).data))
+            try:
+                self._files.write(key, _encode(changed))
+            except OSError as error:
+                if _meanings(changed) == _meanings(known):
+                    _log.info("a binding will seem older than it is: %s", error)
+                elif not self._files.write_spare(key, _encode(changed)):
+                    raise
 
 
-def _meanings(bindings: Sequence[Binding]) -> set[tuple[str, bytes]]:
-    return {(one.reference, one.record.content) for one in bindings}
+def bindings_for(reference: str, record: FileRecord, cluster: Collection[str]) -> list[Binding]:
+    """Those of ``NAME@vN`` and of the ``reference``, as verified now."""
+    record, now_s = replace(record, tags=(), unseeded_ms=0), time.time()
+    meant = {record.versioned: replace(record, pointer=b"", signers=()), reference: record}
+    return [Binding(text, one, frozenset(cluster), now_s) for text, one in meant.items()]
 
 
-def _write(file: Path, bindings: Sequence[Binding]) -> None:
-    if bindings:
-        rows = [
-            (o.reference, o.record.to_wire(), sorted(o.cluster), o.verified_s) for o in bindings
-        ]
-        credentials.write(file, msgpack.packb(rows))
-    else:
-        file.unlink(missing_ok=True)
+def _key(reference: str) -> str:
+    return hashlib.sha256(reference.partition("@")[0].encode(errors="replace")).hexdigest()
 
 
-def _read(file: Path) -> list[Binding]:
+def _meanings(bindings: Sequence[Binding]) -> list[tuple[str, frozenset[str], bytes]]:
+    """Those of one reference keep their order."""
+    meanings = ((one.reference, one.cluster, one.record.content) for one in bindings)
+    return sorted(meanings, key=lambda one: (one[0], sorted(one[1])))
+
+
+def _encode(bindings: Sequence[Binding]) -> bytes:
+    rows = [(o.reference, o.record.to_wire(), sorted(o.cluster), o.verified_s) for o in bindings]
+    return bytes(msgpack.packb(rows)) if rows else b""
+
+
+def _decode(data: bytes) -> list[Binding]:
     try:
         found = [
             Binding(reference, FileRecord.from_wire(record), frozenset(cluster), float(verified_s))
-            for reference, record, cluster, verified_s in msgpack.unpackb(file.read_bytes())
+            for reference, record, cluster, verified_s in msgpack.unpackb(data)
         ]
         return [one for one in found if split_reference(one.reference)[0] == one.record.name]
-    except (OSError, ValueError, TypeError, P2PError, msgpack.UnpackException):
+    except (ValueError, TypeError, P2PError, msgpack.UnpackException):
         return []

@@ -21,11 +21,9 @@ from pathlib import Path
 from typing import Final, Self
 
 from peer.files.destination import explained
-from peer.files.removal import remove
-from peer.store.layout import read
-from peer.store.local.links import VERSIONS, read_links, set_link, write_links
+from peer.store.disk import BESIDE, DISK, Disk, Link
+from peer.store.local.links import VERSIONS, Links
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.identity import credentials
 from tracker_raft.system.own_files import require_own_directory
 
 PATHS: Final = "paths"
@@ -52,9 +50,9 @@ class Readers:
         raise BadRequest(f"there is no group {text!a}; expected '{EVERYBODY}' or a Unix group")
 
     @classmethod
-    def of(cls, top: Path) -> Self:
+    def of(cls, top: Path, disk: Disk = DISK) -> Self:
         """Those of an existing directory. Raises :class:`OSError`."""
-        found = top.stat()
+        found = disk.stat(top, follow=True)
         if found.st_mode & stat.S_IXOTH:
             return cls(everybody=True)
         return cls(group=found.st_gid if found.st_mode & stat.S_IXGRP else None)
@@ -63,14 +61,16 @@ class Readers:
     def any(self) -> bool:
         return self.everybody or self.group is not None
 
-    def admit(self, file: str) -> None:
+    def admit(self, file: str, mode: int, disk: Disk) -> None:
         """Let them read a file that a strict umask has closed. Raises :class:`OSError`."""
-        if not self.any or (mode := Path(file).lstat().st_mode) & stat.S_IROTH:
+        if not self.any or mode & stat.S_IROTH:
+            return
+        if mode & stat.S_IRGRP and disk.stat(file).st_gid == self.group:
             return
         if self.group is not None:
-            os.chown(file, -1, self.group)
+            disk.set_group(file, self.group)
         bits = 0o555 if mode & stat.S_IXUSR else 0o444
-        Path(file).chmod(bits if self.everybody else bits & 0o770)
+        disk.chmod(file, bits if self.everybody else bits & 0o770)
 
     def barred_at(self, top: Path) -> Path | None:
         """A directory above ``top`` that they cannot pass."""
@@ -82,74 +82,82 @@ class Readers:
         return None
 
 
-def top_of(store: Path) -> Path:
-    """The directory of the paths, which may not exist yet."""
+def top_of(store: Path, disk: Disk = DISK) -> Path:
+    """The directory of the paths, which may not exist yet. Raises :class:`OSError`."""
     place = store / PATHS
-    return place.readlink() if place.is_symlink() else place
+    with suppress(FileNotFoundError):
+        if stat.S_ISLNK(disk.stat(place).st_mode):
+            return Path(disk.read_link(place))
+    return place
 
 
-def is_prepared(store: Path, top: Path, readers: Readers) -> bool:
-    """False after somebody has deleted the directory or the store, or changed who may read it."""
-    try:
-        is_open = (top / VERSIONS).stat().st_mode & stat.S_IXOTH
-        is_marked = top == store / PATHS or (top / OWNER).exists()
-        return bool(is_open) and is_marked and top_of(store) == top and Readers.of(top) == readers
-    except OSError:
-        return False
-
-
-def prepare(store: Path, directory: Path | None, readers: Readers) -> Path:
+def prepare(store: Path, directory: Path | None, readers: Readers, disk: Disk = DISK) -> Path:
     """Keep the paths of ``store`` in ``directory`` from now on, or in the store. Those in another
-    place are removed: their hard links would take space for ever.
+    place are removed: their hard links would take space for ever. If all is so already, nothing is
+    written.
 
     Returns the directory. Raises :class:`LocalError`.
     """
-    default, before = store / PATHS, top_of(store)
+    default = store / PATHS
     top = default if directory is None else directory.absolute()
     with explained(f"keep paths in {top}"):
+        before = top_of(store, disk)
+        if before == top and _is_prepared(store, top, readers, disk):
+            return top
         if top != default:
-            _claim(top, store)
-            _admit(top, readers)  # it may fail, so before anything is removed
+            _claim(top, store, disk)
+            _admit(top, readers, disk)  # it may fail, so before anything is removed
         if top != before and (top == default or top.resolve() != before.resolve()):
-            _vacate(before, store)
-            remove(default)
+            _vacate(before, store, disk)
+            disk.remove(default)
         if top == default:
-            top.mkdir(exist_ok=True)
-            _admit(top, readers)
+            disk.mkdir(top, exist_ok=True)
+            _admit(top, readers, disk)
         else:
-            set_link(default, os.fspath(top))
-        (top / VERSIONS).mkdir(exist_ok=True)
-        (top / VERSIONS).chmod(0o755)
+            disk.replace(default, Link(os.fspath(top)), sync=True)
+        disk.mkdir(top / VERSIONS, exist_ok=True)
+        disk.chmod(top / VERSIONS, 0o755)
     return top
 
 
-def _admit(top: Path, readers: Readers) -> None:
+def _is_prepared(store: Path, top: Path, readers: Readers, disk: Disk) -> bool:
+    """False after somebody has deleted the directory or the store, or changed who may use it."""
+    try:
+        is_open = disk.stat(top / VERSIONS).st_mode & stat.S_IXOTH
+        is_safe = not disk.stat(top, follow=True).st_mode & (stat.S_IWGRP | stat.S_IWOTH)
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+    is_marked = top == store / PATHS or _owner(top, disk) == store.resolve()
+    return bool(is_open) and is_safe and is_marked and Readers.of(top, disk) == readers
+
+
+def _admit(top: Path, readers: Readers, disk: Disk) -> None:
     if readers.group is not None:
         try:
-            os.chown(top, -1, readers.group)
+            disk.set_group(top, readers.group)
         except PermissionError:
             raise LocalError(
                 f"{top} cannot be given to group {readers.group}: the agent's user must be a "
                 f"member of it. Nothing was started"
             ) from None
-    top.chmod(0o755 if readers.everybody else 0o750 if readers.any else 0o700)
+    disk.chmod(top, 0o755 if readers.everybody else 0o750 if readers.any else 0o700)
 
 
-def _claim(top: Path, store: Path) -> None:
+def _claim(top: Path, store: Path, disk: Disk) -> None:
     """Raises :class:`LocalError` unless ``top`` can be the directory of this store alone."""
     if store.resolve() in (top.resolve(), *top.resolve().parents):
         raise LocalError(f"{top} is in the store; name another directory with --paths")
-    top.mkdir(parents=True, exist_ok=True)
+    disk.make_directories(top, 0o777, sync=True)
     require_own_directory(top)
-    owner = _owner(top)
-    if owner is None and any(one.name != VERSIONS for one in top.iterdir()):
+    owner, probe = _owner(top, disk), top / f"{BESIDE}probe"
+    others = (one for one in disk.names(top) if one != VERSIONS and not one.startswith(BESIDE))
+    if owner is None and any(others):
         raise LocalError(f"{top} is not empty; --paths needs a directory of its own")
     if owner is not None and owner != store.resolve() and top_of(owner).resolve() == top.resolve():
         raise LocalError(f"{top} has the paths of the store {owner}; name another directory")
-    probe = top / ".@probe"
-    probe.unlink(missing_ok=True)
+    disk.unlink(probe, missing_ok=True)
     try:
-        probe.hardlink_to(store / "format")
+        disk.link(store / "format", probe)
     except OSError as error:
         if error.errno != errno.EXDEV:
             raise
@@ -157,18 +165,20 @@ def _claim(top: Path, store: Path) -> None:
             f"{top} is on another file system or mount than the store, {store}, and paths are hard "
             f"links; nothing was started. Put --paths and --store side by side"
         ) from None
-    probe.unlink()
-    credentials.write(top / OWNER, bytes(store.resolve()))
+    disk.unlink(probe)
+    disk.replace(top / OWNER, bytes(store.resolve()), sync=True, mode=0o600)
 
 
-def _owner(top: Path) -> Path | None:
-    text = read(top / OWNER)
+def _owner(top: Path, disk: Disk) -> Path | None:
+    text = disk.read(top / OWNER)
     return Path(os.fsdecode(text)) if text else None
 
 
-def _vacate(top: Path, store: Path) -> None:
+def _vacate(top: Path, store: Path, disk: Disk) -> None:
     """Remove what this store has put there, and nothing else."""
-    if top.is_dir() and _owner(top) == store.resolve():
-        write_links(top, read_links(top), {})
-        remove(top / VERSIONS)
-        remove(top / OWNER)
+    if top.is_dir() and _owner(top, disk) == store.resolve():
+        links = Links(top, disk)
+        for link in links.all():
+            links.remove(link)
+        disk.remove(top / VERSIONS)
+        disk.remove(top / OWNER)

@@ -10,15 +10,15 @@ Rules
 
 from __future__ import annotations
 
+import errno
 import hashlib
-import os
-import threading
-from collections.abc import Collection, Mapping
-from contextlib import suppress
+import stat
 from pathlib import Path
 from typing import Final
 
 from peer.content.manifest import parents_of
+from peer.store.disk import BESIDE, Disk, Link
+from peer.store.local.trees import inside, text_of
 from tracker_raft.protocol.commands import parse_content_hex, split_reference
 
 VERSIONS: Final = "@versions"
@@ -41,73 +41,87 @@ def _fitted(segment: str, end: str = "") -> str:
     return f"{encoded[:CUT_BYTES].decode(errors='ignore')}@@{digest}{end}"
 
 
-def links_for(contents: Mapping[str, bytes], placed: Collection[str]) -> dict[str, bytes]:
-    """All links to these ``contents``, which are by reference. ``placed``: all references, also
-    those without a content yet. Pure."""
-    directories = parents_of(map(link_of, placed))
-    links = {link_of(reference): content for reference, content in contents.items()}
-    short = {link[:-1]: content for link, content in links.items() if link.endswith("@")}
-    return links | {link: content for link, content in short.items() if link not in directories}
+class Links:
+    """Those in ``top``, each by its dependable link. One thread at a time. The methods raise
+    :class:`OSError`."""
 
+    def __init__(self, top: Path, disk: Disk) -> None:
+        self._top, self._disk = top, disk
 
-def read_links(top: Path) -> dict[str, bytes]:
-    """The links that exist, with their contents. Anything else in ``top`` is not ours."""
-    found, pending = {}, [""]
-    while pending:
-        above = pending.pop()
-        with os.scandir(_inside(top, above)) as entries:
-            for entry in entries:
-                link = above + os.fsencode(entry.name).decode(errors="surrogateescape")
-                if entry.is_symlink():
-                    target = Path(entry.path).readlink()
-                    if target.parent.name == VERSIONS and (one := parse_content_hex(target.name)):
-                        found[link] = one
-                elif entry.is_dir() and link != VERSIONS:
+    def all(self) -> dict[str, bytes]:
+        """The links that exist, with their contents. Anything else in ``top`` is not ours."""
+        found, pending = {}, [""]
+        while pending:
+            above = pending.pop()
+            for entry in self._disk.entries(inside(self._top, above)):
+                link = above + text_of(entry.name)
+                if entry.is_dir(follow_symlinks=False) and link != VERSIONS:
                     pending.append(f"{link}/")
-    return found
+                elif not entry.name.startswith(BESIDE) and (content := self.get(link)):
+                    found[link] = content
+        return {link: content for link, content in found.items() if f"{link}@" not in found}
+
+    def get(self, link: str) -> bytes | None:
+        """The content that it leads to."""
+        if not stat.S_ISLNK(self._mode(link)):
+            return None
+        target = self._disk.read_link(inside(self._top, link))
+        content = parse_content_hex(target.rpartition("/")[2])
+        return content if content is not None and target == _target(link, content) else None
+
+    def leads_to(self, link: str, content: bytes) -> bool:
+        """Whether it does, and its short form too."""
+        return all(self.get(one) == content for one in self._forms(link))
+
+    def set(self, link: str, content: bytes) -> None:
+        """Switch it in one step. It survives a power cut once this returns."""
+        directories = sorted(parents_of([link]))
+        for above in directories:
+            self._make_directory(above)
+        if stat.S_ISDIR(self._mode(link)):  # somebody has put a copy in its place
+            self._disk.remove(inside(self._top, link))
+        for one in self._forms(link):
+            if self.get(one) != content:
+                self._disk.replace(inside(self._top, one), Link(_target(one, content)), sync=False)
+        for above in ("", *directories):
+            self._disk.sync(inside(self._top, above))
+
+    def remove(self, link: str) -> None:
+        """With the directories that are empty then. A short link takes the place of one."""
+        for one in reversed(self._forms(link)):
+            if self.get(one) is not None:
+                self._disk.unlink(inside(self._top, one))
+        for above in sorted(parents_of([link]), reverse=True):
+            if stat.S_ISDIR(self._mode(above)):
+                try:
+                    self._disk.rmdir(inside(self._top, above))
+                except OSError as error:
+                    if error.errno in (errno.ENOTEMPTY, errno.EEXIST):
+                        return
+                    raise
+            if (content := self.get(f"{above}@")) is not None:
+                self.set(f"{above}@", content)
+
+    def _forms(self, link: str) -> list[str]:
+        has_short = link.endswith("@") and not stat.S_ISDIR(self._mode(link[:-1]))
+        return [link, link[:-1]] if has_short else [link]
+
+    def _make_directory(self, above: str) -> None:
+        place, mode = inside(self._top, above), self._mode(above)
+        if not stat.S_ISDIR(mode):
+            if self.get(above) is not None:  # the short link of another name
+                self._disk.unlink(place)
+            self._disk.mkdir(place)
+        if mode & 0o755 != 0o755 or not stat.S_ISDIR(mode):
+            self._disk.chmod(place, 0o755)  # the top directory decides who may read
+
+    def _mode(self, link: str) -> int:
+        """0: it does not exist."""
+        try:
+            return self._disk.stat(inside(self._top, link)).st_mode
+        except (FileNotFoundError, NotADirectoryError):
+            return 0
 
 
-def write_links(top: Path, present: Mapping[str, bytes], wanted: Mapping[str, bytes]) -> None:
-    """Turn the ``present`` links into the ``wanted`` ones. Each one
-    switches in one step. Raises :class:`OSError`, after it has done all that it can."""
-    for link in present.keys() - wanted.keys():
-        _inside(top, link).unlink(missing_ok=True)
-        for above in sorted(parents_of([link]) - parents_of(wanted), reverse=True):
-            with suppress(OSError):  # somebody has put a file there
-                _inside(top, above).rmdir()
-    errors = []
-    for link, content in wanted.items():
-        if present.get(link) != content:
-            try:
-                _make_parents(top, link)
-                target = f"{'../' * link.count('/')}{VERSIONS}/{content.hex()}"
-                set_link(_inside(top, link), target)
-            except OSError as error:
-                errors.append(error)
-    if errors:
-        raise errors[0]
-
-
-def _make_parents(top: Path, link: str) -> None:
-    for above in sorted(parents_of([link])):
-        place = _inside(top, above)
-        if place.is_symlink() or not place.is_dir():
-            place.mkdir()
-            place.chmod(0o755)  # the top directory decides who may read
-
-
-def _inside(top: Path, link: str) -> Path:
-    """Names are UTF-8 on disk, whatever the locale is."""
-    return top / os.fsdecode(link.encode(errors="surrogateescape"))
-
-
-def set_link(link: Path, target: str) -> None:
-    """Create or replace a symbolic link in one step. Raises :class:`OSError`."""
-    new = link.with_name(f".@new.{threading.get_native_id()}")
-    new.unlink(missing_ok=True)
-    new.symlink_to(target)
-    try:
-        new.replace(link)
-    except OSError:
-        new.unlink()
-        raise
+def _target(link: str, content: bytes) -> str:
+    return f"{'../' * link.count('/')}{VERSIONS}/{content.hex()}"

@@ -14,10 +14,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from peer.agent.client.location import sockets_of
+from peer.store.disk import DISK, Link
 from peer.store.layout import StoreLayout
-from peer.store.local.links import set_link
 from tracker_raft.settings import NO_AGENT
-from tracker_raft.system.own_files import make_directories
 from tracker_raft.system.user_dirs import user_cache, user_state
 
 _log = logging.getLogger(__name__)
@@ -41,15 +40,15 @@ def advertised(store: Path, socket: Path) -> Iterator[None]:
     links = [_beside(socket), _lasting(os.fspath(socket))]
     for link in filter(None, links):
         try:
-            make_directories(link.parent)
-            set_link(link, os.fspath(store))
+            DISK.make_directories(link.parent, sync=True)
+            DISK.replace(link, Link(os.fspath(store)), sync=True)
         except OSError as error:
             _log.warning("programs may not find the store while no agent runs: %s", error)
     try:
         yield
     finally:
         with suppress(OSError):
-            _beside(socket).unlink()
+            DISK.unlink(_beside(socket))
 
 
 def _beside(socket: Path) -> Path:

@@ -3,199 +3,235 @@
 Rules
 -----
 * A version gets its name when it is complete. It is removed with its content, by the store.
-* The file ``linked`` of a content says after which verification its links were made. Each repair
-  of a content is a verification, so a few small files tell whether the links are still right.
+* A path is checked before it is handed out. The file ``linked`` of a content makes that cheap: it
+  has a stamp of the path's directories and largest files, from the last comparison with the
+  manifest (:mod:`trees`). A restart of the machine or a verification of the content ends a stamp.
+* A path that is right is handed out without a write.
 """
-
-# pathlib costs as much as the system calls of a small file:
-# ruff: noqa: PTH101, PTH102, PTH105, PTH108
 
 from __future__ import annotations
 
-import errno
+import hashlib
+import logging
 import os
-import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+import stat
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
-from peer.content.manifest import FileEntry, Kind, Manifest, parents_of
+import msgpack
+
 from peer.files.destination import explained
-from peer.files.removal import remove
-from peer.files.scan import Scanned
 from peer.store import ContentStore
-from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.store.inventory import Inventory
-from peer.store.layout import ContentDirectory, StoreLayout, read, write
+from peer.store.layout import ContentDirectory, StoreLayout
 from peer.store.local.directory import Readers, top_of
 from peer.store.local.links import VERSIONS
+from peer.store.local.trees import (
+    NEW,
+    Difference,
+    VersionTree,
+    inside,
+    is_damaged,
+    is_file_in,
+    writable,
+)
+from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import parse_content_hex
-from tracker_raft.system.own_files import make_directories
 
 LINKED: Final = "linked"
+WATCHED_FILES_MAX: Final = 256
+"""A stamp shows a write into so many files of a version. The store looks after the others."""
+LOOKS_MAX: Final = 4
+"""At a path that changes while it is mended."""
 _DAMAGED: Final = b"damaged"
-_NEW: Final = ".new"
+
+_log = logging.getLogger(__name__)
+
+
+class _Stamp(NamedTuple):
+    watched: Sequence[str]
+    digest: bytes
 
 
 class VersionPaths:
     """Those of one store. Any thread and process. The methods raise :class:`LocalError`."""
 
     def __init__(self, store: ContentStore) -> None:
-        self._store = store
-        self._layout = StoreLayout(store.directory)
+        self._store, self._disk = store, store.disk
+        self._layout = StoreLayout(store.directory, store.disk)
+        self._durable: dict[bytes, _Stamp] = {}
+        """How each path looked when this object synced it."""
 
     def _place(self, content: bytes) -> Path:
-        return top_of(self._store.directory) / VERSIONS / content.hex()
+        with explained(f"find the paths of {self._store.directory}"):
+            return top_of(self._store.directory, self._disk) / VERSIONS / content.hex()
 
     def all(self) -> set[bytes]:
         """The contents that have a path, or the beginning of one."""
-        names = (one.stem for one in self._place(b"").glob("*"))
-        return set(filter(None, map(parse_content_hex, names)))
+        directory = self._place(b"")
+        with explained(f"read {directory}"):
+            names = self._disk.names(directory) if self._disk.exists(directory) else []
+        return set(filter(None, (parse_content_hex(one.removesuffix(NEW)) for one in names)))
 
     def use(self, content: bytes) -> Path:
-        """As :meth:`provide`, and the content counts as used now."""
-        place = self.provide(content)
-        with suppress(OSError):  # evicted a moment ago, or the disk is read-only
-            os.utime(self._layout.stored(content).manifest)
+        """The path of a stored content, which is made or mended if need be. The content counts as
+        used now. Raises :class:`NotFound`."""
+        place = self._place(content)
+        self._provide(content, place)
+        self.touch(content)
         return place
 
-    def provide(self, content: bytes, *, recheck: bool = False) -> Path:
-        """The path of a stored content, which is made or repaired if need be. ``recheck``: look at
-        each of its files in any case. Raises :class:`NotFound`."""
-        entry, place = self._layout.stored(content), self._place(content)
+    def touch(self, content: bytes) -> None:
+        """The content counts as used now, if the disk allows. Raises nothing."""
+        try:
+            self._disk.set_time(self._layout.stored(content).manifest)
+        except OSError as error:  # evicted a moment ago, or the disk is read-only
+            _log.debug("the use of %s is not recorded: %s", content.hex(), error)
+
+    def secure(self, content: bytes) -> int:
+        """Make or mend the path of a stored content, so that both survive a power cut. Returns how
+        many entries a look at it examines. Raises :class:`NotFound`."""
+        place, entry = self._place(content), self._layout.stored(content)
         with explained(f"make the path {place}"):
-            if not recheck and self._is_current(entry, place):
-                return place
-            used_s = entry.used_s() if entry.exists() else None
-            with self._store.hold(content) as stored, entry.alone():
-                if used_s is not None:  # keeping a path is no use of it
-                    os.utime(entry.manifest, (used_s, used_s))
-                if recheck or not self._is_current(entry, place):
-                    stamp = _stamp(entry)
-                    make_directories(place.parent)
-                    _link_all(stored, place, Readers.of(place.parent.parent))
-                    with suppress(OSError):  # on a full disk it is checked again next time
-                        write(entry.path / LINKED, stamp)
-        return place
+            stamp = self._durable.get(content)
+            if stamp is None or not self._holds(stamp, entry, place) or not entry.is_synced():
+                self._durable.pop(content, None)
+                if not self._store.make_durable(content):
+                    raise NotFound(f"the store does not have all of content {content.hex()}")
+                stamp = self._provide(content, place)
+                self._disk.sync_all(place.parent)
+                self._durable[content] = stamp
+        return len(stamp.watched)
 
-    def _is_current(self, entry: ContentDirectory, place: Path) -> bool:
-        return read(entry.path / LINKED) == _stamp(entry) and entry.is_trusted() and place.exists()
-
-    def tend(self, content: bytes, *, recheck: bool = False) -> None:
-        """Bring an existing path in line with the store. Raises also :class:`NotFound`."""
+    def tend(self, content: bytes) -> int:
+        """Bring an existing path in line with the store. Returns as :meth:`secure`. Raises
+        :class:`NotFound` if the store does not have all of the content."""
         place, incoming = self._place(content), self._layout.incoming(content)
+        stored = self._layout.stored(content)
+        self._durable.pop(content, None)
         with explained(f"keep the path {place}"):
-            if self._layout.stored(content).exists():
-                self.provide(content, recheck=recheck)
-            elif incoming.exists():
+            if stored.exists():
+                with suppress(NotFound):
+                    return len(self._provide(content, place).watched)
+            if incoming.exists():
                 self._drop_damaged(incoming, place)
-            else:
+                raise NotFound(f"files of content {content.hex()} are damaged or missing")
+            if self._disk.exists(place) or self._disk.exists(f"{place}{NEW}"):
                 with self._layout.locked():  # so that it is not between the two
-                    if not incoming.exists() and not self._layout.stored(content).exists():
-                        remove(place)
-                        remove(f"{place}{_NEW}")
+                    if not incoming.exists() and not stored.exists():
+                        self._disk.remove(place)
+                        self._disk.remove(f"{place}{NEW}")
+        raise NotFound(f"content {content.hex()} has left the store")
+
+    def differences(self, content: bytes) -> list[Difference]:
+        """How the path of a content differs from what was published. Empty without a path, or if
+        the store does not have all of the content."""
+        place = self._place(content)
+        with explained(f"read the path {place}"), suppress(NotFound):
+            if self._disk.exists(place):
+                with self._store.hold(content, use=False) as stored:
+                    return VersionTree(stored, place, self._disk).look().differences
+        return []
+
+    def verify(self, content: bytes) -> list[Difference]:
+        """As :meth:`differences`, and they are mended."""
+        if found := self.differences(content):
+            with suppress(NotFound):  # it has just left
+                self._provide(content, self._place(content), compare=True)
+        return found
+
+    def _provide(self, content: bytes, place: Path, *, compare: bool = False) -> _Stamp:
+        """``compare``: with the manifest, whatever the stamp says."""
+        entry = self._layout.stored(content)
+        with explained(f"make the path {place}"):
+            if not compare and (stamp := self._current(entry, place)) is not None:
+                return stamp
+            with self._store.hold(content, use=False) as stored, entry.alone():
+                if not compare and (stamp := self._current(entry, place)) is not None:
+                    return stamp
+                tree = VersionTree(stored, place, self._disk)
+                if not self._disk.exists(place):
+                    self._disk.make_directories(place.parent, sync=False)
+                    tree.create()
+                return self._settle(tree, entry, place)
+
+    def _settle(self, tree: VersionTree, entry: ContentDirectory, place: Path) -> _Stamp:
+        """Mend the path until a look finds it right, and stamp it."""
+        readers = Readers.of(place.parent.parent, self._disk)
+        for _ in range(LOOKS_MAX):
+            look = tree.look()
+            if look.differences:
+                self._mend(tree, look.differences, entry, place)
+                continue
+            for path in tree.files:
+                readers.admit(inside(place, path), look.found[path].st_mode, self._disk)
+            watched = [*tree.directories, *tree.largest_files(WATCHED_FILES_MAX)]
+            stamp = _Stamp(watched, self._digest(entry, place, [look.found[p] for p in watched]))
+            try:
+                if not tree.is_finished(look):
+                    tree.finish()
+                    continue
+                self._disk.replace(entry.path / LINKED, msgpack.packb(stamp), sync=False)
+            except OSError as error:  # the path is right, and the next call compares it again
+                _log.info("the path %s is not stamped: %s", place, error)
+            return stamp
+        raise LocalError(f"the path {place} keeps changing; stop the program that writes to it")
+
+    def _mend(
+        self, tree: VersionTree, found: Sequence[Difference], entry: ContentDirectory, place: Path
+    ) -> None:
+        """A link may lead to this path, so what enters it is durable."""
+        more = f", and {len(found) - 1} more differ" if len(found) > 1 else ""
+        with explained(f"mend the path {place}, where {found[0]}{more}"):
+            if not entry.is_synced():
+                self._disk.sync_all(place.parent)
+            tree.mend(found)
+            self._disk.sync_all(place.parent)
+        _log.warning("mended the path %s: %s%s", place, found[0], more)
+
+    def _current(self, entry: ContentDirectory, place: Path) -> _Stamp | None:
+        """The stamp on disk, if it holds."""
+        try:
+            watched, digest = msgpack.unpackb(self._disk.read(entry.path / LINKED) or b"")
+            stamp = _Stamp([*map(str, watched)], digest)
+            return stamp if self._holds(stamp, entry, place) else None
+        except (ValueError, TypeError, msgpack.UnpackException):
+            return None
+
+    def _holds(self, stamp: _Stamp, entry: ContentDirectory, place: Path) -> bool:
+        try:
+            found = (self._disk.stat(inside(place, path)) for path in stamp.watched)
+            return self._digest(entry, place, found) == stamp.digest and entry.is_trusted()
+        except (FileNotFoundError, NotADirectoryError):
+            return False
+
+    def _digest(
+        self, entry: ContentDirectory, place: Path, found: Iterable[os.stat_result]
+    ) -> bytes:
+        """A file's change time is left out: each new hard link moves it."""
+        marks = [
+            (o.st_ino, o.st_mtime_ns, o.st_ctime_ns if stat.S_ISDIR(o.st_mode) else o.st_size)
+            for o in found
+        ]
+        readers = Readers.of(place.parent.parent, self._disk)
+        state = self._disk.boot_id(), entry.verified_s(), readers.everybody, readers.group, marks
+        return hashlib.sha256(msgpack.packb(state)).digest()
 
     def _drop_damaged(self, entry: ContentDirectory, place: Path) -> None:
         """Until it is fetched again, a file is better missing than wrong."""
-        inventory = Inventory(self._layout)
+        disk, inventory = self._disk, Inventory(self._layout)
         with suppress(FileNotFoundError), entry.alone():  # it may be whole again by now
-            if read(entry.path / LINKED) == _DAMAGED or not (found := inventory.manifest(entry)):
+            if disk.read(entry.path / LINKED) == _DAMAGED:
+                return
+            if (found := inventory.manifest(entry)) is None:
                 return
             manifest = found[0]
             for file, source in zip(manifest.files, inventory.sources(manifest), strict=True):
-                target = _inside(place, file.path)
-                if source is None and _is_damaged(target, file, manifest.piece_bytes):
-                    with _writable(target):
-                        os.unlink(target)
-            write(entry.path / LINKED, _DAMAGED)
-
-
-def _stamp(entry: ContentDirectory) -> bytes:
-    return repr(entry.verified_s()).encode()
-
-
-def _inside(place: Path, path: str) -> str:
-    return f"{place}/{os.fsdecode(path.encode())}" if path else str(place)
-
-
-def _link_all(stored: Scanned, place: Path, readers: Readers) -> None:
-    manifest, is_tree = stored.manifest, stored.manifest.kind is Kind.TREE
-    beside = Path(f"{place}{_NEW}")
-    remove(beside)
-    is_new = not place.exists()
-    root = beside if is_new else place
-    directories = [_inside(root, one) for one in _directories(manifest)] if is_tree else []
-    for directory in directories:
-        if not os.path.lexists(directory):
-            with _writable(directory):
-                os.mkdir(directory)
-    for file, source in zip(manifest.files, stored.sources, strict=True):
-        target = _inside(root, file.path)
-        if is_new:
-            _link(source.path, target, file)
-        elif not _is_link(target, source.path, file):
-            _link(source.path, str(beside), file)
-            with _writable(target):
-                os.replace(beside, target)
-        readers.admit(target)
-    for link in manifest.links:
-        if not os.path.lexists(target := _inside(root, link.path)):
-            with _writable(target):
-                Path(target).symlink_to(os.fsdecode(link.target.encode()))
-    for directory in directories:
-        os.chmod(directory, 0o555)
-    if is_new:
-        os.replace(beside, place)
-
-
-def _directories(manifest: Manifest) -> list[str]:
-    """All of a tree, each after those above it."""
-    paths = [one.path for one in manifest.files] + [one.path for one in manifest.links]
-    return sorted({"", *manifest.directories, *parents_of([*paths, *manifest.directories])})
-
-
-def _link(source: str, target: str, file: FileEntry) -> None:
-    """A copy if the file has too many links. Empty files, of which there may be any number, too."""
-    if file.size:
-        try:
-            os.link(source, target)
-            return
-        except OSError as error:
-            if error.errno != errno.EMLINK:
-                raise
-    shutil.copy2(source, target)
-
-
-def _is_link(target: str, source: str, file: FileEntry) -> bool:
-    try:
-        found = os.lstat(target)
-    except FileNotFoundError:
-        return False
-    return os.path.samestat(found, os.lstat(source)) if file.size else not found.st_size
-
-
-def _is_damaged(target: str, file: FileEntry, piece_bytes: int) -> bool:
-    try:
-        with Path(target).open("rb") as opened:
-            PublishedFile(file, piece_bytes).read_all(opened.fileno())
-    except FileNotFoundError:
-        return False
-    except DamagedFile:
-        return True
-    return False
-
-
-@contextmanager
-def _writable(target: str) -> Iterator[None]:
-    """The directory of ``target`` may be changed meanwhile."""
-    directory = Path(target).parent
-    mode = directory.stat().st_mode
-    if mode & 0o200:
-        yield
-        return
-    directory.chmod(mode | 0o200)
-    try:
-        yield
-    finally:
-        directory.chmod(mode)
+                target = inside(place, file.path)
+                is_suspect = source is None and is_file_in(place, file.path, disk)
+                if is_suspect and is_damaged(target, file, manifest.piece_bytes, disk):
+                    with writable(target, disk):
+                        disk.unlink(target)
+            disk.replace(entry.path / LINKED, _DAMAGED, sync=False)
