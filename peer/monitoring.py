@@ -9,9 +9,9 @@ import ssl
 from dataclasses import dataclass
 from typing import Final
 
-from peer.boundary import BOUNDARY
 from peer.counters import DownloadCounts, FetchCounters
 from peer.files.hash_cache import LOOKUPS
+from peer.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.transfer.announce.service import SharingService, parse_bind
 from tracker_raft.config import is_loopback
@@ -21,7 +21,6 @@ from tracker_raft.http.connection import HttpConnection
 from tracker_raft.http.messages import Request, Response, is_own_host, said
 from tracker_raft.http.metrics import Metric
 from tracker_raft.http.port import DATA, Handler
-from tracker_raft.http.thread import HttpThread
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.monitoring import health
 from tracker_raft.versions import SOFTWARE
@@ -130,7 +129,7 @@ class PeerMonitoring:
             )
         self._host = address.host
         self._thread = HttpThread(
-            address, self._respond, BOUNDARY, tls=self._tls, needs_tls=not is_local
+            scope, address, self._respond, tls=self._tls, needs_tls=not is_local
         )
         self.address = self._thread.address
         """With the real port."""

@@ -62,6 +62,7 @@ from tracker_raft.protocol.commands import (
     parse_content_hex,
 )
 from tracker_raft.settings import NO_AGENT, PieceEncryption, Settings, pieces_of, trackers_meant
+from tracker_raft.system.cancel import interrupting
 from tracker_raft.system.this_machine import host_name
 
 if TYPE_CHECKING:
@@ -418,6 +419,7 @@ class Peer:
         request = FetchRequest(
             asked_text(name_or_id),
             DownloadOptions(include, until_s=_until(deadline_s)),
+            cancel=interrupting(),
             signed_by=signed_by,
             stall_timeout_s=timeout_s if stall_timeout_s is None else stall_timeout_s,
             fresh=fresh,
@@ -440,7 +442,7 @@ class Peer:
         :meth:`fetch` raises."""
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
         return self._fetcher.list_files(
-            dataclasses.replace(request, stall_timeout_s=stall_timeout_s)
+            dataclasses.replace(request, stall_timeout_s=stall_timeout_s, cancel=interrupting())
         )
 
     def path(

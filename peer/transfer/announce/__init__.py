@@ -2,7 +2,7 @@
 
 * :mod:`service`: the seeder, the lease and the file monitor together; read it first.
 * :mod:`publishing`: publishes names for served contents.
-* :mod:`trackers`: the calls that a peer needs of the trackers.
+* :mod:`trackers`: asks for the peers of a content, and for the right to read it.
 * :mod:`lease`: keeps this peer listed.
 * :mod:`file_monitor`: withdraws shared files that have changed.
 * :mod:`tracker_location`: where the trackers are, and how this machine reaches them.

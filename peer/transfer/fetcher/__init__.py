@@ -10,5 +10,5 @@
 4. **Verify** the partial as it is on disk (:mod:`peer.files.verification`).
 5. **Deliver**: give it its final name (:mod:`peer.files.final_name`), and serve it on request.
 
-:mod:`fetcher` runs the steps; read it first.
+:mod:`fetcher` runs the steps; read it first. :mod:`cancelling` adapts the ``cancel=`` argument.
 """

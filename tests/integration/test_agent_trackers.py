@@ -1,0 +1,77 @@
+"""A peer and an agent with other trackers than today's: a foreign client, and an old cluster."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
+
+import pytest
+from agent_world import running_agent, socket_directory
+from fake_client import FakeClient
+from fake_tracker import FakeTracker, silent
+from machine_client import MachineClient
+from patient import patient_client
+from waiting import LIMIT_S, wait_until
+
+from peer import Cancelled, Peer
+from tracker_raft.errors import BadRequest, NotFound, UnknownOperation
+from tracker_raft.protocol.commands import RolloutState
+
+NEEDED = "publish", "lookup", "join", "leave", "renew", "peers"
+
+
+@pytest.fixture
+def file(tmp_path):
+    (tmp_path / "file").write_bytes(b"weights")
+    return tmp_path / "file"
+
+
+def test_a_foreign_client_needs_six_methods(tmp_path, file):
+    whole = FakeClient()
+    client = SimpleNamespace(**{name: getattr(whole, name) for name in NEEDED})
+    with (
+        socket_directory() as sockets,
+        running_agent(tmp_path / "store", client, sockets / "a") as agent,
+        Peer(client=client, agent=str(agent.socket)) as peer,
+        Peer(client=client, agent=False) as sharing,
+    ):
+        sharing.share(file, "m")
+        fetched = peer.fetch("m", tmp_path / "copy")
+        assert fetched.by_agent and fetched.path.read_bytes() == b"weights"
+        for unknown in ("other", "0123456789abcdef"):
+            with pytest.raises(NotFound):
+                peer.fetch(unknown, tmp_path / "nothing")
+        with pytest.raises(UnknownOperation, match="has no publish_many"):
+            sharing.trackers.publish_many([])
+        with pytest.raises(BadRequest, match="SimpleNamespace, expected TrackerClient"):
+            _ = peer.client
+
+
+def test_an_agent_follows_a_placed_name_at_cluster_version_3(tmp_path, file):
+    trackers = MachineClient(version=3)
+
+    def states():
+        return [host.state for host in trackers.rollout("m").hosts]
+
+    with (
+        socket_directory() as sockets,
+        running_agent(tmp_path / "store", trackers, sockets / "a") as agent,
+        Peer(client=trackers, agent=False) as sharing,
+    ):
+        content = sharing.share(file, "m").record.content
+        trackers.place("m")
+        wait_until(lambda: states() == [RolloutState.HAS], "the agent has it")
+        assert agent.store.find(content) is not None
+
+
+def test_an_event_ends_a_fetch_whose_trackers_are_silent(tmp_path):
+    cancel = threading.Event()
+    with (
+        ThreadPoolExecutor() as pool,
+        FakeTracker(always=silent) as tracker,
+        patient_client([tracker.address]) as client,
+        Peer(client=client, agent=False) as peer,
+    ):
+        fetch = pool.submit(peer.fetch, "m", tmp_path / "copy", cancel=cancel)
+        wait_until(lambda: tracker.requests, "it asks")
+        cancel.set()
+        assert type(fetch.exception(LIMIT_S)) is Cancelled
