@@ -153,7 +153,7 @@ class Peer:
         """Internal: it owns the threads of this peer."""
         limits, self._fetches = _with_rates(limits or PeerLimits(), meant), FetchCounters()
         self._owns_trackers, self._process = client is None, os.getpid()
-        self.trackers = TrackerClient(settings=meant) if client is None else adapted(client)
+        self.trackers = adapted(TrackerClient(settings=meant) if client is None else client)
         """Internal: the trackers, whatever ``client`` is."""
         location = TrackerLocation(self.trackers.configured)
         try:
