@@ -4,7 +4,7 @@ and without a running agent."""
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import asdict
 from pathlib import Path
@@ -20,6 +20,8 @@ from peer.store import ContentStore, StoredContent
 from peer.store.layout import StoreLayout
 from peer.store.local.bindings import Bindings
 from peer.store.local.location import find_store
+from peer.store.local.versions import VersionPaths
+from peer.store.room import Stays
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
 from tracker_raft.cli.value_types import Parsed
@@ -36,6 +38,18 @@ ID_CHARS = 16
 ID_CHARS_MIN = 8
 BARE_BYTES_MIN = 1_000_000
 """A smaller limit without a unit was not meant in bytes."""
+STAYING_SHOWN_MAX = 5
+"""Contents that ``gc`` names for each reason."""
+REASONS = {
+    Stays.PINNED: "pinned; see 'store unpin'",
+    Stays.PLACED: "placed on this host; see 'unplace'",
+    Stays.IN_USE: "being fetched or read",
+    Stays.NEEDED: "needed by the cluster; see 'drain'",
+    Stays.UNASKED: "the trackers could not be asked; 'store rm' asks nobody",
+    Stays.DAMAGED: "damaged, and kept for the repair",
+    Stays.SHARED: "no files but those of contents that stay",
+    Stays.FITS: "no need to go; a lower --limit removes more",
+}
 
 _Choice = Callable[[str, Sequence[StoredContent]], Sequence[StoredContent]]
 
@@ -44,7 +58,7 @@ class _Versions:
     """Which versions the stored contents are, by the bindings of the store."""
 
     def __init__(self, store: ContentStore) -> None:
-        bindings = Bindings(store.directory)
+        bindings = Bindings(store.directory, store.disk)
         self._versions: dict[bytes, dict[str, None]] = {}
         self._present: dict[str, bytes] = {}
         for one in sorted(bindings.all(), key=lambda one: one.verified_s):
@@ -67,9 +81,12 @@ class _Versions:
         return " ".join(dict.fromkeys([*self.versions(one), *self.current(one), *unknown]))
 
     def named(self, text: str, among: Sequence[StoredContent]) -> list[StoredContent]:
-        """All that ``text`` means or has meant. The one that it means now comes first. A name
-        that was only fetched with a tag or version means all of those."""
+        """The content that :meth:`shown` has a tag for. Else all that ``text`` means or has meant,
+        the one that it means now first. A name that was only fetched with a tag or version means
+        all of those."""
         now = self._present.get(text)
+        if now is not None and "@" in text:
+            return [one for one in among if one.content == now]
 
         def is_of_name(one: StoredContent) -> bool:
             names = [*one.names, *self.versions(one)]
@@ -92,9 +109,10 @@ contents_argument = click.argument("contents", metavar="NAME|ID...", nargs=-1, r
     Show and change the store of this host, which 'p2p-cluster agent' fills. The agent may run or
     not.
 
-    A content is named by NAME, NAME@TAG, NAME@vN, or the first 8 or more digits of its id. If a
-    name or tag had several versions, 'pin' takes the one that this host verified last, 'unpin' and
-    'verify' take all, and 'rm' needs a version or an id. No tracker is asked.
+    A content is named by NAME, NAME@TAG, NAME@vN, or the first 8 or more digits of its id. A tag
+    means the content that 'ls' shows it for. If a name had several versions, 'pin' takes the one
+    that this host verified last, 'unpin' and 'verify' take all, and 'rm' needs a tag, a version or
+    an id. No tracker is asked.
 
     \b
     Examples:
@@ -114,27 +132,32 @@ def ls(store: Path | None, as_json: bool) -> None:
     """List the stored contents, the one that was used last first."""
     opened = _open(store)
     stored, unfinished = opened.contents(), opened.unfinished()
-    known = _Versions(opened)
+    known, damaged = _Versions(opened), opened.snapshot().damaged
     if as_json:
         emit_json(
             {
                 "directory": str(opened.directory),
                 "used_bytes": opened.used_bytes(),
-                "contents": [_json(one, known, whole=True) for one in stored]
-                + [_json(one, known, whole=False) for one in unfinished],
+                "contents": [_json(one, known, whole=True, damaged=False) for one in stored]
+                + [
+                    _json(one, known, whole=False, damaged=one.content in damaged)
+                    for one in unfinished
+                ],
             }
         )
         return
     now_s = time.time()
     rows = [_row(one, known, now_s, "") for one in stored]
-    rows += [_row(one, known, now_s, "incomplete") for one in unfinished]
+    for one in unfinished:
+        state = "incomplete damaged" if one.content in damaged else "incomplete"
+        rows.append(_row(one, known, now_s, state))
     print_table(("content", "size", "used", "notes", "names"), rows)
     echo(f"{size(opened.used_bytes())} in {opened.directory}, equal files counted once")
 
 
-def _json(one: StoredContent, known: _Versions, *, whole: bool) -> dict[str, Any]:
+def _json(one: StoredContent, known: _Versions, *, whole: bool, damaged: bool) -> dict[str, Any]:
     versions = {"versions": known.versions(one), "current": known.current(one)}
-    return {**asdict(one), "complete": whole, **versions}
+    return {**asdict(one), "complete": whole, "damaged": damaged, **versions}
 
 
 def _row(one: StoredContent, known: _Versions, now_s: float, state: str) -> tuple[str, ...]:
@@ -164,7 +187,11 @@ def pin(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
 @json_option
 def unpin(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
     """Undo 'pin'. The contents stay until their space is needed."""
-    _each(contents, store, as_json, ContentStore.unpin, "unpinned", _all)
+    opened = _each(contents, store, as_json, ContentStore.unpin, "unpinned", _all)
+    for one in (one for one in opened.contents() if one.pinned):
+        for text in sorted(set(one.names).intersection(contents)):
+            short = one.content.hex()[:ID_CHARS]
+            echo(f"{short}, which was {text} before, stays pinned; unpin it by this id", err=True)
 
 
 @store.command(short_help="Remove contents.")
@@ -201,7 +228,8 @@ def _gc_limit(value: str) -> int:
 def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: bool) -> None:
     """Remove the remains of fetches that nobody continues. Nothing that is pinned, placed on this
     host or in use. With --limit the trackers are asked: copies that the cluster needs stay, such as
-    the last one of a tagged version. Without trackers all copies stay; 'store rm' asks nobody."""
+    the last one of a tagged version. Without trackers all copies stay; 'store rm' asks nobody.
+    It says why each content stays. Exit status 1: more than SIZE must stay."""
     # Imported here: it loads what the other commands of the store do not need.
     from peer.agent.guard import TrackerGuard, holders_of
 
@@ -210,11 +238,28 @@ def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: boo
         if limit is not None and opened.used_bytes() > limit and holders_of(opened.directory):
             client = ends.enter_context(TrackerClient(settings=cluster_meant(trackers)))
             opened.guard_by(TrackerGuard(opened.directory, client))
-        freed = opened.gc(limit)
+        freed, staying, excess = opened.collect(limit)
     if as_json:
-        emit_json({"freed_bytes": freed, "used_bytes": opened.used_bytes()})
+        reasons = {content.hex(): why.value for content, why in staying.items()}
+        emit_json({"freed_bytes": freed, "used_bytes": opened.used_bytes(), "staying": reasons})
     else:
         echo(f"freed {size(freed)}; {size(opened.used_bytes())} are in {opened.directory}")
+        _show_staying(opened, staying)
+    if excess is not None:
+        raise excess
+
+
+def _show_staying(opened: ContentStore, staying: Mapping[bytes, Stays]) -> None:
+    known = _Versions(opened)
+    listed = sorted([*opened.contents(), *opened.unfinished()], key=lambda one: -one.size)
+    for why, reason in REASONS.items():
+        if these := [one for one in listed if staying.get(one.content) is why]:
+            stay = "1 content stays" if len(these) == 1 else f"{len(these)} contents stay"
+            echo(f"{stay}: {reason}")
+            for one in these[:STAYING_SHOWN_MAX]:
+                echo(f"  {one.content.hex()[:ID_CHARS]}  {size(one.size)}  {known.shown(one)}")
+            if len(these) > STAYING_SHOWN_MAX:
+                echo(f"  and {len(these) - STAYING_SHOWN_MAX} more")
 
 
 @store.command(short_help="Hash stored contents again.")
@@ -222,15 +267,16 @@ def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: boo
 @store_of_host_option
 @json_option
 def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
-    """Hash all files of these contents, or of the whole store, and remove damaged ones. The next
-    fetch gets only what was removed; the agent does so for what is placed or pinned. Exit status 1:
-    there was damage."""
+    """Hash all files of these contents, or of the whole store, and set damaged ones aside. The
+    next fetch gets only the wrong pieces; the agent does so by itself. Files that were replaced,
+    removed or added in a path are mended. Exit status 1: there was damage."""
     opened = _open(store)
     chosen = opened.contents()
     if contents:
         chosen = _chosen(chosen, _Versions(opened), contents, _all)
     done, total = 0, sum(one.size for one in chosen)
-    damaged = dict[str, list[str]]()
+    damaged, mended = dict[str, list[str]](), dict[str, list[str]]()
+    paths, failures = VersionPaths(opened), list[str]()
     with stopped_by_signals(), progress("verifying", quiet=as_json) as update:
 
         def read(count: int) -> None:
@@ -242,17 +288,31 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
             try:
                 if found := opened.verify(one.content, progress=read):
                     damaged[one.content.hex()] = found
+                elif differences := paths.verify(one.content):
+                    mended[one.content.hex()] = [str(each) for each in differences]
             except NotFound:
                 continue  # it has left, or shares a file that was damaged
+            except LocalError as error:
+                failures.append(f"{one.content.hex()[:ID_CHARS]}: {error}")
     if as_json:
-        emit_json({"contents": len(chosen), "bytes": total, "damaged": damaged})
-    for content, paths in damaged.items():
-        for path in paths:
+        found_json = {"damaged": damaged, "mended": mended, "failures": failures}
+        emit_json({"contents": len(chosen), "bytes": total, **found_json})
+    for content, files in damaged.items():
+        for path in files:
             echo(f"{content[:ID_CHARS]}: {path or 'its file'} was damaged and removed", err=True)
+    for content, lines in mended.items():
+        for line in lines:
+            echo(f"{content[:ID_CHARS]}: in its path, {line}; that was mended", err=True)
+    for line in failures:
+        echo(line, err=True)
     if damaged:
         raise Damaged(
             f"damaged: {len(damaged)} of {len(chosen)}; the next fetch gets what is missing"
         )
+    if failures:
+        raise LocalError(f"not verified or not mended: {len(failures)} of {len(chosen)}")
+    if mended:
+        raise Damaged(f"paths that differed: {len(mended)} of {len(chosen)}; they were mended")
     if not as_json:
         plural = "" if len(chosen) == 1 else "s"
         echo(f"{len(chosen)} content{plural}, {size(total)}: all as published")
@@ -287,7 +347,7 @@ def _each(
     change: Callable[[ContentStore, bytes], None],
     done: str,
     choose: _Choice,
-) -> None:
+) -> ContentStore:
     opened = _open(store)
     known = _Versions(opened)
     chosen = _chosen([*opened.contents(), *opened.unfinished()], known, texts, choose)
@@ -297,6 +357,7 @@ def _each(
             echo(f"{done} {one.content.hex()[:ID_CHARS]}  {known.shown(one)}")
     if as_json:
         emit_json([one.content for one in chosen])
+    return opened
 
 
 def _all(text: str, found: Sequence[StoredContent]) -> Sequence[StoredContent]:

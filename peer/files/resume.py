@@ -20,11 +20,10 @@ import hashlib
 import os
 import stat
 import threading
+from abc import abstractmethod
 from collections.abc import Callable, Container, Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from dataclasses import dataclass
-from itertools import islice
+from itertools import takewhile
 from pathlib import Path
 from typing import Protocol
 
@@ -32,14 +31,14 @@ from peer.content.manifest import FileEntry, Manifest
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.files.holes import next_data
+from peer.files.scan import SourceFile
+from peer.tasks.parallel import in_parallel
 from tracker_raft.system import syscalls
 
 THREADS_MAX = 4
 """Each has a buffer of one piece, up to 4 MiB."""
 BATCH_BYTES = 16 * 1024 * 1024
 BATCH_PIECES = 256
-BATCHES_AHEAD = 4
-"""Per thread: enough to keep it busy, few enough to stop soon."""
 SMALL_BYTES = 32 * 1024
 """Smaller pieces are hashed in the caller's thread: threads would only wait for each other."""
 
@@ -65,6 +64,24 @@ class LocalPieces(Protocol):
     def places(self, hashes: Container[bytes]) -> Iterable[PossiblePiece]:
         """Where pieces with these hashes may be. They are verified, and copied instead of
         fetched."""
+
+
+class RepairablePieces(LocalPieces):
+    """Those of a store that keeps damaged contents. A fetch that repairs one needs no peer for the
+    manifest, and serves the intact files too. So two damaged copies can heal each other."""
+
+    @abstractmethod
+    def damaged_manifest(self, content: bytes) -> bytes | None:
+        """The encoded manifest of a content that was whole here and is damaged; else None."""
+
+    @abstractmethod
+    def find_file(self, file: FileEntry, piece_bytes: int) -> SourceFile | None:
+        """This very file, if it is here."""
+
+
+def manifest_to_repair(local: LocalPieces | None, content: bytes) -> bytes | None:
+    """See :meth:`RepairablePieces.damaged_manifest`."""
+    return local.damaged_manifest(content) if isinstance(local, RepairablePieces) else None
 
 
 Found = Callable[[PossiblePiece, memoryview, bytes], None]
@@ -93,19 +110,13 @@ def hash_candidates(
             buffer = local.buffer = memoryview(bytearray(piece_bytes))
         _hash_batch(batch, buffer, found, stopped)
 
-    threads = min(os.cpu_count() or 1, THREADS_MAX)
-    batches = _batches(candidates)
-    with ThreadPoolExecutor(threads, thread_name_prefix="resume") as pool:
-        while ahead := list(islice(batches, threads * BATCHES_AHEAD)):
-            tasks = []
-            for batch in ahead:
-                if len(ahead) > 1 and sum(one.length for one in batch) > len(batch) * SMALL_BYTES:
-                    with suppress(RuntimeError):  # no thread, as after the main thread has ended
-                        tasks.append(pool.submit(work, batch))
-                        continue
-                work(batch)
-            for task in tasks:
-                task.result()
+    in_parallel(
+        "resume",
+        work,
+        takewhile(lambda _: not stopped(), _batches(candidates)),
+        threads=min(os.cpu_count() or 1, THREADS_MAX),
+        is_small=lambda batch: sum(one.length for one in batch) <= len(batch) * SMALL_BYTES,
+    )
     if stopped():
         raise Stopped
 

@@ -24,7 +24,6 @@ import stat
 import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
@@ -44,6 +43,7 @@ from peer.files.hash_cache import CONTENT_BYTES_MIN, HashCache, stamps_of
 from peer.files.holes import is_hole, zero_hash
 from peer.files.mounts import type_name
 from peer.files.shareable import check_empty, check_manifest_size
+from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import BadRequest, LocalError, TooLarge
 from tracker_raft.system import syscalls
 from tracker_raft.system.streams import UTF8_HINT, names_are_utf8
@@ -288,7 +288,6 @@ class _Hasher:
         self._progress = progress
         self._total = sum(source.size for source in sources)
         self._done = 0
-        self._stopped = False
         self._lock = threading.Lock()
         self._local = threading.local()
 
@@ -307,20 +306,11 @@ class _Hasher:
         return [b"".join(part) for part in parts]
 
     def _hash(self, files: list[int], threads: int, parts: list[list[bytes]]) -> None:
-        if not files:
-            return
-        with ThreadPoolExecutor(threads, thread_name_prefix="hash") as pool:
-            tasks: list[tuple[list[_Slice], Future[list[bytes]]]] = []
-            try:
-                tasks.extend(
-                    (batch, pool.submit(self._hash_batch, batch)) for batch in self._batches(files)
-                )
-                for batch, task in tasks:
-                    for part, joined in zip(batch, task.result(), strict=True):
-                        parts[part.file].append(joined)
-            except BaseException:  # also Ctrl-C: leave without hashing the rest
-                self._stopped = True
-                raise
+        def take(hashed: list[tuple[int, bytes]]) -> None:
+            for file, joined in hashed:
+                parts[file].append(joined)
+
+        in_parallel("hash", self._hash_batch, self._batches(files), take, threads=threads)
 
     def _batches(self, files: list[int]) -> Iterator[list[_Slice]]:
         slice_bytes = max(SLICE_BYTES // self._piece_bytes, 1) * self._piece_bytes
@@ -338,11 +328,11 @@ class _Hasher:
         if batch:
             yield batch
 
-    def _hash_batch(self, batch: list[_Slice]) -> list[bytes]:
+    def _hash_batch(self, batch: list[_Slice]) -> list[tuple[int, bytes]]:
         buffer = getattr(self._local, "buffer", None)
         if buffer is None:
             buffer = self._local.buffer = memoryview(bytearray(self._piece_bytes))
-        return [] if self._stopped else [self._hash_slice(part, buffer) for part in batch]
+        return [(part.file, self._hash_slice(part, buffer)) for part in batch]
 
     def _hash_slice(self, part: _Slice, buffer: memoryview) -> bytes:
         source = self._sources[part.file]
@@ -357,8 +347,6 @@ class _Hasher:
                     source.check(found)
                     sparse = found.st_blocks * 512 < found.st_size
                 for offset in range(part.offset, end, self._piece_bytes):
-                    if self._stopped:
-                        break
                     piece = buffer[: min(self._piece_bytes, end - offset)]
                     if sparse and is_hole(fd, offset, len(piece)):
                         digests.append(zero_hash(len(piece)))

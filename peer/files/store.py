@@ -56,6 +56,7 @@ from peer.files.removal import remove
 from peer.files.resume import (
     LocalPieces,
     PossiblePiece,
+    RepairablePieces,
     Stopped,
     hash_candidates,
     lacking_by_hash,
@@ -115,6 +116,11 @@ class Store:
         self.destination = destination
         self.part = part_path(destination, content)
         self.selected = select_files(manifest, include, local.has_file if local else None)
+        self._beside = Ranges()
+        """In a repair, the pieces of the intact files. They are served from ``local``."""
+        self._local = local if isinstance(local, RepairablePieces) else None
+        if self._local is not None and not include and self._local.damaged_manifest(content):
+            self._beside = Ranges(*self.selected.pieces.gaps(0, manifest.pieces.count))
         self._update = update
         self._durable = durable
         self._sparse = sparse
@@ -158,6 +164,14 @@ class Store:
             return self._have.copy()
 
     @property
+    def served(self) -> Ranges:
+        """The pieces that others may ask for."""
+        pieces = self.verified
+        for start, end in self._beside:
+            pieces.add(start, end)
+        return pieces
+
+    @property
     def wanted(self) -> Ranges:
         """All pieces to fetch."""
         return self.selected.pieces
@@ -166,7 +180,9 @@ class Store:
         """Whether these consecutive pieces are all present."""
         with self._lock:
             found = self._have.at(first)
-        return found is not None and found[1] >= first + count
+        if found is not None and found[1] >= first + count:
+            return True
+        return bool(self._beside.count) and not self.served.gaps(first, first + count)
 
     def put(self, spans: Sequence[Span], data: memoryview) -> int:
         """Write consecutive pieces from ``data``, up to the first one with a wrong hash; return how
@@ -223,8 +239,8 @@ class Store:
 
     def check(self, file: int) -> None:
         """Raises :class:`Damaged` if a file has changed since it got its final name."""
-        if self._finished_ns is None:
-            return  # a partial is locked and private
+        if self._finished_ns is None or self._is_beside(file):
+            return  # a partial is locked and private, and a stored file is checked when it opens
         entry = self.manifest.files[file]
         try:
             status = os.lstat(self._prefix + entry.path)
@@ -240,11 +256,11 @@ class Store:
         Raises :class:`Damaged` if the file is gone.
         """
         entry = self.manifest.files[file]
-        if entry.size > self.manifest.piece_bytes:
+        if entry.size > self.manifest.piece_bytes and not self._is_beside(file):
             with self._files.use(file, lambda: self._open_to_read(file)) as fd:
                 yield fd
             return
-        fd = self._open_to_read(file)
+        fd = self._open_beside(file) if self._is_beside(file) else self._open_to_read(file)
         try:
             yield fd
         finally:
@@ -254,6 +270,18 @@ class Store:
         """Fill ``view`` with a present piece. Raises :class:`Damaged`, :class:`LocalError`."""
         with self.open(span.file) as fd:
             fill(fd, view, span.offset)
+
+    def _is_beside(self, file: int) -> bool:
+        return (
+            bool(self._beside.count) and self.manifest.pieces.pieces_of(file).first in self._beside
+        )
+
+    def _open_beside(self, file: int) -> int:
+        entry = self.manifest.files[file]
+        with suppress(OSError):
+            if self._local and (source := self._local.find_file(entry, self.manifest.piece_bytes)):
+                return os.open(source.path, source.flags)
+        raise Damaged(f"{entry.path or 'it'} can no longer be read")
 
     def _open_to_read(self, file: int) -> int:
         entry = self.manifest.files[file]

@@ -12,12 +12,16 @@
 The modules, in the order to read them:
 
 * :mod:`files`: which files are equal. :mod:`eviction`: which contents go. Both are pure.
-* :mod:`layout`: what is on disk, and the locks. :mod:`inventory` reads it, :mod:`room` removes.
-* :mod:`store` has :class:`ContentStore`, :mod:`copying` creates a stored content elsewhere.
+* :mod:`disk` is the one way to the disk. :mod:`layout`: what is on it, and the locks.
+* :mod:`inventory` reads one content, :mod:`catalog` remembers all, :mod:`pieces` finds their parts.
+* :mod:`changes` locks and removes, :mod:`room` evicts, :mod:`integrity` verifies and syncs,
+  :mod:`arrivals` adds.
+* :mod:`store` joins them in :class:`ContentStore`. :mod:`copying` creates a content elsewhere.
 * :mod:`checked_file` hashes what is read or copied.
 * :mod:`verification` finds what the disk has damaged; :mod:`upkeep` does so in the background.
 """
 
+from peer.store.catalog import Snapshot as Snapshot
 from peer.store.inventory import StoredContent as StoredContent
 from peer.store.store import ContentStore as ContentStore
 from peer.store.upkeep import Upkeep as Upkeep

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Final
 
@@ -13,6 +12,7 @@ from peer.content.manifest import FileEntry
 from peer.content.pieces import HASH_BYTES
 from peer.files.holes import is_hole, zero_hash
 from peer.files.open_files import fill
+from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import Damaged, LocalError
 
 HEALS_MAX: Final = 3
@@ -89,10 +89,7 @@ class PublishedFile:
             progress(read_batch(0))
             return
         threads, starts = min(os.cpu_count() or 1, THREADS_MAX), range(0, size, step)
-        with ThreadPoolExecutor(threads, thread_name_prefix="store-hash") as pool:
-            for first in range(0, len(starts), 8 * threads):  # few at a time, to stop soon
-                for count in pool.map(read_batch, starts[first : first + 8 * threads]):
-                    progress(count)
+        in_parallel("store-hash", read_batch, starts, progress, threads=threads)
 
     def _is_published_hole(self, fd: int, offset: int) -> bool:
         length = self.length(offset)

@@ -95,6 +95,10 @@ class Disk:
         write."""
         return os.open(place, flags | os.O_CLOEXEC, mode)
 
+    def open_lock(self, place: Place) -> int:
+        """A descriptor of a file that only serves as a lock, and is created if it is missing."""
+        return self.open(place, os.O_RDWR | os.O_CREAT)
+
     # -- writing ----------------------------------------------------------------------------------
 
     def replace(

@@ -30,7 +30,7 @@ class Holding:
     """All of its files are here."""
 
 
-class _Total:
+class Total:
     """Bytes of all different files of some contents."""
 
     def __init__(self) -> None:
@@ -45,12 +45,17 @@ class _Total:
     def remove(self, files: FileSizes) -> None:
         for key, size in files.items():
             self._users[key] -= 1
-            self.bytes -= 0 if self._users[key] else size
+            if not self._users[key]:
+                self.bytes -= size
+                del self._users[key]
+
+    def __contains__(self, key: bytes) -> bool:
+        return key in self._users
 
 
 def bytes_of(contents: Iterable[FileSizes]) -> int:
     """What these contents take together."""
-    total = _Total()
+    total = Total()
     for files in contents:
         total.add(files)
     return total.bytes
@@ -60,7 +65,7 @@ def to_evict(holdings: Iterable[Holding], new: FileSizes, limit_bytes: int) -> l
     """What must go so that the rest and ``new`` take at most ``limit_bytes``: what was used longest
     ago, and no more than necessary. None if that is impossible."""
     holdings = list(holdings)
-    total = _Total()
+    total = Total()
     total.add(new)
     for holding in holdings:
         total.add(holding.files)
@@ -73,13 +78,13 @@ def to_evict(holdings: Iterable[Holding], new: FileSizes, limit_bytes: int) -> l
             gone.append(holding)
     if total.bytes > limit_bytes:
         return None
-    for holding in reversed(gone.copy()):  # some may have freed nothing, or too little to matter
+    going: list[Holding] = []
+    for holding in reversed(gone):  # some may have freed nothing, or too little to matter
         total.add(holding.files)
-        if total.bytes <= limit_bytes:
-            gone.remove(holding)
-        else:
+        if total.bytes > limit_bytes:
             total.remove(holding.files)
-    return gone
+            going.append(holding)
+    return going[::-1]
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +118,14 @@ def to_free(
     gone = {one.content for one in going}
     more = to_evict([one for one in holdings if one.content not in gone], new, space.limit_bytes)
     return None if more is None else going + more
+
+
+def to_collect(holdings: Sequence[Holding], space: Space, linked: FileSizes) -> list[Holding]:
+    """As :func:`to_free` with nothing new. If too much is kept for that, all else goes."""
+    going = to_free(holdings, {}, space, linked)
+    if going is None:
+        going = to_evict(holdings, {}, bytes_of(one.files for one in holdings if one.kept))
+    return going or []
 
 
 class CopyGuard(Protocol):

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from peer.content.manifest import FileEntry, Manifest, content_id, decode
-from peer.content.pieces import HASH_BYTES
+from peer.content.manifest import Manifest, content_id, decode
 from peer.files.hash_cache import same_but_change_time, stamps_of
-from peer.files.resume import LocalPieces, PossiblePiece
 from peer.files.scan import Scanned, SourceFile
-from peer.store.eviction import bytes_of
-from peer.store.files import ContentFiles, file_key, file_keys, files_of
-from peer.store.layout import STORED_NS, ContentDirectory, StoreLayout, read
+from peer.store.files import ContentFiles, file_keys, files_of
+from peer.store.layout import STORED_NS, ContentDirectory, StoreLayout
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,27 +51,26 @@ class Inventory:
         self._last: tuple[bytes, Manifest, Sequence[bytes]] | None = None
         """The manifest that was used last, with its content id and the keys of its files. A fetch
         needs them many times, and decoding takes a second for 100,000 files."""
-        self._used: tuple[list[ContentDirectory], int] = [], 0
-        """What :meth:`used_bytes` returned, and for which contents."""
-
-    def entries(self) -> list[ContentDirectory]:
-        """All contents, stored and incoming."""
-        return [*self._layout.all_stored(), *self._layout.all_incoming()]
+        self._refused: dict[bytes, bytes | None] = {}
+        """The stamps of damaged files that could not be set aside; None for a missing one."""
+        self._vouched: dict[bytes, bytes | None] = {}
+        """The stamps of intact files whose time could not be set back."""
 
     def describe(self, entry: ContentDirectory, placed: Container[bytes]) -> StoredContent:
+        used_s = entry.used_s()
         return StoredContent(
             entry.content,
             self.files(entry).size,
             entry.names(),
-            entry.used_s(),
+            used_s,
             entry.verified_s(),
-            entry.pinned.exists(),
+            entry.is_pinned(),
             entry.content in placed,
         )
 
     def manifest(self, entry: ContentDirectory) -> tuple[Manifest, bytes] | None:
         """The manifest of a content, and its encoding; None if it is missing or damaged."""
-        encoded = read(entry.manifest)
+        encoded = entry.disk.read(entry.manifest)
         if encoded is None or content_id(encoded) != entry.content:
             return None
         if (last := self._last) is not None and last[0] == entry.content:
@@ -128,22 +124,51 @@ class Inventory:
     def file(self, key: bytes, size: int) -> StoredFile | None:
         """A file, as it was stored; None if it is missing, or may have been written to."""
         found = self.candidate(key, size)
-        return found if found is not None and found.mtime_ns == STORED_NS else None
+        if found is None or _is_same(found, self._refused.get(key)):
+            return None
+        if found.mtime_ns != STORED_NS and not _is_same(found, self._vouched.get(key)):
+            return None
+        self._refused.pop(key, None)  # another process has repaired it
+        return found
 
     def candidate(self, key: bytes, size: int) -> StoredFile | None:
         """A file of the right size, whatever its time."""
         path = self._layout.file(key)
+        found = self.look(path, size)
+        return (
+            None if found is None else StoredFile(path, size, found.st_mtime_ns, stamps_of(found))
+        )
+
+    def look(self, path: str, size: int) -> os.stat_result | None:
+        """The status of a regular file of this size, if there is one."""
         try:
-            found = os.lstat(path)
-        except FileNotFoundError:
+            found = self._layout.disk.stat(path)
+        except (FileNotFoundError, NotADirectoryError):
             return None
-        if found.st_size != size or not stat.S_ISREG(found.st_mode):
-            return None
-        return StoredFile(path, size, found.st_mtime_ns, stamps_of(found))
+        return found if found.st_size == size and stat.S_ISREG(found.st_mode) else None
 
     def has(self, key: bytes, size: int) -> bool:
         """Whether there is such a :meth:`file`."""
-        return is_whole(self._layout.file(key), size, STORED_NS)
+        if key in self._refused or key in self._vouched:
+            return self.file(key, size) is not None
+        found = self.look(self._layout.file(key), size)
+        return found is not None and found.st_mtime_ns == STORED_NS
+
+    def refuse(self, damaged: Mapping[bytes, StoredFile | None]) -> None:
+        """Do not use these files, although they stay on disk."""
+        self._refused.update((key, one and one.stamps) for key, one in damaged.items())
+
+    def accept(self, keys: Iterable[bytes]) -> None:
+        """The disk tells the truth about these files again."""
+        for key in keys:
+            self._refused.pop(key, None)
+
+    def refuses(self, files: ContentFiles) -> bool:
+        return any(key in files.by_key for key in [*self._refused])
+
+    def vouch(self, key: bytes, file: StoredFile) -> None:
+        """Use this file, although it has another time."""
+        self._vouched[key] = file.stamps
 
     def missing_bytes(self, files: ContentFiles) -> int:
         """Bytes of the files that are not here."""
@@ -156,52 +181,6 @@ class Inventory:
             key: size for key, size in sizes.items() if key not in absent and self.has(key, size)
         }
 
-    def used_bytes(self) -> int:
-        """Bytes of all different files, with those that are to arrive."""
-        entries = self.entries()
-        if entries != self._used[0]:
-            self._used = entries, bytes_of(self.files(entry).by_key for entry in entries)
-        return self._used[1]
 
-
-class StoredPieces(LocalPieces):
-    """What a fetch into the store need not fetch."""
-
-    def __init__(self, layout: StoreLayout, inventory: Inventory) -> None:
-        self._layout = layout
-        self._inventory = inventory
-
-    def has_file(self, file: FileEntry, piece_bytes: int) -> bool:
-        return self._inventory.has(file_key(file, piece_bytes), file.size)
-
-    def find_file(self, file: FileEntry, piece_bytes: int) -> StoredFile | None:
-        """This very file, if any content of the store has it."""
-        return self._inventory.file(file_key(file, piece_bytes), file.size)
-
-    def places(self, hashes: Container[bytes]) -> Iterator[PossiblePiece]:
-        seen = set[bytes]()
-        for entry in sorted(self._layout.all_stored(), key=ContentDirectory.used_s, reverse=True):
-            files = self._inventory.files(entry)
-            for file in files.large:
-                yield from self._pieces_of(file, files.piece_bytes, hashes, seen)
-
-    def _pieces_of(
-        self, file: FileEntry, piece_bytes: int, hashes: Container[bytes], seen: set[bytes]
-    ) -> Iterator[PossiblePiece]:
-        for start in range(0, len(file.hashes), HASH_BYTES):
-            digest = file.hashes[start : start + HASH_BYTES]
-            if digest in hashes and digest not in seen:
-                seen.add(digest)
-                offset = start // HASH_BYTES * piece_bytes
-                path = self._layout.file(file_key(file, piece_bytes))
-                yield PossiblePiece(path, offset, min(piece_bytes, file.size - offset))
-
-
-def is_whole(path: str, size: int, mtime_ns: int | None = None) -> bool:
-    """Whether there is a file of this size, and with this time."""
-    try:
-        found = os.lstat(path)
-    except (FileNotFoundError, NotADirectoryError):
-        return False
-    same = mtime_ns is None or found.st_mtime_ns == mtime_ns
-    return same and found.st_size == size and stat.S_ISREG(found.st_mode)
+def _is_same(file: StoredFile, stamps: bytes | None) -> bool:
+    return stamps is not None and same_but_change_time(file.stamps or stamps, stamps)

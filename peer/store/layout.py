@@ -13,10 +13,12 @@
         verified             when all of it was verified last, and whether it was synced
     incoming/ID/             a content of which files are missing, otherwise as above
         content              what has arrived
+        damaged              exists if it was whole once
+    damaged/abcd...          files with wrong pieces, by key, until they are repaired
     removed/                 what is being removed
     placed                   the ids of the contents that are placed here, one in a line
     holder                   under which peer id trackers count its copies (:mod:`peer.agent.guard`)
-    lock
+    lock                     its time advances with each change
 
 Rules
 -----
@@ -29,25 +31,20 @@ Rules
   content has a shared lock on its manifest, which ends with the process.
 """
 
-# pathlib costs as much as the system calls of a small file:
-# ruff: noqa: PTH101, PTH105, PTH116
-
 from __future__ import annotations
 
 import contextlib
 import fcntl
 import os
 import re
-import threading
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from peer.files.removal import files_below, remove
+from peer.store.disk import DISK, Disk
 from tracker_raft.errors import LocalError
-from tracker_raft.system.own_files import make_directories, require_own_directory
-from tracker_raft.system.this_machine import boot_id
+from tracker_raft.system.own_files import require_own_directory
 
 FORMAT = 1
 """Raised when an older release would misread or damage a store."""
@@ -57,6 +54,8 @@ read-only file, for example through a hard link. Another time hints at that."""
 LISTED_MIN, LISTED_BYTES = 8, 1024
 """A directory is listed in place of looking up at least so many files, if it has at most so many
 bytes, about ten entries, for each of them."""
+_STAMP_STEPS_NS = (1000, 2 * 10**9)
+"""The second one is for file systems with coarse times."""
 _SYNCED = b"synced\n"
 _ID = re.compile("[0-9a-f]{64}")
 """The name of a file or a content. Others are not ours."""
@@ -68,6 +67,7 @@ class ContentDirectory:
     :class:`OSError`."""
 
     path: Path
+    disk: Disk = field(default=DISK, compare=False, repr=False)
 
     @property
     def content(self) -> bytes:
@@ -87,68 +87,101 @@ class ContentDirectory:
         return self.path / "pinned"
 
     def exists(self) -> bool:
-        return self.manifest.exists()
+        return self.disk.exists(self.manifest)
 
     def used_s(self) -> float:
-        return os.stat(self.manifest).st_mtime
+        return self.disk.stat(self.manifest).st_mtime
 
     def verified_s(self) -> float:
         """0: never."""
         try:
-            return os.stat(self.path / "verified").st_mtime
+            return self.disk.stat(self.path / "verified").st_mtime
         except FileNotFoundError:
             return 0.0
 
     def is_trusted(self) -> bool:
         """Whether what was verified is certain to be on disk, or still in memory: the machine was
         not restarted before all of it was synced."""
-        return read(self.path / "verified") in (_SYNCED, _boot_id())
+        return self.disk.read(self.path / "verified") in (_SYNCED, self.disk.boot_id())
 
     def is_synced(self) -> bool:
-        return read(self.path / "verified") == _SYNCED
+        return self.disk.read(self.path / "verified") == _SYNCED
 
     def set_verified(self, *, synced: bool) -> None:
-        """All that is here of it was verified now."""
-        write(self.path / "verified", _SYNCED if synced else _boot_id())
-        (self.path / "verifying").unlink(missing_ok=True)
+        """All that is here of it was verified now. A power cut does not bring back an earlier claim
+        that it is synced."""
+        mark = _SYNCED if synced else self.disk.boot_id()
+        self.disk.replace(self.path / "verified", mark, sync=synced or self.is_synced())
+        self.disk.unlink(self.path / "verifying", missing_ok=True)
 
     def set_synced(self) -> None:
         """What was verified is on disk now."""
         place = self.path / "verified"
-        verified = os.stat(place)
-        write(place, _SYNCED, verified.st_mtime_ns)
+        verified_ns = self.disk.stat(place).st_mtime_ns if self.disk.exists(place) else None
+        self.disk.replace(place, _SYNCED, sync=True, mtime_ns=verified_ns)
+
+    def is_pinned(self) -> bool:
+        return self.disk.exists(self.pinned)
+
+    def set_pinned(self, pinned: bool) -> None:
+        """It survives a power cut once :meth:`StoreLayout.sync_entries` has returned."""
+        self._mark(self.pinned, pinned)
+
+    def is_damaged(self) -> bool:
+        return self.disk.exists(self.path / "damaged")
+
+    def set_damaged(self) -> None:
+        """It is not verified any more. A rename says both, and works on a full disk."""
+        try:
+            self.disk.rename(self.path / "verified", self.path / "damaged")
+        except FileNotFoundError:
+            self._mark(self.path / "damaged", wanted=True)
+        self.disk.sync(self.path)
+
+    def set_repaired(self) -> None:
+        self._mark(self.path / "damaged", wanted=False)
+
+    def _mark(self, place: Path, wanted: bool) -> None:
+        if wanted and not self.disk.exists(place):
+            self.disk.create(place)
+        elif not wanted and self.disk.exists(place):
+            self.disk.unlink(place)
 
     def reached(self) -> int:
         """The piece with which the next verification goes on."""
-        text = read(self.path / "verifying") or b""
+        text = self.disk.read(self.path / "verifying") or b""
         return int(text) if text.isdigit() else 0
 
     def set_reached(self, piece: int) -> None:
-        write(self.path / "verifying", b"%d" % piece)
+        self.disk.replace(self.path / "verifying", b"%d" % piece, sync=False)
 
     def allocated(self) -> int:
         """Bytes that it takes on disk, without those in ``files``."""
-        return allocated_below(self.path)
+        return allocated_below(self.path, self.disk)
 
     def names(self) -> tuple[str, ...]:
-        return tuple((read(self.path / "names") or b"").decode("utf-8", "replace").splitlines())
+        text = (self.disk.read(self.path / "names") or b"").strip(b"\0")  # zeros: a power cut
+        return tuple(text.decode("utf-8", "replace").splitlines())
 
     def add_name(self, name: str) -> None:
         names = self.names()
         if name and name not in names:
-            write(self.path / "names", "".join(f"{one}\n" for one in (*names, name)).encode())
+            text = "".join(f"{one}\n" for one in (*names, name))
+            # The first name has nothing to lose, and is synced with the content.
+            sync = bool(names) or self.is_synced()
+            self.disk.replace(self.path / "names", text.encode(), sync=sync)
 
     def lock(self, *, exclusive: bool) -> int | None:
         """A descriptor that holds a lock on the manifest until it is closed; None if there is no
         manifest, or for an exclusive lock if anybody else has one."""
         while True:
             try:
-                fd = os.open(self.manifest, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+                fd = self.disk.open(self.manifest, os.O_RDONLY | os.O_NOFOLLOW)
             except FileNotFoundError:
                 return None
             try:
                 fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB if exclusive else fcntl.LOCK_SH)
-                if os.path.samestat(os.fstat(fd), os.stat(self.manifest)):
+                if os.path.samestat(os.fstat(fd), self.disk.stat(self.manifest)):
                     return fd
             except (FileNotFoundError, BlockingIOError):
                 os.close(fd)
@@ -161,7 +194,7 @@ class ContentDirectory:
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
         """One thread of one process at a time; others that come here wait."""
-        fd = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        fd = self.disk.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX)
             yield
@@ -179,26 +212,43 @@ class ContentDirectory:
 class StoreLayout:
     """The paths of a store. Its methods raise :class:`OSError`."""
 
-    def __init__(self, top: Path) -> None:
-        self.top = top
+    def __init__(self, top: Path, disk: Disk = DISK) -> None:
+        self.top, self.disk = top, disk
         self._contents = top / "contents"
         self._incoming = top / "incoming"
         self._files = top / "files"
         self._removed = top / "removed"
+        self._damaged = top / "damaged"
         self._placed = top / "placed"
+        self._lock = top / "lock"
+        self._is_complete = False
 
-    def create(self) -> None:
-        """Create what is missing. Raises also :class:`~tracker_raft.errors.LocalError`."""
+    def check(self) -> bool:
+        """Whether it has its marker. Raises :class:`~tracker_raft.errors.LocalError` for a store of
+        another user or format. Writes nothing."""
         require_own_directory(self.top)
-        marker = self.top / "format"
         # A power cut may leave a new file empty, or filled with zeros.
-        found = (read(marker) or b"").strip(b"\0 \r\n").decode("ascii", "replace")
+        marker = self.disk.read(self.top / "format") or b""
+        found = marker.strip(b"\0 \r\n").decode("ascii", "replace")
         if found and found != str(FORMAT):
             raise LocalError(self._other_format(found))
-        for directory in (self._contents, self._incoming, self._files, self._removed):
-            make_directories(directory)
-        if not found:
-            write(marker, b"%d\n" % FORMAT)
+        return bool(found)
+
+    def create(self) -> None:
+        """Create what is missing, so that it survives a power cut. Raises as :meth:`check`."""
+        has_marker = self.check()
+        self.complete()
+        if not has_marker:
+            self.disk.make_directories(self._damaged, sync=True)  # a full disk could not, later
+            self.disk.sync(self.top.parent)
+            self.disk.replace(self.top / "format", b"%d\n" % FORMAT, sync=True)
+
+    def complete(self) -> None:
+        """Create the directories that a change needs, unless that has succeeded before."""
+        if not self._is_complete:
+            for directory in (self._contents, self._incoming, self._files, self._removed):
+                self.disk.make_directories(directory, sync=True)
+            self._is_complete = True
 
     def _other_format(self, found: str) -> str:
         if re.fullmatch("[1-9][0-9]{0,8}", found):
@@ -213,47 +263,110 @@ class StoreLayout:
 
     def exists(self) -> bool:
         """Whether the directory is a store, of any format."""
-        return (self.top / "format").is_file() or (self._contents.is_dir() and self._files.is_dir())
+        has = self.disk.exists
+        try:
+            return has(self.top / "format") or (has(self._contents) and has(self._files))
+        except PermissionError:
+            return False
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
         """Nobody else, in any thread or process, changes the store meanwhile."""
-        fd = os.open(self.top / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        fd = self.disk.open_lock(self._lock)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX)
             yield
         finally:
             os.close(fd)
 
+    def wait_for_changes(self) -> None:
+        """Return when the change that is under way has ended. Writes nothing."""
+        with contextlib.suppress(FileNotFoundError):  # nobody has changed it yet
+            fd = self.disk.open(self._lock, os.O_RDONLY)
+            try:
+                fcntl.flock(fd, fcntl.LOCK_SH)
+            finally:
+                os.close(fd)
+
+    def stamps(self) -> list[tuple[int, int] | None]:
+        """Other ones after each :meth:`stamp`, and when a content has come or gone."""
+        found: list[tuple[int, int] | None] = []
+        for place in (self._lock, self._contents, self._incoming, self._placed):
+            try:
+                status = self.disk.stat(place, follow=True)
+                found.append((status.st_ino, status.st_mtime_ns))
+            except FileNotFoundError:
+                found.append(None)
+        return found
+
+    def stamp(self) -> None:
+        """Let other processes see that the store has changed. Under the lock. It takes no space,
+        and unlike the clock it differs for two changes within one tick."""
+        before = self.disk.stat(self._lock).st_mtime_ns
+        for step_ns in _STAMP_STEPS_NS:
+            self.disk.set_time(self._lock, before + step_ns)
+            if self.disk.stat(self._lock).st_mtime_ns != before:
+                return
+
     def stored(self, content: bytes) -> ContentDirectory:
-        return ContentDirectory(self._contents / content.hex())
+        return ContentDirectory(self._contents / content.hex(), self.disk)
 
     def incoming(self, content: bytes) -> ContentDirectory:
-        return ContentDirectory(self._incoming / content.hex())
+        return ContentDirectory(self._incoming / content.hex(), self.disk)
+
+    def ids(self) -> tuple[set[bytes], set[bytes]]:
+        """Of the directories in ``contents`` and in ``incoming``, with a manifest or without."""
+        return self._ids(self._contents), self._ids(self._incoming)
+
+    def _ids(self, directory: Path) -> set[bytes]:
+        try:
+            names = self.disk.names(directory)
+        except (FileNotFoundError, NotADirectoryError):
+            return set()
+        return {bytes.fromhex(name) for name in names if _ID.fullmatch(name)}
 
     def all_stored(self) -> list[ContentDirectory]:
-        return [entry for entry in _entries(self._contents) if entry.exists()]
-
-    def all_incoming(self) -> list[ContentDirectory]:
-        """Those for which there is room."""
-        return [entry for entry in _entries(self._incoming) if entry.exists()]
+        entries = map(self.stored, sorted(self._ids(self._contents)))
+        return [entry for entry in entries if entry.exists()]
 
     def all_removed(self) -> list[ContentDirectory]:
         """What was removed, and is not cleared."""
-        return _entries(self._removed)
+        ids = sorted(self._ids(self._removed))
+        return [ContentDirectory(self._removed / one.hex(), self.disk) for one in ids]
 
     def move_to_stored(self, entry: ContentDirectory) -> None:
         """All of its files are there."""
-        os.replace(entry.path, self._contents / entry.path.name)
+        self._move(entry, self._contents)
 
     def move_to_incoming(self, entry: ContentDirectory) -> None:
         """Files of it are missing."""
-        target = self._incoming / entry.path.name
-        remove(target)  # without a manifest, so of no use
-        os.replace(entry.path, target)
+        self._move(entry, self._incoming)
 
     def move_to_removed(self, entry: ContentDirectory) -> None:
-        os.replace(entry.path, self._removed / entry.path.name)
+        self._move(entry, self._removed)
+
+    def _move(self, entry: ContentDirectory, directory: Path) -> None:
+        target = directory / entry.path.name
+        if self.disk.exists(target):  # without a manifest, so of no use
+            self.disk.remove(target)
+        self.disk.rename(entry.path, target)
+
+    def sync_stored(self) -> None:
+        """Which contents are stored, and which incoming, survives a power cut."""
+        self.disk.sync(self._incoming)
+        self.disk.sync(self._contents)
+
+    def sync_entries(self, entries: Iterable[ContentDirectory]) -> None:
+        """The manifests, names and pins of these contents survive a power cut, and so do the
+        directories in ``files``."""
+        for entry in entries:
+            self.disk.sync(entry.manifest)
+            if self.disk.exists(entry.path / "names"):
+                self.disk.sync(entry.path / "names")
+            self.disk.sync(entry.path)
+        self.sync_stored()
+        self.disk.sync(self._files)
+        self.disk.sync(self.top)
 
     def version_path(self, content: bytes) -> Path:
         """Hard links to the files of a content (:mod:`peer.store.local.versions`), which go with
@@ -276,9 +389,9 @@ class StoreLayout:
                 continue
             directory = f"{self._files}/{first:02x}"
             try:
-                if os.stat(directory).st_size > LISTED_BYTES * len(inside):
+                if self.disk.stat(directory).st_size > LISTED_BYTES * len(inside):
                     continue
-                names = set(os.listdir(directory))  # noqa: PTH208
+                names = set(self.disk.names(directory))
             except FileNotFoundError:
                 names = set()
             found.update(key for key in inside if key.hex() not in names)
@@ -287,65 +400,70 @@ class StoreLayout:
     def add_file(self, source: str, key: bytes, mode: int) -> None:
         """Move a file into the store."""
         target = self.file(key)
-        os.chmod(source, mode)
-        os.utime(source, ns=(STORED_NS, STORED_NS))
+        self.disk.chmod(source, mode)
+        self.disk.set_time(source, STORED_NS)
         try:
-            os.replace(source, target)
+            self.disk.rename(source, target)
         except FileNotFoundError:
-            Path(target).parent.mkdir(exist_ok=True)
-            os.replace(source, target)
+            self.disk.mkdir(Path(target).parent, exist_ok=True)
+            self.disk.rename(source, target)
+
+    def damaged_file(self, key: bytes) -> str:
+        """Where :meth:`set_aside` puts a file."""
+        return f"{self._damaged}/{key.hex()}"
+
+    def all_damaged(self) -> set[bytes]:
+        """The keys of the files that were set aside."""
+        return self._ids(self._damaged)
+
+    def set_aside(self, key: bytes) -> None:
+        """Take a damaged file out of use, and keep it for its good pieces."""
+        self.disk.make_directories(self._damaged, sync=True)
+        self.disk.rename(self.file(key), self.damaged_file(key))
+        self.disk.sync(self._damaged)
+        self.disk.sync(Path(self.file(key)).parent)
 
     def allocated_incoming(self) -> int:
-        """Bytes on disk of what has arrived and is not stored."""
-        return allocated_below(self._incoming)
+        """Bytes on disk that unfinished contents go on with."""
+        total = allocated_below(self._incoming, self.disk)
+        for key in self.all_damaged():
+            with contextlib.suppress(FileNotFoundError):
+                found = self.disk.stat(self.damaged_file(key))
+                total += found.st_blocks * 512 if found.st_nlink == 1 else 0
+        return total
 
-    def all_files(self) -> Iterator[tuple[bytes, str]]:
-        """Key and path of each file. Reads the whole directory."""
-        for place in self._files.glob("??/*"):
-            if _ID.fullmatch(place.name):
-                yield bytes.fromhex(place.name), str(place)
+    def all_files(self) -> Iterator[bytes]:
+        """The key of each file. Reads the whole directory."""
+        for name in self.disk.names(self._files):
+            yield from (key for key in self._ids(self._files / name) if key.hex()[:2] == name)
 
     def placed(self) -> frozenset[bytes]:
         """The contents that are placed here, whether they are stored or not."""
-        lines = (read(self._placed) or b"").decode("ascii", "replace").splitlines()
+        lines = (self.disk.read(self._placed) or b"").decode("ascii", "replace").splitlines()
         return frozenset(bytes.fromhex(line) for line in lines if _ID.fullmatch(line))
 
     def set_placed(self, contents: Iterable[bytes]) -> None:
-        write(self._placed, "".join(f"{content.hex()}\n" for content in sorted(contents)).encode())
+        text = "".join(f"{content.hex()}\n" for content in sorted(contents))
+        self.disk.replace(self._placed, text.encode(), sync=True)
 
 
-def _entries(directory: Path) -> list[ContentDirectory]:
-    names = sorted(os.listdir(directory))  # noqa: PTH208
-    return [ContentDirectory(directory / name) for name in names if _ID.fullmatch(name)]
-
-
-def allocated_below(directory: Path) -> int:
-    """Bytes on disk. Files that vanish meanwhile count nothing."""
-    total = 0
-    for found in files_below(str(directory)):
-        with contextlib.suppress(FileNotFoundError):
-            total += found.stat(follow_symlinks=False).st_blocks * 512
+def allocated_below(directory: Path, disk: Disk) -> int:
+    """Bytes on disk. What vanishes meanwhile or is closed to this user counts nothing."""
+    total, pending = 0, [str(directory)]
+    while pending:
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+            for found in disk.entries(pending.pop()):
+                if found.is_dir(follow_symlinks=False):
+                    pending.append(found.path)
+                    continue
+                with contextlib.suppress(FileNotFoundError):
+                    total += disk.stat(found.path).st_blocks * 512
     return total
 
 
-def write(place: Path, data: bytes, mtime_ns: int | None = None) -> None:
-    """Write a small file in one step. Others may do so at the same time."""
-    part = place.with_name(f"{place.name}.{threading.get_native_id()}")
-    part.unlink(missing_ok=True)  # left by a kill; never write through it
-    with part.open("xb") as file:
-        file.write(data)
-    if mtime_ns is not None:
-        os.utime(part, ns=(mtime_ns, mtime_ns))
-    os.replace(part, place)
+def write(place: Path, data: bytes) -> None:
+    DISK.replace(place, data, sync=False)
 
 
 def read(place: Path) -> bytes | None:
-    """A small file; None if it does not exist."""
-    try:
-        return place.read_bytes()
-    except FileNotFoundError:
-        return None
-
-
-def _boot_id() -> bytes:
-    return boot_id() or b"unknown"
+    return DISK.read(place)

@@ -1,70 +1,96 @@
-"""Makes room in a store: removes contents, and the files that belong to no other.
+"""Makes room in a store: measures its space, and removes what :mod:`peer.store.eviction` chooses.
 
-All methods of :class:`Room` run under the lock of the store, which :meth:`Room.changing` takes.
+It plans with the catalog, and reads from the disk only the contents that a plan would remove.
 """
-
-# pathlib costs as much as the system calls of a small file:
-# ruff: noqa: PTH108
 
 from __future__ import annotations
 
 import contextlib
-import errno
-import os
-import shutil
+import threading
 from collections import Counter
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from dataclasses import replace
+from enum import StrEnum
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
-from peer.files import failpoints
-from peer.files.destination import explained
-from peer.files.removal import remove
+from peer.store.catalog import Catalog, Known
+from peer.store.changes import Changes
+from peer.store.disk import Disk
 from peer.store.eviction import (
     Consent,
     CopyGuard,
     Holding,
     Space,
     bytes_of,
-    to_evict,
+    to_collect,
     to_free,
     with_consent,
 )
 from peer.store.files import ContentFiles, file_keys
-from peer.store.inventory import Inventory, StoredFile
-from peer.store.layout import ContentDirectory, StoreLayout
+from peer.store.inventory import Inventory
+from peer.store.layout import StoreLayout
 from tracker_raft.errors import LocalError
 from tracker_raft.output.units import size as shown
 
+_NOTHING = ContentFiles(0, {})
 
-def spare_bytes(directory: Path) -> int:
+
+class Stays(StrEnum):
+    """Why a collection left a content."""
+
+    PINNED = "pinned"
+    PLACED = "placed"
+    IN_USE = "in_use"
+    NEEDED = "needed"
+    UNASKED = "unasked"
+    DAMAGED = "damaged"
+    SHARED = "shared"
+    FITS = "fits"
+
+
+class Collected(NamedTuple):
+    """The result of :meth:`~peer.store.ContentStore.collect`."""
+
+    freed_bytes: int
+    staying: Mapping[bytes, Stays]
+    excess: LocalError | None
+    """Says why more than the limit stays."""
+
+
+def spare_bytes(directory: Path, disk: Disk) -> int:
     """What a store without a limit leaves to others, if it can: a twentieth of the disk."""
-    return shutil.disk_usage(directory).total // 20
+    return disk.total_bytes(directory) // 20
 
 
 class Room:
-    """The space of a store. ``free``: bytes that the disk has left."""
-
-    on_removed: Callable[[bytes], object]
-    """Called with each stored content that is removed or found damaged."""
+    """The space of a store. ``free``: bytes that the disk has left. :meth:`make` and
+    :meth:`collect` run under the lock of the store. The methods raise :class:`OSError`."""
 
     def __init__(
-        self, layout: StoreLayout, inventory: Inventory, free: Callable[[Path], int]
+        self,
+        layout: StoreLayout,
+        inventory: Inventory,
+        catalog: Catalog,
+        changes: Changes,
+        free: Callable[[Path], int],
     ) -> None:
-        self._layout = layout
-        self._inventory = inventory
+        self._layout, self._inventory = layout, inventory
+        self._catalog, self._changes = catalog, changes
         self._free = free
-        self.on_removed = lambda content: None
         self.guard: CopyGuard | None = None
-        self.freed_bytes = 0
-        """Of all files that were removed."""
+        self._lock = threading.Lock()
+        self._in_use: set[bytes] = set()
+        """Contents that were seen in use. Others may be too."""
 
-    @contextlib.contextmanager
-    def changing(self) -> Iterator[None]:
-        """Nobody else changes the store while the block runs. Raises :class:`LocalError`."""
-        with explained(f"change the store {self._layout.top}"), self._layout.locked():
-            self._clear()
-            yield
+    def free_bytes(self) -> int:
+        return self._free(self._layout.top)
+
+    def note_use(self, content: bytes) -> None:
+        """Somebody has locked it."""
+        with self._lock:
+            self._in_use.add(content)
 
     def make(self, replaced: Container[bytes], new: ContentFiles, limit_bytes: int | None) -> None:
         """Remove what was used longest ago until there is room for ``new`` in the place of what is
@@ -72,43 +98,138 @@ class Room:
 
         Raises :class:`LocalError` with the numbers if too much must be kept.
         """
+        spare = spare_bytes(self._layout.top, self._layout.disk) if limit_bytes is None else 0
+        if self._fits_easily(new, limit_bytes, spare):
+            return
         while True:
-            holdings = {
-                entry: holding
-                for entry, holding in self.holdings().items()
-                if entry.content not in replaced
-            }
-            held = [*holdings.values()]
-            spare = spare_bytes(self._layout.top) if limit_bytes is None else 0
+            held = [one for one in self._holdings() if one.content not in replaced]
             space = Space(self._possible_bytes(held, new), limit_bytes, spare)
-            if to_evict(held, new.by_key, space.bytes_max - spare) == []:
-                return
-            plan = partial(to_free, new=new.by_key, space=space, linked=self._linked(holdings))
-            consent = with_consent(held, plan, self.guard)
+            looked, linked = dict[bytes, Holding](), dict[bytes, int]()
+            decide = partial(to_free, new=new.by_key, space=space, linked=linked)
+            consent = with_consent(held, partial(self._plan, decide, looked, linked), self.guard)
             if consent.going is None:
-                raise LocalError(self._too_little(new, space.bytes_max, held, consent))
-            entries = {holding.content: entry for entry, holding in holdings.items()}
-            if all(self.remove(entries[one.content]) for one in consent.going):
+                held = [looked.get(one.content, one) for one in held]
+                raise self._too_little(new, space.bytes_max, held, consent)
+            if self._remove(consent.going):
                 return  # else somebody began to use one: decide again
 
-    def _linked(self, holdings: Mapping[ContentDirectory, Holding]) -> dict[bytes, int]:
+    def _fits_easily(self, new: ContentFiles, limit_bytes: int | None, spare: int) -> bool:
+        """Whether it fits even if it shares no file, and nothing of other fetches has arrived."""
+        needed = sum(new.by_key.values())
+        if limit_bytes is not None and self._catalog.used_bytes() + needed > limit_bytes:
+            return False
+        promised = sum(one.files.size for one in self._catalog.all() if not one.whole)
+        return needed + promised + spare <= self.free_bytes()
+
+    def _plan(
+        self,
+        decide: Callable[[Sequence[Holding]], list[Holding] | None],
+        looked: dict[bytes, Holding],
+        linked: dict[bytes, int],
+        holdings: Sequence[Holding],
+    ) -> list[Holding] | None:
+        """What ``decide`` removes, once each of those is as on disk. It adds to ``looked`` and
+        ``linked``. Each surprise doubles how many more are read, which keeps the rounds few."""
+        ahead = 0
+        while True:
+            now = [one if one.kept else looked.get(one.content, one) for one in holdings]
+            going = decide(now)
+            if not (unread := [one for one in going or () if one.content not in looked]):
+                return going
+            if ahead:
+                others = (one for one in now if not one.kept and one.content not in looked)
+                unread += sorted(others, key=lambda one: one.used_s)[: len(unread) + ahead]
+            read = self._look({one.content: one for one in unread}.values())
+            links = self._linked(read.values())
+            looked.update(read)
+            linked.update(links)
+            if not links and all(read[one.content] == one for one in unread):
+                return going
+            ahead = 2 * ahead or 1
+
+    def _look(self, holdings: Iterable[Holding]) -> dict[bytes, Holding]:
+        """These as they are on disk now. One that has left counts as kept: it frees nothing."""
+        found = {one.content: replace(one, kept=True) for one in holdings}
+        self._catalog.note(found)
+        with self._lock:
+            self._in_use.update(found)
+        for content in found:
+            if (known := self._catalog.get(content)) is not None:
+                found[content] = self._holding(known)
+        return found
+
+    def _holdings(self) -> list[Holding]:
+        """Everything that takes space, as far as the catalog knows."""
+        return [self._holding(known) for known in self._catalog.all()]
+
+    def _holding(self, known: Known) -> Holding:
+        one = known.described
+        kept = one.pinned or one.placed or self._is_used(known)
+        return Holding(one.content, known.files.by_key, one.used_s, kept, known.whole)
+
+    def _is_used(self, known: Known) -> bool:
+        content = known.described.content
+        with self._lock:  # two threads that test a lock at once would see each other
+            if content in self._in_use and not known.entry.is_used():
+                self._in_use.remove(content)
+            return content in self._in_use
+
+    def _remove(self, going: Iterable[Holding]) -> bool:
+        known = [self._catalog.get(one.content) for one in going]
+        return self._changes.remove(one.entry for one in known if one is not None)
+
+    def _linked(self, holdings: Iterable[Holding]) -> dict[bytes, int]:
         """Files that could be evicted, and have more hard links than the store has made."""
-        files = {
-            k: size for one in holdings.values() if not one.kept for k, size in one.files.items()
-        }
-        links = Counter[bytes]()
+        files = {k: size for one in holdings if not one.kept for k, size in one.files.items()}
+        disk, links = self._layout.disk, Counter[bytes]()
         for key in files:
             with contextlib.suppress(FileNotFoundError):
-                links[key] = os.lstat(self._layout.file(key)).st_nlink - 1
-        for entry in holdings:
-            if os.path.lexists(self._layout.version_path(entry.content)):
-                found = self._inventory.manifest(entry)
+                links[key] = disk.stat(self._layout.file(key)).st_nlink - 1
+        for known in self._catalog.having(+links):
+            if disk.exists(self._layout.version_path(known.entry.content)):
+                found = self._inventory.manifest(known.entry)
                 links.subtract(file_keys(found[0]) if found is not None else ())
         return {key: size for key, size in files.items() if links[key] > 0}
 
+    def collect(self, limit_bytes: int | None) -> Collected:
+        """See :meth:`~peer.store.ContentStore.collect`."""
+        before = self._changes.freed_bytes
+        self._catalog.forget()
+        held = self._look(self._holdings()).values()
+        damaged = self._catalog.snapshot().damaged
+        self._remove(o for o in held if not (o.kept or o.whole or o.content in damaged))
+        self._changes.remove_strays()
+        consent, excess = Consent([]), None
+        while limit_bytes is not None:
+            rest = [*self._look(self._holdings()).values()]
+            space = Space(self._possible_bytes(rest, _NOTHING), limit_bytes)
+            plan = partial(to_collect, space=space, linked=self._linked(rest))
+            consent = with_consent(rest, plan, self.guard)
+            if self._remove(consent.going or ()):
+                if self._catalog.used_bytes() > limit_bytes:
+                    excess = self._too_little(_NOTHING, limit_bytes, rest, consent)
+                break
+        staying = {
+            known.described.content: self._why(known, consent, is_over=excess is not None)
+            for known in self._catalog.all()
+        }
+        return Collected(self._changes.freed_bytes - before, staying, excess)
+
+    def _why(self, known: Known, consent: Consent, *, is_over: bool) -> Stays:
+        one = known.described
+        if one.pinned or one.placed:
+            return Stays.PINNED if one.pinned else Stays.PLACED
+        if self._is_used(known):
+            return Stays.IN_USE
+        if one.content in consent.needed:
+            return Stays.NEEDED if consent.problem is None else Stays.UNASKED
+        if is_over:
+            return Stays.SHARED
+        return Stays.DAMAGED if known.damaged else Stays.FITS
+
     def _too_little(
         self, new: ContentFiles, limit: int, holdings: Sequence[Holding], consent: Consent
-    ) -> str:
+    ) -> LocalError:
         kept = bytes_of(one.files for one in holdings if one.kept)
         staying = bytes_of(
             one.files for one in holdings if one.kept or one.content in consent.needed
@@ -122,30 +243,20 @@ class Room:
         elif kept + sum(new.by_key.values()) <= limit:
             why = ". The rest has hard links elsewhere, so removing it frees nothing"
         if not new.by_key:
-            return (
+            return LocalError(
                 f"{shown(kept)} in the store {place} {keeps}, which is more than {shown(limit)}; "
-                f"the rest was not removed{why}"
+                f"all that may go was removed{why}"
             )
-        return (
+        return LocalError(
             f"no room for {shown(new.size)}: of the {shown(limit)} that the store can have, "
             f"{shown(kept)} {keeps}. It is in {place}{why}"
         )
 
     def available_bytes(self, limit_bytes: int | None) -> int:
-        """What would fit if all went that is not pinned, placed here or in use."""
-        holdings = self.holdings().values()
-        space = Space(self._possible_bytes(holdings, ContentFiles(0, {})), limit_bytes)
+        """What would fit if all went that is not pinned, placed here or known to be in use."""
+        holdings = self._holdings()
+        space = Space(self._possible_bytes(holdings, _NOTHING), limit_bytes)
         return max(0, space.bytes_max - bytes_of(one.files for one in holdings if one.kept))
-
-    def holdings(self) -> dict[ContentDirectory, Holding]:
-        """Everything that takes space."""
-        placed, found = self._layout.placed(), {}
-        stored = set(self._layout.all_stored())
-        for entry in (*stored, *self._layout.all_incoming()):
-            kept = entry.content in placed or entry.pinned.exists() or entry.is_used()
-            files = self._inventory.files(entry).by_key
-            found[entry] = Holding(entry.content, files, entry.used_s(), kept, entry in stored)
-        return found
 
     def _possible_bytes(self, holdings: Iterable[Holding], new: ContentFiles) -> int:
         """What all files together may take on this disk."""
@@ -156,72 +267,5 @@ class Room:
             else:
                 others.append(holding.files)
         for files in others:
-            here.update(self._inventory.present({k: files[k] for k in files.keys() - here.keys()}))
-        arrived = self._layout.allocated_incoming()
-        return sum(here.values()) + arrived + self._free(self._layout.top)
-
-    def remove(self, entry: ContentDirectory) -> bool:
-        """Remove a content; False if somebody uses it."""
-        lock = entry.lock(exclusive=True)
-        if lock is None:
-            return False
-        try:
-            if entry == self._layout.stored(entry.content):
-                self.on_removed(entry.content)
-            self._layout.move_to_removed(entry)
-        finally:
-            os.close(lock)
-        failpoints.reach("store.removed")
-        self._clear()
-        return True
-
-    def _clear(self) -> None:
-        """Remove the files that only removed contents had, then the rest of those."""
-        removed = self._layout.all_removed()
-        used = self._used_keys() if removed else set[bytes]()
-        for entry in removed:
-            remove(self._layout.version_path(entry.content))
-            for key in self._inventory.files(entry).by_key:
-                if key not in used:
-                    self._unlink(self._layout.file(key))
-                    failpoints.reach("store.unlinked")
-            self.freed_bytes += entry.allocated()
-            if not remove(entry.path):
-                raise OSError(errno.EACCES, "cannot be removed", str(entry.path))
-            self._inventory.forget(entry.content)
-
-    def remove_strays(self) -> None:
-        """Remove files that belong to no content, for example after a manifest was damaged. Reads
-        the whole directory."""
-        used = self._used_keys()
-        for key, path in self._layout.all_files():
-            if key not in used:
-                self._unlink(path)
-
-    def take_out(self, damaged: Mapping[bytes, StoredFile | None]) -> None:
-        """Remove damaged files by key, except those that were replaced since. The contents that
-        lack one are incoming from now on."""
-        for source in damaged.values():
-            if source is not None:
-                with contextlib.suppress(FileNotFoundError, LocalError):
-                    source.check(os.lstat(source.path))
-                    self._unlink(source.path)
-        for entry in self._layout.all_stored():
-            files = self._inventory.files(entry).by_key
-            lost = any(not self._inventory.has(key, files[key]) for key in damaged.keys() & files)
-            if lost or (not files and self._inventory.manifest(entry) is None):
-                self._layout.move_to_incoming(entry)
-                self.on_removed(entry.content)
-
-    def _used_keys(self) -> set[bytes]:
-        used = set[bytes]()
-        for entry in self._inventory.entries():
-            used.update(self._inventory.files(entry).by_key)
-        return used
-
-    def _unlink(self, path: str) -> None:
-        with contextlib.suppress(FileNotFoundError):
-            found = os.lstat(path)
-            os.unlink(path)
-            if found.st_nlink == 1:
-                self.freed_bytes += found.st_blocks * 512
+            here.update(self._inventory.present({k: files[k] for k in files if k not in here}))
+        return sum(here.values()) + self._layout.allocated_incoming() + self.free_bytes()

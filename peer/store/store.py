@@ -5,36 +5,35 @@ Any number of threads and processes may use it at the same time.
 
 from __future__ import annotations
 
-import contextlib
+import logging
 import os
 import threading
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
+from typing import Final
 
-from peer.content.manifest import Kind, Manifest, content_id
-from peer.files import failpoints
-from peer.files.destination import explained, free_bytes
-from peer.files.partial import current_umask
-from peer.files.removal import remove
+from peer.content.manifest import Manifest
+from peer.files.destination import explained
 from peer.files.scan import Scanned
+from peer.store.arrivals import Arrivals
+from peer.store.catalog import Catalog, Snapshot
+from peer.store.changes import Changes
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.store.copying import CopyProgress, copy_out
+from peer.store.disk import DISK, Disk
 from peer.store.eviction import CopyGuard
-from peer.store.files import ContentFiles, file_key, file_keys, files_of
-from peer.store.inventory import (
-    Inventory,
-    StoredContent,
-    StoredFile,
-    StoredPieces,
-    is_whole,
-)
-from peer.store.layout import ContentDirectory, StoreLayout, read, write
-from peer.store.room import Room
-from peer.store.verification import VerificationPass, confirm, stored_mode
-from peer.throttle import Throttle
+from peer.store.integrity import Integrity
+from peer.store.inventory import Inventory, StoredContent
+from peer.store.layout import ContentDirectory, StoreLayout
+from peer.store.pieces import StoredPieces
+from peer.store.room import Collected, Room
 from tracker_raft.errors import LocalError, NotFound
-from tracker_raft.system.syscalls import sync_file_system
+
+SYNC_BATCH: Final = 128
+"""Contents that are synced together. Each takes a descriptor meanwhile."""
+
+_log = logging.getLogger(__name__)
 
 
 class ContentStore:
@@ -42,7 +41,7 @@ class ContentStore:
 
     ``limit_bytes``: what all files together may take. None: what the disk has, less a part that is
     left to others if possible. ``free``: bytes that the disk has left. The methods raise
-    :class:`LocalError` if the disk fails.
+    :class:`LocalError` if the disk fails. Those that read work on a full or read-only disk.
     """
 
     def __init__(
@@ -50,32 +49,50 @@ class ContentStore:
         directory: Path,
         *,
         limit_bytes: int | None = None,
-        free: Callable[[Path], int] = free_bytes,
+        free: Callable[[Path], int] | None = None,
+        disk: Disk = DISK,
     ) -> None:
         self.directory = Path(os.path.abspath(directory))  # noqa: PTH100  # resolve() follows links
         self.limit_bytes = limit_bytes
-        self._layout = StoreLayout(self.directory)
-        self._inventory = Inventory(self._layout)
-        self._room = Room(self._layout, self._inventory, free)
-        self.pieces = StoredPieces(self._layout, self._inventory)
+        self.disk = disk
+        layout = self._layout = StoreLayout(self.directory, disk)
+        inventory = self._inventory = Inventory(layout)
+        catalog = self._catalog = Catalog(layout, inventory)
+        changes = self._changes = Changes(layout, inventory, catalog)
+        self._room = Room(layout, inventory, catalog, changes, free or disk.free_bytes)
+        self._integrity = Integrity(layout, inventory, changes)
+        self._arrivals = Arrivals(layout, inventory, changes, self._integrity, self._room)
+        self.pieces = StoredPieces(layout, inventory, catalog)
         """For a fetch into the store: what is here already is neither fetched nor written again."""
-        self._fetches: dict[bytes, int] = {}
-        """The locks on what this process fetches."""
         with explained(f"open the store {self.directory}"):
+            self._open()
+
+    def _open(self) -> None:
+        self._layout.check()
+        existed = self._layout.exists()
+        try:
             self._layout.create()
             if self._layout.all_removed():
-                with self._room.changing():
+                with self._changes.of():
                     pass  # clears what a kill has left
+        except (OSError, LocalError) as error:
+            if not existed:
+                raise
+            # The next change tries again, and raises.
+            _log.warning("the store %s can be read, but not written: %s", self.directory, error)
+
+    def _reading(self) -> AbstractContextManager[None]:
+        return explained(f"read the store {self.directory}")
 
     @property
     def on_removed(self) -> Callable[[bytes], object]:
         """Called with each stored content that this object removes or finds damaged. It must not
         use the store."""
-        return self._room.on_removed
+        return self._changes.on_removed
 
     @on_removed.setter
     def on_removed(self, call: Callable[[bytes], object]) -> None:
-        self._room.on_removed = call
+        self._changes.on_removed = call
 
     def guard_by(self, guard: CopyGuard) -> None:
         """Evict only what ``guard`` releases. It is asked while the store is locked."""
@@ -83,37 +100,60 @@ class ContentStore:
 
     # -- what is here -----------------------------------------------------------------------------
 
+    def revision(self) -> int:
+        """Grows when any process changes what :meth:`snapshot` shows, apart from the times of
+        use. While nothing changes, it costs four ``stat`` calls."""
+        with self._reading():
+            return self._catalog.revision()
+
+    def changed_since(self, revision: int) -> set[bytes] | None:
+        """The contents that came, went or changed after a :meth:`revision`. None: any may have."""
+        with self._reading():
+            return self._catalog.changed_since(revision)
+
+    def snapshot(self) -> Snapshot:
+        """What is here. It waits for an eviction that is under way, so it has no content that the
+        guard released before this call."""
+        with self._reading():
+            self._layout.wait_for_changes()
+            return self._catalog.snapshot()
+
+    def read_again(self) -> None:
+        """Have the next call read every content, for changes that leave no stamp."""
+        self._catalog.forget()
+
     def contents(self) -> list[StoredContent]:
         """The stored contents, the one that was used last first."""
-        return self._described(self._layout.all_stored)
+        with self._reading():
+            return _by_use(self._catalog.snapshot().stored.values())
 
     def unfinished(self) -> list[StoredContent]:
         """Contents of which files are missing: not all has arrived, or the disk has damaged it."""
-        return self._described(self._layout.all_incoming)
-
-    def _described(self, entries: Callable[[], list[ContentDirectory]]) -> list[StoredContent]:
-        with explained(f"read the store {self.directory}"):
-            placed, found = self._layout.placed(), []
-            for entry in entries():
-                with contextlib.suppress(FileNotFoundError):  # removed a moment ago
-                    found.append(self._inventory.describe(entry, placed))
-        return sorted(found, key=lambda one: one.used_s, reverse=True)
+        with self._reading():
+            return _by_use(self._catalog.snapshot().unfinished.values())
 
     def used_bytes(self) -> int:
         """Bytes of all different files, with those that are to arrive."""
-        with explained(f"read the store {self.directory}"):
-            return self._inventory.used_bytes()
+        with self._reading():
+            return self._catalog.used_bytes()
 
     def room_bytes(self) -> int:
-        """What would fit if all went that is not pinned, placed here or in use."""
-        with self._room.changing():
+        """What would fit if all went that is not pinned, placed here or known to be in use."""
+        with self._reading():
             return self._room.available_bytes(self.limit_bytes)
 
     def synced(self) -> dict[bytes, bool]:
-        """The stored contents, and whether each is certain to be there after a power cut. None of
-        them has been released for an eviction that is under way."""
-        with self._room.changing():
-            return {entry.content: entry.is_synced() for entry in self._layout.all_stored()}
+        """The stored contents of a :meth:`snapshot`, and whether each survives a power cut."""
+        now = self.snapshot()
+        return {content: content in now.durable for content in now.stored}
+
+    def manifest(self, content: bytes) -> Manifest | None:
+        """Of a stored or unfinished content."""
+        with self._reading():
+            entries = self._layout.stored(content), self._layout.incoming(content)
+            return next(
+                (found[0] for found in map(self._inventory.manifest, entries) if found), None
+            )
 
     def find(self, content: bytes) -> Scanned | None:
         """A stored content, to be served or read; None if it is not here, or not all of it.
@@ -122,44 +162,40 @@ class ContentStore:
         files whose time has changed. A content that lacks a file then is :meth:`unfinished` from
         now on.
         """
-        with explained(f"read the store {self.directory}"):
-            entry = self._layout.stored(content)
-            self._require_trust(entry)
-            if not entry.exists():
-                return None
-            found = self._inventory.find(entry)
-            if found is None:
-                with contextlib.suppress(FileNotFoundError), entry.alone():  # it has left
-                    self._check_changed(entry)
-                found = self._inventory.find(entry)
-            return found
+        with self._reading():
+            found = self._integrity.find(content)
+        self._catalog.compare(content, whole=found is not None)
+        return found
 
     def verified_s(self, content: bytes) -> float:
         """When all of a stored content was verified last, on the wall clock; 0: never."""
-        with explained(f"read the store {self.directory}"):
+        with self._reading():
             return self._layout.stored(content).verified_s()
 
-    def _require_trust(self, entry: ContentDirectory) -> None:
-        """Verify a content if that is necessary, only once for all that ask for it."""
-        if entry.exists() and not entry.is_trusted():
-            with contextlib.suppress(FileNotFoundError, NotFound), entry.alone():  # it has left
-                if entry.exists() and not entry.is_trusted():
-                    self.verify(entry.content)
-
     @contextmanager
-    def hold(self, content: bytes) -> Iterator[Scanned]:
-        """Use a content: no process removes it while the block runs. Raises :class:`NotFound`."""
-        with explained(f"read the store {self.directory}"):
-            lock = self._layout.stored(content).lock(exclusive=False)
+    def hold(self, content: bytes, *, use: bool = True) -> Iterator[Scanned]:
+        """No process removes a content while the block runs. ``use``: it counts as a use, which
+        delays its eviction. Raises :class:`NotFound`."""
+        entry = self._layout.stored(content)
+        with self._reading():
+            lock = entry.lock(exclusive=False)
         try:
             scanned = None if lock is None else self.find(content)
             if lock is None or scanned is None:
                 raise self._unknown(content)
-            os.utime(lock)
+            if use:
+                self._record_use(entry)
             yield scanned
         finally:
             if lock is not None:
                 os.close(lock)
+
+    def _record_use(self, entry: ContentDirectory) -> None:
+        try:
+            self.disk.set_time(entry.manifest)
+        except OSError as error:  # reading needs no write
+            _log.info("the use of %s was not recorded: %s", entry.path, error)
+        self._catalog.note([entry.content])
 
     def copy_to(
         self,
@@ -177,7 +213,7 @@ class ContentStore:
         can write to. The other arguments are those of :meth:`peer.node.Peer.fetch`.
 
         Raises :class:`NotFound`, :class:`BadRequest`, :class:`LocalError`, and :class:`DamagedFile`
-        for a file that has left the store for it; then the destination is as it was.
+        for a file that is out of use from now on; then the destination is as it was.
         """
         with self.hold(content) as scanned:
             try:
@@ -202,11 +238,7 @@ class ContentStore:
     def incoming(self, content: bytes) -> Path:
         """Where to fetch a content to. The next fetch goes on with what has arrived there, also
         after a restart."""
-        entry = self._layout.incoming(content)
-        with self._room.changing():
-            entry.path.mkdir(exist_ok=True)
-            self._take_arrived(entry)
-        return entry.arrived
+        return self._arrivals.place_for(content)
 
     def room_for(
         self,
@@ -224,44 +256,16 @@ class ContentStore:
         Returns the bytes of the files that are not here. With 0 there is nothing to fetch. Raises
         :class:`LocalError` with the numbers if there is too little room; nothing is reserved then.
         """
-        encoded = manifest.encode()
-        self._inventory.remember(content_id(encoded), manifest)
-        keys = self._inventory.keys(manifest)
-        new = files_of(manifest, keys)
-        entry = self._layout.incoming(content)
-        if content in self._fetches or self.find(content) is not None:
-            return self._inventory.missing_bytes(new)
-        with self._room.changing():
-            self._take_arrived(entry)
-        with explained(f"verify the store {self.directory}"):
-            absent = self._layout.absent(new.by_key)
-            if absent:  # other contents may have lost them
-                self._take_out(dict.fromkeys(absent))
-        files = (file for file, key in zip(manifest.files, keys, strict=True) if key not in absent)
-        self.check((PublishedFile(file, manifest.piece_bytes) for file in files), progress)
-        with self._room.changing():
-            stored = self._layout.stored(content)
-            if stored.exists():  # without some of its files
-                self._layout.move_to_incoming(stored)
-            self._room.make((content, replaces), new, self.limit_bytes)
-            entry.path.mkdir(exist_ok=True)
-            if read(entry.manifest) != encoded:
-                write(entry.manifest, encoded)
-            os.utime(entry.manifest)
-            entry.set_verified(synced=False)
-            failpoints.reach("store.reserved")
-            lock = entry.lock(exclusive=False)
-            if lock is not None:
-                self._fetches[content] = lock
-            return self._take_arrived(entry) or 0
+        with explained(f"make room in the store {self.directory}"):
+            return self._arrivals.reserve(content, manifest, replaces, progress, self.limit_bytes)
 
     def give_up(self, content: bytes) -> None:
-        """End the reservation. What has arrived stays until its space is needed."""
-        lock = self._fetches.pop(content, None)
-        if lock is not None:
-            os.close(lock)
-        with contextlib.suppress(OSError):  # nothing has arrived, not even the manifest
-            self._layout.incoming(content).path.rmdir()
+        """End the reservation. What has arrived stays until its space is needed. Raises nothing,
+        because it runs while another error is on its way."""
+        try:
+            self._arrivals.give_up(content)
+        except (OSError, LocalError) as error:
+            _log.warning("an empty directory stays in the store %s: %s", self.directory, error)
 
     def adopt(self, content: bytes, name: str = "") -> Scanned:
         """Store what has arrived at :meth:`incoming`, or is here already. ``name``: by which it was
@@ -269,17 +273,10 @@ class ContentStore:
 
         Raises :class:`LocalError` if a file is missing.
         """
-        entry, stored = self._layout.incoming(content), self._layout.stored(content)
         with explained(f"store content {content.hex()}"):
-            # Under this lock, not that of the store: others need not wait for a million files.
-            lock = entry.lock(exclusive=False)
+            lock = self._layout.incoming(content).lock(exclusive=False)
             try:
-                missing = self._take_arrived(entry)
-                with self._room.changing():
-                    if not stored.exists():
-                        self._finish(entry, missing)
-                    stored.add_name(name)
-                    os.utime(stored.manifest)
+                self._arrivals.adopt(content, name)
                 scanned = self.find(content)
             finally:
                 if lock is not None:
@@ -289,91 +286,56 @@ class ContentStore:
             raise self._unknown(content)
         return scanned
 
-    def _finish(self, entry: ContentDirectory, missing: int | None) -> None:
-        """All of a content is here."""
-        if missing != 0:
-            lacks = "its manifest" if missing is None else f"{missing} bytes"
-            raise LocalError(
-                f"content {entry.path.name} was not stored: {lacks} did not arrive in {entry.path}"
-            )
-        if entry.is_trusted():  # else it is verified when it is used
-            entry.set_verified(synced=False)
-        failpoints.reach("store.complete")
-        self._layout.move_to_stored(entry)
-        failpoints.reach("store.stored")
-
-    def _take_arrived(self, entry: ContentDirectory) -> int | None:
-        """Move the files of a finished fetch to the others, except those that are there. Returns
-        the bytes of the files that are still missing; None without a manifest."""
-        found = self._inventory.manifest(entry)
-        if found is None:
-            return None
-        manifest, umask, missing = found[0], current_umask(), dict[bytes, int]()
-        keys, arrived = self._inventory.keys(manifest), str(entry.arrived)
-        # A file that another fetch adds meanwhile must not be replaced: it may be served already.
-        absent = set[bytes]() if os.path.lexists(arrived) else self._layout.absent(keys)
-        for file, key in zip(manifest.files, keys, strict=True):
-            if file.size and key in absent:
-                missing[key] = file.size
-                continue
-            if self._inventory.has(key, file.size):
-                continue
-            source = f"{arrived}/{file.path}" if manifest.kind is Kind.TREE else arrived
-            if not file.size:
-                source = f"{entry.path}/empty"
-                Path(source).touch()
-            elif not is_whole(source, file.size):
-                missing[key] = file.size
-                continue
-            self._layout.add_file(source, key, stored_mode(executable=file.executable, umask=umask))
-            failpoints.reach("store.file")
-        remove(entry.arrived)
-        return sum(missing.values())
-
     # -- what stays, and what goes ----------------------------------------------------------------
 
     def pin(self, content: bytes, name: str = "") -> None:
-        """Keep a content until :meth:`unpin`. Raises :class:`NotFound`."""
-        with self._room.changing():
+        """Keep a content until :meth:`unpin`, also after a power cut. Raises :class:`NotFound`."""
+        with self._changes.of(content):
             entry = self._entry(content)
             entry.add_name(name)
-            entry.pinned.touch()
+            entry.set_pinned(True)
+            self._layout.sync_entries([entry])
 
     def unpin(self, content: bytes) -> None:
         """Raises :class:`NotFound`."""
-        with self._room.changing():
-            self._entry(content).pinned.unlink(missing_ok=True)
+        with self._changes.of(content):
+            entry = self._entry(content)
+            entry.set_pinned(False)
+            self.disk.sync(entry.path)
 
     def place(self, contents: Collection[bytes]) -> None:
-        """Never evict these contents, whether they are here yet or not. Replaces what was placed
-        before."""
-        with self._room.changing():
-            if self._layout.placed() != frozenset(contents):
-                self._layout.set_placed(contents)
+        """Never evict these contents, whether they are here yet or not, also after a power cut.
+        Replaces what was placed before. If that cannot be written, this object keeps both."""
+        wanted = frozenset(contents)
+        with self._reading():
+            was_written = self._catalog.is_placed_written
+            self._catalog.place(wanted, written=False)
+            if not was_written or self._layout.placed() != wanted:
+                with self._changes.of():
+                    self._layout.set_placed(wanted)
+                    self._layout.stamp()
+            self._catalog.place(wanted, written=True)
 
     def remove(self, content: bytes) -> None:
         """Raises :class:`NotFound`, and :class:`LocalError` if the content is in use."""
-        with self._room.changing():
-            if not self._room.remove(self._entry(content)):
+        with self._changes.of():
+            if not self._changes.remove([self._entry(content)]):
                 raise LocalError(f"content {content.hex()} is in use; it was not removed")
 
-    def gc(self, limit_bytes: int | None = None) -> int:
-        """Remove unfinished contents that nobody fetches, files that belong to nothing, and what
-        was used longest ago until the rest has at most ``limit_bytes``. Nothing that is pinned,
-        placed, in use, or refused by the guard.
+    def collect(self, limit_bytes: int | None = None) -> Collected:
+        """Remove the remains of fetches, files that belong to nothing, and what was used longest
+        ago until the rest has at most ``limit_bytes``. If more than that must stay, all else goes.
+        Nothing goes that is pinned, placed, in use, or refused by the guard."""
+        with self._changes.of():
+            return self._room.collect(limit_bytes)
 
-        Returns the bytes that were freed. Raises :class:`LocalError` if more than ``limit_bytes``
-        must be kept.
-        """
-        with self._room.changing():
-            before = self._room.freed_bytes
-            for entry, holding in self._room.holdings().items():
-                if not holding.kept and not holding.whole:
-                    self._room.remove(entry)
-            self._room.remove_strays()
-            if limit_bytes is not None:
-                self._room.make((), ContentFiles(0, {}), limit_bytes)
-            return self._room.freed_bytes - before
+    def gc(self, limit_bytes: int | None = None) -> int:
+        """:meth:`collect`, which returns the bytes that were freed. Raises :class:`LocalError`
+        afterwards if more than ``limit_bytes`` stay."""
+        collected = self.collect(limit_bytes)
+        if collected.excess is not None:
+            raise collected.excess
+        return collected.freed_bytes
 
     def _entry(self, content: bytes) -> ContentDirectory:
         for entry in (self._layout.stored(content), self._layout.incoming(content)):
@@ -393,87 +355,51 @@ class ContentStore:
         progress: Callable[[int], object] = lambda count: None,
     ) -> list[str]:
         """Hash all files of a content; return the paths of damaged and missing ones. Damaged ones
-        are removed, and contents that lack one are :meth:`unfinished` until it is fetched again.
+        are set aside, and contents that lack one are :meth:`unfinished` until a fetch has brought
+        the wrong pieces again.
 
         ``bytes_s``: read no faster. ``stop``: end once it is set. ``resume``: go on where the last
         one ended. ``progress`` is called with the bytes of each piece. Raises :class:`NotFound`.
         """
         with explained(f"verify the store {self.directory}"):
-            entry = self._entry(content)
-            found = self._inventory.manifest(entry)
-            if found is None:
-                self._take_out({})
-                return ["manifest"]
-            manifest, stop, throttle = found[0], stop or threading.Event(), Throttle(bytes_s)
-            self._check_changed(entry)
-            entry = self._entry(content)  # it has moved if a file was damaged
-            sources = list(self._inventory.sources(manifest))
-
-            def has_read(count: int) -> None:
-                progress(count)
-                throttle.wait(count, stop.wait)
-
-            check = VerificationPass(
-                manifest,
-                ends=stop.is_set,
-                read=has_read,
-                save=entry.set_reached,
+            return self._integrity.verify(
+                self._entry(content), bytes_s=bytes_s, stop=stop, resume=resume, progress=progress
             )
-            damaged = list(check.damaged(sources, entry.reached() if resume else 0))
-            if damaged:
-                keys = file_keys(manifest)
-                self._take_out({keys[file]: sources[file] for file in damaged})
-            elif not stop.is_set():
-                entry.set_verified(synced=entry.is_synced() or not entry.is_trusted())
-        return [manifest.files[file].path for file in damaged]
+
+    def verifying(self, content: bytes, damaged: list[str]) -> Generator[int]:
+        """:meth:`verify` with ``resume``, piece by piece: it yields the bytes of each. It adds the
+        damaged paths to ``damaged`` when it ends or is closed."""
+        with explained(f"verify the store {self.directory}"):
+            yield from self._integrity.verifying(self._entry(content), damaged, resume=True)
 
     def check(
         self, files: Iterable[PublishedFile], progress: Callable[[int], object] = lambda count: None
     ) -> bool:
         """Hash these files now, whatever their times say; return whether all are here and intact.
-        Damaged ones are removed as by :meth:`verify`. ``progress`` gets the bytes that were read,
+        Damaged ones are set aside as by :meth:`verify`. ``progress`` gets the bytes that were read,
         and may raise to stop."""
-        seen, damaged = set[bytes](), dict[bytes, StoredFile | None]()
         with explained(f"verify the store {self.directory}"):
-            for file in files:
-                key = file_key(file.entry, file.piece_bytes)
-                if key not in seen:
-                    seen.add(key)
-                    source = self._inventory.candidate(key, file.entry.size)
-                    if source is None or not confirm(source, file, progress):
-                        damaged[key] = source
-            if damaged:
-                self._take_out(damaged)
-        return not damaged
+            return self._integrity.check(files, progress)
 
-    def _check_changed(self, entry: ContentDirectory) -> None:
-        """Hash the files of a content that do not look as they were stored."""
-        found = self._inventory.manifest(entry)
-        if found is None:
-            self._take_out({})
-            return
-        pairs = zip(_published(found[0]), self._inventory.sources(found[0]), strict=True)
-        self.check(file for file, source in pairs if source is None)
-
-    def _take_out(self, damaged: Mapping[bytes, StoredFile | None]) -> None:
-        with self._room.changing():
-            self._room.take_out(damaged)
-
-    def sync(self) -> None:
-        """Make what arrived since the last call certain to be there after a power cut."""
+    def make_durable(self, content: bytes) -> bool:
+        """Make a content survive a power cut: its data, its manifest and their directories. False:
+        it is not stored. It writes nothing if the content is durable already."""
         with explained(f"sync the store {self.directory}"):
-            arrived = {
-                entry: entry.verified_s()
-                for entry in self._layout.all_stored()
-                if entry.is_trusted() and not entry.is_synced()
-            }
-            if arrived:
-                sync_file_system(self.directory)
-            for entry, verified_s in arrived.items():
-                with contextlib.suppress(FileNotFoundError):  # removed meanwhile
-                    if entry.verified_s() == verified_s:
-                        entry.set_synced()
+            return content in self._integrity.make_durable([content])
+
+    def sync(self, content: bytes | None = None) -> None:
+        """:meth:`make_durable` for all stored contents, or for one, which must be here: that
+        raises :class:`NotFound`."""
+        if content is not None:
+            if not self.make_durable(content):
+                raise self._unknown(content)
+            return
+        with explained(f"sync the store {self.directory}"):
+            now = self._catalog.snapshot()
+            waiting = sorted(now.stored.keys() - now.durable)
+            for first in range(0, len(waiting), SYNC_BATCH):
+                self._integrity.make_durable(waiting[first : first + SYNC_BATCH])
 
 
-def _published(manifest: Manifest) -> Iterator[PublishedFile]:
-    return (PublishedFile(entry, manifest.piece_bytes) for entry in manifest.files)
+def _by_use(contents: Iterable[StoredContent]) -> list[StoredContent]:
+    return sorted(contents, key=lambda one: (-one.used_s, one.content))

@@ -4,21 +4,26 @@ everything again, slowly."""
 from __future__ import annotations
 
 import logging
-import threading
 import time
-from collections.abc import Iterable
-from typing import Self
+from collections.abc import Callable, Generator, Iterable
+from typing import NamedTuple, Self
 
-from peer.boundary import BOUNDARY
 from peer.store.inventory import StoredContent
 from peer.store.store import ContentStore
+from peer.tasks import Scope
 from tracker_raft.errors import P2PError
 
 INTERVAL_S = 30 * 86400.0
 """Each content is verified again after this time."""
+AGAIN_S = 86400.0
+"""A verification that failed, or was not recorded, is repeated after this time."""
 BYTES_S = 20_000_000
 """As slowly as this, to leave the disk to others."""
+STEP_BYTES = 4 * 1024 * 1024
+"""One step verifies about so much."""
 LOOK_S = 30.0
+READ_AGAIN_S = 600.0
+"""Every content is listed anew after this time (:meth:`ContentStore.read_again`)."""
 PATHS_SHOWN_MAX = 5
 
 _log = logging.getLogger(__name__)
@@ -33,52 +38,93 @@ def next_to_verify(
     return min(due, key=lambda one: one.verified_s, default=None)
 
 
+class _Pass(NamedTuple):
+    content: bytes
+    counts: Generator[int]
+    damaged: list[str]
+
+
 class Upkeep:
-    """Runs in a thread from its creation until :meth:`close`."""
+    """A loop of ``scope``, or of its own, from its creation until :meth:`close`. ``wall_s`` is the
+    clock of the times on disk."""
 
     def __init__(
         self,
         store: ContentStore,
+        scope: Scope | None = None,
         *,
         interval_s: float = INTERVAL_S,
         bytes_s: int | None = BYTES_S,
         look_s: float = LOOK_S,
+        wall_s: Callable[[], float] = time.time,
     ) -> None:
         self._store = store
         self._interval_s = interval_s
         self._bytes_s = bytes_s
         self._look_s = look_s
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="store-upkeep", daemon=True)
-        self._thread.start()
+        self._wall_s = wall_s
+        self._tried_s: dict[bytes, float] = {}
+        """When each content was read last. A disk that cannot record it is not read for ever."""
+        self._scope = Scope() if scope is None else scope.child()
+        self._pass: _Pass | None = None
+        self._look_at_s = 0.0
+        self._read_again_s = self._scope.now_s() + READ_AGAIN_S
+        self._scope.every("store-upkeep", self.step, first_s=look_s)
 
-    def _run(self) -> None:
-        while not self._closing.wait(self._look_s):
+    def step(self, now_s: float) -> float:
+        """Sync what has arrived, and verify a little of a content that is due."""
+        if now_s >= self._look_at_s:
+            self._look_at_s = now_s + self._look_s
+            self._look(now_s)
+        if self._pass is not None:
+            read = 0
             try:
-                self._store.sync()
-                self._verify()
+                for count in self._pass.counts:
+                    if (read := read + count) >= STEP_BYTES:
+                        return read / self._bytes_s if self._bytes_s else 0.0
             except P2PError as error:
                 _log.warning("the store was not verified: %s", error)
-            except Exception as error:  # noqa: BLE001  # the next turn may work
-                BOUNDARY.met("verifying the store", error)
+            self._end_pass()
+        return self._look_s
 
-    def _verify(self) -> None:
-        due = next_to_verify(self._store.contents(), time.time(), self._interval_s)
-        if due is not None:
-            damaged = self._store.verify(
-                due.content, bytes_s=self._bytes_s, stop=self._closing, resume=True
-            )
-            if damaged:
-                _log.warning(
-                    "content %s has %d damaged files, which are to be fetched again: %s",
-                    *(due.content.hex()[:16], len(damaged), ", ".join(damaged[:PATHS_SHOWN_MAX])),
+    def _look(self, now_s: float) -> None:
+        if now_s >= self._read_again_s:
+            self._read_again_s = now_s + READ_AGAIN_S
+            self._store.read_again()
+        try:
+            self._store.sync()
+        except P2PError as error:
+            _log.warning("the store was not synced: %s", error)
+        if self._pass is None:
+            pause_s = min(self._interval_s, AGAIN_S)
+            self._tried_s = {one: at for one, at in self._tried_s.items() if now_s - at < pause_s}
+            others = (one for one in self._store.contents() if one.content not in self._tried_s)
+            if due := next_to_verify(others, self._wall_s(), self._interval_s):
+                self._tried_s[due.content], damaged = now_s, list[str]()
+                self._pass = _Pass(
+                    due.content, self._store.verifying(due.content, damaged), damaged
                 )
+
+    def _end_pass(self) -> None:
+        ended, self._pass = self._pass, None
+        if ended is None:
+            return
+        ended.counts.close()
+        if ended.damaged:
+            _log.warning(
+                "content %s has %d damaged files, which are to be repaired: %s",
+                ended.content.hex()[:16],
+                len(ended.damaged),
+                ", ".join(ended.damaged[:PATHS_SHOWN_MAX]),
+            )
 
     def close(self) -> None:
         """Stop; the next one goes on where this one was. Idempotent."""
-        self._closing.set()
-        if threading.current_thread() is not self._thread:
-            self._thread.join()
+        self._scope.close()
+        try:
+            self._end_pass()
+        except P2PError as error:
+            _log.warning("the store was not verified: %s", error)
 
     def __enter__(self) -> Self:
         return self

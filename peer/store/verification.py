@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Generator, Iterable
+from dataclasses import dataclass, field
 
 from peer.content.manifest import Manifest
 from peer.files.partial import current_umask
 from peer.files.scan import SourceFile
 from peer.store.checked_file import DamagedFile, PublishedFile
+from peer.store.disk import Disk
 from peer.store.layout import STORED_NS
 from tracker_raft.system.descriptors import SHORT
 
@@ -21,32 +22,33 @@ def stored_mode(*, executable: bool, umask: int) -> int:
     return (0o555 if executable else 0o444) & ~umask
 
 
-def confirm(source: SourceFile, file: PublishedFile, progress: Callable[[int], object]) -> bool:
-    """Whether a file has the published bytes. If so, and its time is another one, it gets the time
-    and the mode of a stored file back. Raises :class:`OSError` if this process can open no more
-    files."""
-    fd = _open(source)
+def confirm(
+    source: SourceFile, file: PublishedFile, progress: Callable[[int], object], disk: Disk
+) -> bool:
+    """Whether a file has the published bytes. Raises :class:`OSError` if this process can open no
+    more files."""
+    fd = _open(source, disk)
     if fd is None:
         return False
     try:
         before = os.fstat(fd)
         file.read_all(fd, progress)
-        after = os.fstat(fd)
-        if after.st_mtime_ns != STORED_NS:
-            if after.st_mtime_ns != before.st_mtime_ns:
-                return False  # it is being written to
-            os.fchmod(fd, stored_mode(executable=file.entry.executable, umask=current_umask()))
-            os.utime(fd, ns=(STORED_NS, STORED_NS))
+        return os.fstat(fd).st_mtime_ns in (STORED_NS, before.st_mtime_ns)  # else it is written to
     except DamagedFile:
         return False
     finally:
         os.close(fd)
-    return True
 
 
-def _open(source: SourceFile) -> int | None:
+def restore(source: SourceFile, file: PublishedFile, disk: Disk) -> None:
+    """Give a confirmed file the mode and time of a stored one. Raises :class:`OSError`."""
+    disk.chmod(source.path, stored_mode(executable=file.entry.executable, umask=current_umask()))
+    disk.set_time(source.path, STORED_NS)
+
+
+def _open(source: SourceFile, disk: Disk) -> int | None:
     try:
-        return os.open(source.path, source.flags)
+        return disk.open(source.path, source.flags)
     except OSError as error:
         if error.errno in SHORT:
             raise
@@ -58,47 +60,43 @@ class VerificationPass:
     """One pass over the files of a content."""
 
     manifest: Manifest
-    ends: Callable[[], bool]
-    """Whether to end before all is read."""
-    read: Callable[[int], object]
-    """Called with the bytes of each piece that was read. It may wait."""
     save: Callable[[int], object]
     """Gets the piece that was reached, for the next pass to begin with."""
+    disk: Disk
+    damaged: list[int] = field(default_factory=list)
+    """The files so far that are missing, cannot be read or have wrong bytes."""
 
-    def damaged(self, sources: Iterable[SourceFile | None], first: int) -> Iterator[int]:
-        """The files that are missing, cannot be read or have wrong bytes, from piece ``first`` on.
-        Raises :class:`OSError` if this process can open no more files."""
+    def run(self, sources: Iterable[SourceFile | None], first: int) -> Generator[int]:
+        """Hash from piece ``first`` on, and yield the bytes of each piece. Closing it saves the
+        position. Raises :class:`OSError` if this process can open no more files."""
         for file, source in enumerate(sources):
             run = self.manifest.pieces.pieces_of(file)
-            if source is None or (
-                run.count
-                and run.end > first
-                and not self._is_intact(file, source, max(run.first, first))
-            ):
-                yield file
-            if self.ends():
-                return
+            if source is None:
+                self.damaged.append(file)
+            elif run.count and run.end > first:
+                try:
+                    yield from self._read(file, source, max(run.first, first))
+                except DamagedFile:
+                    self.damaged.append(file)
 
-    def _is_intact(self, file: int, source: SourceFile, first: int) -> bool:
-        """Whether the pieces from ``first`` on are right; those after the end are believed."""
+    def _read(self, file: int, source: SourceFile, first: int) -> Generator[int]:
         pieces = self.manifest.pieces
         published = PublishedFile(self.manifest.files[file], self.manifest.piece_bytes)
-        fd = _open(source)
+        fd = _open(source, self.disk)
         if fd is None:
-            return False
+            raise DamagedFile(published)
         try:
             unsaved_bytes = 0
             for span in pieces.spans(first, pieces.pieces_of(file).end - first):
                 published.read(fd, span.offset)
                 unsaved_bytes += span.length
-                self.read(span.length)
-                if (ends := self.ends()) or unsaved_bytes >= SAVE_BYTES:
+                try:
+                    yield span.length
+                except GeneratorExit:
+                    self.save(span.piece + 1)
+                    raise
+                if unsaved_bytes >= SAVE_BYTES:
                     self.save(span.piece + 1)
                     unsaved_bytes = 0
-                if ends:
-                    break
-        except DamagedFile:
-            return False
         finally:
             os.close(fd)
-        return True

@@ -10,8 +10,10 @@
 
 * :mod:`scope`: :class:`Scope` and its :class:`Loop`; read it first.
 * :mod:`runner`: threads and the clock. The simulation hands in a virtual pair.
+* :mod:`parallel`: hashing on several cores.
 * :mod:`jobs`: :class:`Jobs`, work that several callers share.
 * :mod:`pool`: :class:`Pool`, threads for many short pieces of work.
+* :mod:`foreign`: fits in a caller's event, and a call that nothing can wake.
 * :mod:`waiting`: waits that a token ends, for futures and for :class:`Slots`.
 
 The one cancellation token is :class:`~tracker_raft.system.cancel.Cancel`.

@@ -11,8 +11,10 @@ from click.testing import CliRunner, Result
 from content_store_driver import put, random_file, stored_files
 
 from peer.cli.group import main
+from peer.files.scan import scan
 from peer.store import ContentStore
 from peer.store.local.bindings import Bindings
+from peer.store.local.versions import VersionPaths
 from tracker_raft.protocol.commands import FileRecord
 
 Run = Callable[..., Result]
@@ -134,3 +136,44 @@ def test_versions_and_tags_are_known(run: Run, store: ContentStore, tmp_path: Pa
     assert run("rm", "m@v2").exit_code == 0
     (left,) = json.loads(run("ls", "--json").stdout)["contents"]
     assert (left["versions"], left["current"]) == (["m@v1"], ["m@stable"])
+
+
+@pytest.mark.parametrize("command", ["pin", "unpin", "rm"])
+def test_a_tag_means_what_ls_shows(run, store, tmp_path, command):
+    old, new = (put(store, random_file(tmp_path / name), "m@stable") for name in "ab")
+    for version, content in enumerate((old, new), 1):
+        record = FileRecord("m", version, content, 1, 1, 524288)
+        Bindings(store.directory).remember("m@stable", record, ["cluster"])
+    store.pin(old)
+    assert run("verify", "m@stable").stdout.startswith("1 content,")
+    done = run(command, "m@stable", "--json")
+    assert json.loads(done.stdout) == [new.hex()]
+    assert (old.hex()[:16] in done.stderr) == (command == "unpin")
+    assert store.snapshot().stored[old].pinned
+
+
+def test_gc_frees_what_may_go_and_explains_the_rest(run, store, tmp_path):
+    pinned, placed, read, _ = (put(store, random_file(tmp_path / name), name) for name in "abcd")
+    store.pin(pinned)
+    store.place([placed])
+    with store.hold(read):
+        done = run("gc", "--limit", "1")
+        staying = json.loads(run("gc", "--json").stdout)["staying"]
+    assert done.exit_code == 1
+    assert f"1 content stays: pinned; see 'store unpin'\n  {pinned.hex()[:16]}" in done.stdout
+    assert staying == {pinned.hex(): "pinned", placed.hex(): "placed", read.hex(): "in_use"}
+
+
+def test_verify_mends_and_reports_a_changed_path(run, store, tmp_path):
+    (tmp_path / "tree").mkdir()
+    for name in ("kept", "removed"):
+        random_file(tmp_path / "tree" / name)
+    path = VersionPaths(store).provide(put(store, scan(tmp_path / "tree")))
+    path.chmod(0o700)
+    (path / "removed").rename(path / "added")
+    found = run("verify")
+    assert found.exit_code == 1
+    assert "'removed' was removed" in found.stderr
+    assert "'added' was added" in found.stderr
+    assert sorted(one.name for one in path.iterdir()) == ["kept", "removed"]
+    assert run("verify").exit_code == 0

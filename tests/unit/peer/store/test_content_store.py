@@ -14,7 +14,8 @@ from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.store import ContentStore, layout, room
+from peer.store import ContentStore, room
+from peer.store.disk import Disk
 from peer.store.layout import ContentDirectory
 from tracker_raft.errors import LocalError, NotFound
 
@@ -92,7 +93,7 @@ def test_a_store_without_a_limit_leaves_space_to_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken if an agent fills the disk of its host, or refuses what would fit."""
-    monkeypatch.setattr(room, "spare_bytes", lambda _: 2 * PIECE + 1)
+    monkeypatch.setattr(room, "spare_bytes", lambda *_: 2 * PIECE + 1)
     store = ContentStore(tmp_path / "store", free=lambda _: 3 * PIECE)
     old = put(store, random_file(tmp_path / "old"))
     new = put(store, random_file(tmp_path / "new"))
@@ -196,7 +197,7 @@ def test_what_a_power_cut_may_have_lost_is_verified(
         found = store.find(content)
         assert found is not None
         rot(Path(found.sources[0].path))
-    monkeypatch.setattr(layout, "_boot_id", lambda: b"after a restart")
+    monkeypatch.setattr(Disk, "boot_id", lambda _: b"after a restart")
     again = ContentStore(store.directory)
     assert again.find(lost) is None
     assert again.find(whole) is not None
@@ -209,7 +210,7 @@ def test_what_many_ask_for_after_a_power_cut_is_verified_once(
     """Broken if each of eight programs hashes a terabyte before it can begin."""
     content = put(store, random_file(tmp_path / "large", 5 * PIECE))
     entry = ContentDirectory(store.directory / "contents" / content.hex())
-    monkeypatch.setattr(layout, "_boot_id", lambda: b"after a restart")
+    monkeypatch.setattr(Disk, "boot_id", lambda _: b"after a restart")
     looked, is_trusted = threading.Semaphore(0), ContentDirectory.is_trusted
 
     def look(of: ContentDirectory) -> bool:
@@ -265,7 +266,7 @@ def test_what_arrived_before_a_power_cut_is_verified(
     store.give_up(content)
     store.incoming(content)  # takes the files, without a look at their bytes
     rot(next(path for path in stored_files(store) if path.stat().st_size > PIECE))
-    monkeypatch.setattr(layout, "_boot_id", lambda: b"after a restart")
+    monkeypatch.setattr(Disk, "boot_id", lambda _: b"after a restart")
     again = ContentStore(store.directory)
     assert again.room_for(content, scanned.manifest) == 2 * PIECE
     put(again, scanned)

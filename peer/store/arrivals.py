@@ -1,0 +1,167 @@
+"""Takes contents into a store: reserves their room, and moves what has arrived to the others."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+from peer.content.manifest import Kind, Manifest, content_id
+from peer.files import failpoints
+from peer.files.destination import part_path
+from peer.files.partial import current_umask
+from peer.store.changes import Changes
+from peer.store.checked_file import PublishedFile
+from peer.store.files import files_of
+from peer.store.integrity import Integrity
+from peer.store.inventory import Inventory
+from peer.store.layout import ContentDirectory, StoreLayout
+from peer.store.room import Room
+from peer.store.verification import stored_mode
+from tracker_raft.errors import LocalError
+
+
+class Arrivals:
+    """Any thread. :class:`~peer.store.ContentStore` describes the methods. They raise
+    :class:`OSError` and :class:`LocalError`."""
+
+    def __init__(
+        self,
+        layout: StoreLayout,
+        inventory: Inventory,
+        changes: Changes,
+        integrity: Integrity,
+        room: Room,
+    ) -> None:
+        self._layout, self._inventory, self._changes = layout, inventory, changes
+        self._integrity, self._room, self._disk = integrity, room, layout.disk
+        self._fetches: dict[bytes, int] = {}
+        """The locks on what this process fetches."""
+
+    def place_for(self, content: bytes) -> Path:
+        entry = self._layout.incoming(content)
+        with self._changes.of():
+            self._disk.mkdir(entry.path, exist_ok=True)
+            self._take_arrived(entry)
+        return entry.arrived
+
+    def reserve(
+        self,
+        content: bytes,
+        manifest: Manifest,
+        replaces: bytes,
+        progress: Callable[[int], object],
+        limit_bytes: int | None,
+    ) -> int:
+        encoded = manifest.encode()
+        self._inventory.remember(content_id(encoded), manifest)
+        keys = self._inventory.keys(manifest)
+        new = files_of(manifest, keys)
+        entry = self._layout.incoming(content)
+        if content in self._fetches or self._integrity.find(content) is not None:
+            return self._inventory.missing_bytes(new)
+        with self._changes.of():
+            self._take_arrived(entry)
+        if absent := self._layout.absent(new.by_key):  # other contents may have lost them
+            self._changes.take_out(dict.fromkeys(absent))
+        files = (file for file, key in zip(manifest.files, keys, strict=True) if key not in absent)
+        self._integrity.check((PublishedFile(one, manifest.piece_bytes) for one in files), progress)
+        with self._changes.of(content):
+            self._changes.demote([self._layout.stored(content)])
+            self._room.make((content, replaces), new, limit_bytes)
+            self._disk.mkdir(entry.path, exist_ok=True)
+            if self._disk.read(entry.manifest) != encoded:
+                self._disk.replace(entry.manifest, encoded, sync=False)
+            self._disk.set_time(entry.manifest)
+            entry.set_verified(synced=False)
+            failpoints.reach("store.reserved")
+            missing = self._take_arrived(entry) or 0
+            if missing > self._room.free_bytes():
+                self._repair_in_place(entry, manifest)
+            if (lock := entry.lock(exclusive=False)) is not None:
+                self._fetches[content] = lock
+                self._room.note_use(content)
+            return missing
+
+    def _repair_in_place(self, entry: ContentDirectory, manifest: Manifest) -> None:
+        """The disk has no room to copy the good pieces: the damaged files become the partial."""
+        set_aside, part = self._layout.all_damaged(), part_path(entry.arrived, entry.content)
+        for file, key in zip(manifest.files, self._inventory.keys(manifest), strict=True):
+            source = self._layout.damaged_file(key)
+            if key in set_aside and self._disk.stat(source).st_nlink == 1:
+                set_aside.remove(key)
+                target = part / file.path if manifest.kind is Kind.TREE else part
+                self._disk.make_directories(target.parent, sync=False)
+                self._disk.chmod(source, 0o700 if file.executable else 0o600)
+                self._disk.rename(source, target)
+
+    def give_up(self, content: bytes) -> None:
+        if (lock := self._fetches.pop(content, None)) is not None:
+            os.close(lock)
+        entry = self._layout.incoming(content)
+        if self._is_empty(entry):  # nothing has arrived, not even the manifest
+            with self._changes.of():
+                if self._is_empty(entry):
+                    self._disk.rmdir(entry.path)
+
+    def _is_empty(self, entry: ContentDirectory) -> bool:
+        try:
+            return not self._disk.names(entry.path)
+        except FileNotFoundError:
+            return False
+
+    def adopt(self, content: bytes, name: str) -> None:
+        entry, stored = self._layout.incoming(content), self._layout.stored(content)
+        # Under the lock of the content, not of the store: others need not wait for a million files.
+        missing = self._take_arrived(entry)
+        with self._changes.of(content):
+            if not stored.exists():
+                self._finish(entry, missing)
+            stored.add_name(name)
+            self._disk.set_time(stored.manifest)
+
+    def _finish(self, entry: ContentDirectory, missing: int | None) -> None:
+        """All of a content is here."""
+        if missing != 0:
+            lacks = "its manifest" if missing is None else f"{missing} bytes"
+            raise LocalError(
+                f"content {entry.path.name} was not stored: {lacks} did not arrive in {entry.path}"
+            )
+        if entry.is_trusted():  # else it is verified when it is used
+            entry.set_verified(synced=False)
+        failpoints.reach("store.complete")
+        self._layout.move_to_stored(entry)
+        failpoints.reach("store.stored")
+        self._layout.stored(entry.content).set_repaired()
+
+    def _take_arrived(self, entry: ContentDirectory) -> int | None:
+        """Move the files of a finished fetch to the others, except those that are there. Returns
+        the bytes of the files that are still missing; None without a manifest."""
+        found = self._inventory.manifest(entry)
+        if found is None:
+            return None
+        manifest, umask, missing = found[0], current_umask(), dict[bytes, int]()
+        keys, arrived = self._inventory.keys(manifest), str(entry.arrived)
+        # A file that another fetch adds meanwhile must not be replaced: it may be served already.
+        absent = set[bytes]() if self._disk.exists(arrived) else self._layout.absent(keys)
+        for file, key in zip(manifest.files, keys, strict=True):
+            if file.size and key in absent:
+                missing[key] = file.size
+                continue
+            if self._inventory.has(key, file.size):
+                continue
+            source = f"{arrived}/{file.path}" if manifest.kind is Kind.TREE else arrived
+            if not file.size:
+                source = f"{entry.path}/empty"
+                self._disk.replace(source, b"", sync=False)
+            elif self._inventory.look(source, file.size) is None:
+                missing[key] = file.size
+                continue
+            self._layout.add_file(source, key, stored_mode(executable=file.executable, umask=umask))
+            self._inventory.accept([key])
+            failpoints.reach("store.file")
+        for key in sorted(self._layout.all_damaged().intersection(keys).difference(missing)):
+            self._disk.unlink(self._layout.damaged_file(key), missing_ok=True)
+        if self._disk.exists(arrived):
+            self._disk.remove(arrived)
+        return sum(missing.values())

@@ -1,0 +1,234 @@
+"""What a store holds, kept in memory so that no fetch and no idle turn reads every content.
+
+Rules
+-----
+* The disk stays the only record. The catalog reads a content again after this process changed it.
+* It reads all contents again when :meth:`StoreLayout.stamps` show a change by another process.
+* Uses by other processes, and pins by release 0.3.0, leave no stamp. So whoever removes something
+  checks it on disk first, and :mod:`peer.store.upkeep` has everything read now and then.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import Final
+
+from peer.store.eviction import Total
+from peer.store.files import ContentFiles
+from peer.store.inventory import Inventory, StoredContent
+from peer.store.layout import ContentDirectory, StoreLayout
+
+HISTORY_MAX: Final = 4096
+"""Changes that :meth:`Catalog.changed_since` remembers."""
+
+
+@dataclass(frozen=True, slots=True)
+class Known:
+    """One content, stored or incoming."""
+
+    entry: ContentDirectory
+    files: ContentFiles
+    described: StoredContent
+    whole: bool
+    durable: bool
+    damaged: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """What a store held at one :meth:`~peer.store.ContentStore.revision`."""
+
+    revision: int
+    stored: Mapping[bytes, StoredContent]
+    unfinished: Mapping[bytes, StoredContent]
+    durable: frozenset[bytes]
+    """The stored contents that survive a power cut."""
+    damaged: frozenset[bytes]
+    """The unfinished contents that were whole once. A fetch repairs them."""
+
+
+class Catalog:
+    """Any thread. The methods raise :class:`OSError`."""
+
+    def __init__(self, layout: StoreLayout, inventory: Inventory) -> None:
+        self._layout, self._inventory = layout, inventory
+        self._lock = threading.RLock()
+        self._known: dict[bytes, Known] = {}
+        self._total = Total()
+        self._placed: frozenset[bytes] = frozenset()
+        self._stamps: object = None
+        self._is_stale = True
+        self._is_changing = False
+        self._to_read: set[bytes] = set()
+        self._revision = 0
+        self._history: list[bytes] = []
+        """The content that each of the last revisions changed."""
+        self._snapshot: Snapshot | None = None
+        self._unwritten: frozenset[bytes] = frozenset()
+        self.is_placed_written = True
+        """False after a write of the list has failed, even if it can be read."""
+
+    # -- what makes it read the disk --------------------------------------------------------------
+
+    def note(self, contents: Iterable[bytes]) -> None:
+        """These may have changed. Call it after the change."""
+        with self._lock:
+            self._to_read.update(contents)
+
+    def compare(self, content: bytes, *, whole: bool) -> None:
+        """Somebody has seen on disk whether this content is whole."""
+        with self._lock:
+            known = self._known.get(content)
+            if whole != (known is not None and known.whole):
+                self._to_read.add(content)
+
+    def forget(self) -> None:
+        """Read everything again at the next use."""
+        with self._lock:
+            self._is_stale = True
+
+    @contextmanager
+    def changing(self) -> Iterator[None]:
+        """For a block under the lock of the store, which will :meth:`note` what it changes."""
+        with self._lock:
+            self._compare_stamps()
+            self._is_changing = True
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._is_changing = False
+                try:
+                    self._stamps = self._layout.stamps()
+                except OSError:  # the next use reads them again, and raises
+                    self._stamps = None
+
+    def place(self, contents: frozenset[bytes], *, written: bool) -> None:
+        """These are placed. Unless the list is ``written``, those on disk stay placed too."""
+        with self._lock:
+            self.is_placed_written = written
+            self._unwritten = frozenset() if written else contents
+            self._set_placed(contents if written else self._placed | contents)
+
+    def compare_names(self) -> None:
+        """Make certain that it has the same contents as the disk, whatever the stamps say."""
+        with self._lock:
+            self._refresh()
+            stored, incoming = self._layout.ids()
+            whole = {content for content, known in self._known.items() if known.whole}
+            self._to_read |= (stored ^ whole) | (incoming ^ (self._known.keys() - whole))
+            self._refresh()
+
+    def _compare_stamps(self) -> None:
+        if (stamps := self._layout.stamps()) != self._stamps:
+            self._stamps, self._is_stale = stamps, True
+
+    def _refresh(self) -> None:
+        if not self._is_changing:
+            self._compare_stamps()
+        if self._is_stale:
+            self._to_read.update(self._known, *self._layout.ids())
+            self._set_placed(self._layout.placed() | self._unwritten)
+            self._is_stale = False
+        for content in sorted(self._to_read):
+            self._put(content, self._read(content))
+            self._to_read.remove(content)
+
+    def _set_placed(self, placed: frozenset[bytes]) -> None:
+        self._to_read |= placed ^ self._placed
+        self._placed = placed
+
+    def _read(self, content: bytes) -> Known | None:
+        stored = self._layout.stored(content)
+        # The first one again: a content may move between the two while it is read.
+        for entry in (stored, self._layout.incoming(content), stored):
+            try:
+                described = self._inventory.describe(entry, self._placed)
+            except (FileNotFoundError, NotADirectoryError):
+                continue
+            files = self._inventory.files(entry)
+            if entry is stored and not self._inventory.refuses(files):
+                return Known(entry, files, described, True, entry.is_synced(), damaged=False)
+            damaged = entry.is_damaged() or self._inventory.refuses(files)
+            return Known(entry, files, described, whole=False, durable=False, damaged=damaged)
+        return None
+
+    def _put(self, content: bytes, new: Known | None) -> None:
+        old = self._known.get(content)
+        if new == old:
+            return
+        if old is None or new is None or old.files is not new.files:
+            self._total.remove(old.files.by_key if old else {})
+            self._total.add(new.files.by_key if new else {})
+        if new is None:
+            del self._known[content]
+        else:
+            self._known[content] = new
+        self._snapshot = None
+        if old is None or new is None or _but_use(old) != _but_use(new):
+            self._revision += 1
+            self._history.append(content)
+            if len(self._history) > 2 * HISTORY_MAX:
+                del self._history[:HISTORY_MAX]
+
+    # -- what it knows ----------------------------------------------------------------------------
+
+    def all(self) -> list[Known]:
+        with self._lock:
+            self._refresh()
+            return [*self._known.values()]
+
+    def get(self, content: bytes) -> Known | None:
+        with self._lock:
+            self._refresh()
+            return self._known.get(content)
+
+    def used_bytes(self) -> int:
+        """Bytes of all different files, with those that are to arrive."""
+        with self._lock:
+            self._refresh()
+            return self._total.bytes
+
+    def unused(self, keys: Iterable[bytes]) -> set[bytes]:
+        """The files among ``keys`` that belong to no content."""
+        with self._lock:
+            self._refresh()
+            return {key for key in keys if key not in self._total}
+
+    def having(self, keys: Collection[bytes]) -> list[Known]:
+        """The contents that have one of these files."""
+        if not (used := set(keys) - self.unused(keys)):
+            return []
+        return [one for one in self.all() if not one.files.by_key.keys().isdisjoint(used)]
+
+    def revision(self) -> int:
+        with self._lock:
+            self._refresh()
+            return self._revision
+
+    def changed_since(self, revision: int) -> set[bytes] | None:
+        with self._lock:
+            self._refresh()
+            first = len(self._history) - (self._revision - revision)
+            return None if first < 0 else set(self._history[first:])
+
+    def snapshot(self) -> Snapshot:
+        with self._lock:
+            self._refresh()
+            if self._snapshot is None:
+                known = self._known.items()
+                self._snapshot = Snapshot(
+                    self._revision,
+                    {content: one.described for content, one in known if one.whole},
+                    {content: one.described for content, one in known if not one.whole},
+                    frozenset(content for content, one in known if one.durable),
+                    frozenset(content for content, one in known if one.damaged),
+                )
+            return self._snapshot
+
+
+def _but_use(known: Known) -> Known:
+    return replace(known, described=replace(known.described, used_s=0.0))

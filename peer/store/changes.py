@@ -1,0 +1,172 @@
+"""Changes a store under its lock: removes contents, and sets damaged files aside."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+
+from peer.files import failpoints
+from peer.files.destination import explained
+from peer.store.catalog import Catalog
+from peer.store.inventory import Inventory, StoredFile
+from peer.store.layout import ContentDirectory, StoreLayout
+from tracker_raft.errors import LocalError
+
+_log = logging.getLogger(__name__)
+
+
+class Changes:
+    """The methods run inside :meth:`of`, except :meth:`take_out`. They raise :class:`OSError`."""
+
+    on_removed: Callable[[bytes], object]
+    """Called with each stored content that is removed or found damaged."""
+
+    def __init__(self, layout: StoreLayout, inventory: Inventory, catalog: Catalog) -> None:
+        self._layout, self._inventory, self._catalog = layout, inventory, catalog
+        self._disk = layout.disk
+        self._has_changed = False
+        self.on_removed = lambda content: None
+        self.freed_bytes = 0
+        """Of all files that were removed."""
+
+    @contextmanager
+    def of(self, *contents: bytes) -> Iterator[None]:
+        """The block changes ``contents``, and nobody else changes the store meanwhile. Raises
+        :class:`LocalError`."""
+        what = f"change the store {self._layout.top}"
+        with explained(what), self._layout.locked(), self._catalog.changing():
+            self._has_changed = False
+            try:
+                self._layout.complete()
+                self._clear()
+                yield
+            finally:
+                self.note(*contents)
+                if self._has_changed:
+                    self._layout.stamp()
+
+    def note(self, *contents: bytes) -> None:
+        """These have changed."""
+        self._catalog.note(contents)
+        self._has_changed = self._has_changed or bool(contents)
+
+    def remove(self, entries: Iterable[ContentDirectory]) -> bool:
+        """Remove these contents; False if one stays because somebody uses it."""
+        moved = [self._move_out(entry) for entry in entries]
+        self._clear()
+        return all(moved)
+
+    def _move_out(self, entry: ContentDirectory) -> bool:
+        lock = entry.lock(exclusive=True)
+        if lock is None:
+            return False
+        try:
+            self._layout.move_to_removed(entry)
+            if entry == self._layout.stored(entry.content):
+                self.on_removed(entry.content)
+        finally:
+            os.close(lock)
+            self.note(entry.content)
+        failpoints.reach("store.removed")
+        return True
+
+    def _clear(self) -> None:
+        """Remove the files that only removed contents had, then the rest of those."""
+        if not (removed := self._layout.all_removed()):
+            return
+        self._layout.sync_stored()  # else a power cut brings back a content without its files
+        self._catalog.compare_names()
+        set_aside = self._layout.all_damaged()
+        for entry in removed:
+            self._disk.remove(self._layout.version_path(entry.content))
+            for key in sorted(self._catalog.unused(self._inventory.files(entry).by_key)):
+                self._unlink(self._layout.file(key))
+                if key in set_aside:
+                    self._unlink(self._layout.damaged_file(key))
+                failpoints.reach("store.unlinked")
+            self.freed_bytes += entry.allocated()
+            self._disk.remove(entry.path)
+            self._inventory.forget(entry.content)
+
+    def remove_strays(self) -> None:
+        """Remove files that belong to no content, for example after a manifest was damaged. Reads
+        the whole directory."""
+        self._catalog.compare_names()
+        for key in sorted(self._catalog.unused(self._layout.all_files())):
+            self._unlink(self._layout.file(key))
+        set_aside = self._layout.all_damaged()
+        wanted = {k for one in self._catalog.all() if not one.whole for k in one.files.by_key}
+        for key in sorted(set_aside - wanted):
+            self._unlink(self._layout.damaged_file(key))
+
+    def _unlink(self, path: str) -> None:
+        with suppress(FileNotFoundError):
+            found = self._disk.stat(path)
+            self._disk.unlink(path)
+            if found.st_nlink == 1:
+                self.freed_bytes += found.st_blocks * 512
+
+    # -- damage -----------------------------------------------------------------------------------
+
+    def take_out(self, damaged: Mapping[bytes, StoredFile | None], *unreadable: bytes) -> None:
+        """Set damaged files aside, by key; None is one that is missing. The contents that lack one
+        are incoming from now on, like those whose manifest is ``unreadable``.
+
+        If the disk refuses that, this process still uses none of them, and a warning says why.
+        """
+        users = [one.entry.content for one in self._catalog.having(damaged)]
+        stored = [content for content in users if self._layout.stored(content).exists()]
+        if not stored and not unreadable and not any(damaged.values()):
+            return
+        try:
+            with self.of(*users, *unreadable):
+                self._take_out(damaged, unreadable)
+        except LocalError as error:
+            _log.warning("damaged files are not used, but stay in the store: %s", error)
+            self._inventory.refuse(damaged)
+            self._catalog.note(stored)
+            for content in stored:
+                self.on_removed(content)
+
+    def _take_out(
+        self, damaged: Mapping[bytes, StoredFile | None], unreadable: Iterable[bytes]
+    ) -> None:
+        present = {key for key, source in damaged.items() if source and self._is_there(source)}
+        lacking = [
+            one.entry
+            for one in self._catalog.having(damaged)
+            if any(
+                key in present or not self._inventory.has(key, one.files.by_key[key])
+                for key in damaged.keys() & one.files.by_key.keys()
+            )
+        ]
+        suspects = map(self._layout.stored, unreadable)
+        lacking += [entry for entry in suspects if self._inventory.manifest(entry) is None]
+        # The contents first: none is stored without its files, wherever this ends.
+        self.demote(entry for entry in lacking if entry == self._layout.stored(entry.content))
+        for key in sorted(present):
+            self._layout.set_aside(key)
+        self._inventory.accept(damaged)
+
+    def _is_there(self, source: StoredFile) -> bool:
+        """Whether no other file has replaced it."""
+        try:
+            source.check(self._disk.stat(source.path))
+        except (FileNotFoundError, LocalError):
+            return False
+        return True
+
+    def demote(self, entries: Iterable[ContentDirectory]) -> None:
+        """These stored contents lack files."""
+        stored = [entry for entry in entries if entry.exists()]
+        for entry in stored:
+            try:
+                entry.set_damaged()
+                self._layout.move_to_incoming(entry)
+            finally:
+                self.note(entry.content)
+            self.on_removed(entry.content)
+        if stored:
+            self._layout.sync_stored()

@@ -1,0 +1,71 @@
+"""Finds in a store what a fetch needs: whole files, equal pieces, and what damage has spared."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator
+
+from peer.content.manifest import FileEntry
+from peer.content.pieces import HASH_BYTES
+from peer.files.destination import explained
+from peer.files.resume import PossiblePiece, RepairablePieces
+from peer.store.catalog import Catalog
+from peer.store.files import file_key
+from peer.store.inventory import Inventory, StoredFile
+from peer.store.layout import StoreLayout
+
+
+class StoredPieces(RepairablePieces):
+    """What a fetch into the store need not fetch."""
+
+    def __init__(self, layout: StoreLayout, inventory: Inventory, catalog: Catalog) -> None:
+        self._layout, self._inventory, self._catalog = layout, inventory, catalog
+
+    def has_file(self, file: FileEntry, piece_bytes: int) -> bool:
+        return self._inventory.has(file_key(file, piece_bytes), file.size)
+
+    def find_file(self, file: FileEntry, piece_bytes: int) -> StoredFile | None:
+        """This very file, if any content of the store has it."""
+        return self._inventory.file(file_key(file, piece_bytes), file.size)
+
+    def damaged_manifest(self, content: bytes) -> bytes | None:
+        with explained(f"read the store {self._layout.top}"):
+            entry = self._layout.incoming(content)
+            found = self._inventory.manifest(entry) if entry.is_damaged() else None
+        return None if found is None else found[1]
+
+    def places(self, hashes: Container[bytes]) -> Iterator[PossiblePiece]:
+        known = [one for one in self._catalog.all() if one.files.large]
+        known.sort(key=lambda one: one.described.used_s, reverse=True)
+        seen = set[bytes]()
+        for one in (one for one in known if one.whole):
+            for file in one.files.large:
+                yield from self._pieces_of(file, one.files.piece_bytes, hashes, seen)
+        set_aside = self._layout.all_damaged()
+        for one in (one for one in known if not one.whole and (set_aside or one.damaged)):
+            for file in one.files.large:
+                # A file of another size stays where it is until the right one replaces it.
+                damaged = file_key(file, one.files.piece_bytes) in set_aside
+                if damaged or one.damaged:
+                    yield from self._pieces_of(file, one.files.piece_bytes, hashes, None, damaged)
+
+    def _pieces_of(
+        self,
+        file: FileEntry,
+        piece_bytes: int,
+        hashes: Container[bytes],
+        seen: set[bytes] | None,
+        damaged: bool = False,
+    ) -> Iterator[PossiblePiece]:
+        """``seen``: hashes that have a place already. None: the file may be damaged."""
+        path = ""
+        for start in range(0, len(file.hashes), HASH_BYTES):
+            digest = file.hashes[start : start + HASH_BYTES]
+            if digest not in hashes or (seen is not None and digest in seen):
+                continue
+            if seen is not None:
+                seen.add(digest)
+            if not path:
+                key = file_key(file, piece_bytes)
+                path = self._layout.damaged_file(key) if damaged else self._layout.file(key)
+            offset = start // HASH_BYTES * piece_bytes
+            yield PossiblePiece(path, offset, min(piece_bytes, file.size - offset))
