@@ -22,9 +22,9 @@ from typing import Final
 SOFTWARE: Final = "0.4.0"
 """This release."""
 OLDEST: Final = 1
-NEWEST: Final = 4
+NEWEST: Final = 5
 """This software reads logs and snapshots of cluster versions OLDEST to NEWEST."""
-SOFTWARE_SINCE: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.3.0"}
+SOFTWARE_SINCE: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.3.0", 5: "0.4.0"}
 """The first release that supports each version."""
 
 RAISE_VERSION: Final = "raise_version"
@@ -49,6 +49,10 @@ COPIES_SINCE: Final = 4
 
 WIDE_LABELS_SINCE: Final = 4
 """From this version on values of labels may have spaces and characters beyond ASCII."""
+
+CONVERGES_SINCE: Final = 5
+"""From this version on only served copies count, and :mod:`~machine.placement.choice` chooses their
+agents."""
 
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
