@@ -158,6 +158,7 @@ def follow(
                 )
             except P2PError as error:
                 is_final = isinstance(error, BadRequest | LocalError | NotTrusted)
+                is_final = is_final and not superseded.is_set()  # else it was interrupted
                 if is_final and (published or not _is_of_origin(error)):
                     raise
                 if cancel is not None and cancel.is_set():

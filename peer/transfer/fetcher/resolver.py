@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Final
+from typing import Any, Final
 
 from peer.store.local.bindings import Binding
 from peer.tasks import Scope
@@ -285,7 +285,7 @@ class Resolver:
         return None if credentials is None else Verification(credentials, user_state(), lists)
 
 
-def _limit(until_s: float | None) -> dict[str, float]:
+def _limit(until_s: float | None) -> dict[str, Any]:
     if until_s is None:
         return {}
     return {"deadline_s": max(until_s - time.monotonic(), LOOKUP_MIN_S)}
