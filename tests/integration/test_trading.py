@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -21,8 +21,11 @@ from test_transfer_bad_peers import manifest_alone, scanned_id
 from waiting import LIMIT_S, wait_until
 
 from peer import throttle
+from peer.content.manifest import content_id
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
+from peer.files.scan import scan
+from peer.files.store import Store
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.download import downloader
@@ -120,6 +123,57 @@ def test_with_seed_it_stays_and_is_complete(world: World) -> None:
         with Asker(first.seeder.address) as asker:
             assert asker.ask(Have(content, follow=True))["complete"] is True
             assert asker.ask(GetPieces(content, 3, 1))["bytes"] == PIECE
+
+
+def test_pieces_that_come_during_the_bitmap_are_announced(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken if a peer never learns of them, as of those that a download resumes from."""
+    content = world.seed(world.random_file(8))
+    whole = world.seeders["seeder"].announcements.find(content)
+    reply, announce = upload.UploadConnection._reply, upload.UploadConnection.announce
+    skipped = threading.Event()
+
+    def replied(self, number, result, payload=b""):
+        reply(self, number, result, payload)
+        if result.get("complete") is False:
+            seeder.add(whole, Ranges((2, 5)))
+            assert skipped.wait(LIMIT_S)
+
+    def announced(self):
+        is_sent = announce(self)
+        skipped.set()
+        return is_sent
+
+    monkeypatch.setattr(upload.UploadConnection, "_reply", replied)
+    monkeypatch.setattr(upload.UploadConnection, "announce", announced)
+    with closing(Seeder("a", {}, LOOPBACK, limits=QUICK)) as seeder:
+        seeder.expect(content, lambda record, is_local: None)
+        with Asker(seeder.address) as asker:
+            assert asker.ask(Have(content, follow=True))["bytes"] == 0
+            news = messages.parse_new_pieces(asker.link.receive_frame(65536), content)
+    assert list(news) == [Run(2, 3)]
+
+
+def test_two_damaged_partials_heal_each_other(world: World) -> None:
+    """Broken if a download does not serve or announce the pieces that it resumes from."""
+    path = world.random_file(16)
+    manifest = scan(path, piece_bytes=PIECE).manifest
+    encoded, data = manifest.encode(), memoryview(path.read_bytes())
+    content = content_id(encoded)
+    with ExitStack() as ends, ThreadPoolExecutor() as pool:
+        fetching = []
+        for name, damaged in (("a", 3), ("b", 11)):
+            with closing(Store(manifest, content, world.directory / name)) as store:
+                for span in manifest.pieces.spans(0, 16):
+                    if span.piece != damaged:
+                        store.put([span], data[span.offset :][: span.length])
+            download = ends.enter_context(Trader(world, name, content, seed=True)).download
+            download.describe(bytearray(encoded))
+            fetching.append(pool.submit(download.run))
+        for one, other in zip(fetching, "ba", strict=True):
+            assert one.result().bytes_by_peer == ((other, PIECE),)
+            assert one.result().path.read_bytes() == data
 
 
 def test_partial_peers_complete_each_other(world: World) -> None:

@@ -118,6 +118,11 @@ class Announcements:
             if served.unsent:
                 self._fell_behind()
 
+    def follows(self) -> None:
+        """A listener can be notified from now on; it was skipped since :meth:`here`."""
+        with self._lock:
+            self._fell_behind()
+
     def _fell_behind(self) -> None:
         if not self._is_behind:
             self._is_behind = True

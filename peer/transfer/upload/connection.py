@@ -374,6 +374,7 @@ class UploadConnection:
         self._reply(number, result, bitmap)
         if have.follow:
             self._following.add(content)
+            announcements.follows()
 
     def _meet(self, have: Have) -> Sequence[PeerRecord]:
         """Exchange peers, unless the address of this one can only be used on another machine, or
