@@ -104,17 +104,22 @@ class Stranger:
         assert not self._thread.is_alive()
 
 
-def test_two_that_ask_the_same_seeder_trade(world: World) -> None:
+def test_two_that_ask_the_same_seeder_trade(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if what the trackers have not told yet is not known, though the seeder could tell."""
+    monkeypatch.setattr(brain, "REQUESTS_IN_FLIGHT_MAX", 2)  # 8 pieces of each wait at the gate
     path = world.random_file(64)
     content = world.seed(path, "seeder")
     meeting = Gate().hold(world.seeders["seeder"])
+    # Pieces that both ask of the seeder at the same moment cannot be traded, so "b" comes second.
+    second = Gate(holds=lambda upload: upload.peer == "b").hold(world.seeders["seeder"])
     trading = Gate(holds=quota(24 * PIECE)).hold(world.seeders["seeder"])
     with ExitStack() as stack:
         one, two = (stack.enter_context(Stranger(world, name, content, ASKS_ONCE)) for name in "ab")
         wait_until(lambda: "b" in one.knows() and "a" in two.knows(), "they have met")
         meeting.open()
-        wait_until(lambda: one.got_from("b") and two.got_from("a"), "each gave to the other")
+        wait_until(lambda: two.got_from("a") >= 16 * PIECE, "the first gave to the second")
+        second.open()
+        wait_until(lambda: one.got_from("b"), "the second gave to the first")
         trading.open()
     for name in "ab":
         assert (world.directory / name).read_bytes() == path.read_bytes()
