@@ -6,16 +6,15 @@ long fetch are skipped, and a missed notification does no harm.
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
+from peer.tasks import Cancel
 from tracker_raft.client import TrackerClient, Watch
 from tracker_raft.errors import BadRequest, Compacted, NotFound
 from tracker_raft.protocol.commands import FileRecord, split_reference
 
-CANCEL_S = 0.5
 RETRY_S = 5.0
 """A version that was not fetched is reported again after this time, or at the next change."""
 
@@ -45,11 +44,10 @@ class Follow:
         deadline_s: float | None = None,
         retry_s: float = RETRY_S,
         on_wait: Callable[[FileRecord | None], object] | None = None,
-        cancel: threading.Event | None = None,
+        cancel: Cancel | None = None,
     ) -> None:
         """``on_wait`` is called when the wait for another version begins: with the present one, or
-        with None if the name does not exist; once for each. ``cancel``: ends the iteration within
-        half a second."""
+        with None if the name does not exist; once for each. ``cancel``: ends the iteration."""
         self.name = check_followed(name)
         self._bare, _ = split_reference(name)
         if not retry_s > 0:
@@ -61,7 +59,7 @@ class Follow:
         self._missed = False
         """The present version was not fetched."""
         self._on_wait = on_wait
-        self._cancel = cancel
+        self._cancel = cancel or Cancel()
         self._again = False
         self._seen: FileRecord | None = None
         self._notified: tuple[FileRecord | None] | None = None
@@ -87,22 +85,19 @@ class Follow:
         return self._follow(polls=True)
 
     def _follow(self, *, polls: bool) -> Iterator[FileRecord | None]:
-        while not self._cancelled():
+        while not self._cancel.is_set():
             try:
                 # The watch begins before the first lookup, so no change is missed.
-                idle_s = self._retry_s if self._cancel is None else min(self._retry_s, CANCEL_S)
-                with self._client.watch(
-                    self._bare, idle_s=idle_s, deadline_s=self._deadline_s
-                ) as watch:
-                    while not self._cancelled():
+                watch = self._client.watch(
+                    self._bare, idle_s=self._retry_s, deadline_s=self._deadline_s
+                )
+                with watch, self._cancel.waking(watch.close):
+                    while not self._cancel.is_set():
                         yield from self._wanted()
                         self._notify_wait()
                         self._wait(watch, polls=polls)
             except Compacted:
                 continue  # the history is gone after a long fetch: look up again
-
-    def _cancelled(self) -> bool:
-        return self._cancel is not None and self._cancel.is_set()
 
     def _wanted(self) -> Iterator[FileRecord | None]:
         try:
@@ -129,9 +124,11 @@ class Follow:
             return
         retry_at_s = time.monotonic() + self._retry_s
         retries = self._missed or (polls and self._seen is None)
-        while not self._cancelled():
+        while not self._cancel.is_set():
             for change in watch:
                 if change.file.name == self._bare:
                     return
-            if retries and (self._cancel is None or time.monotonic() >= retry_at_s):
+                if retries and time.monotonic() >= retry_at_s:  # other names keep the watch busy
+                    return
+            if retries:
                 return

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import threading
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from peer.progress import Progress
+from peer.tasks import Cancel
 from peer.transfer.download.downloader import Download, DownloadOptions
 from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.errors import BadRequest
@@ -29,7 +29,7 @@ class FetchRequest:
     verify: bool = False
     seed: bool = False
     stall_timeout_s: float | None = None
-    cancel: threading.Event | None = None
+    cancel: Cancel | None = None
     progress: Callable[[Progress], None] | None = None
     on_start: Callable[[Download], None] | None = None
     on_withdrawn: Callable[[str], object] | None = None
