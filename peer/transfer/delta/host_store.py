@@ -29,10 +29,8 @@ class HostStore:
     """``agent``: the setting that names its socket. ``may_read``: whether the cluster of the seeder
     has a name for a content; the store may belong to another cluster. Any thread."""
 
-    def __init__(
-        self, agent: str | None, may_read: Callable[[bytes], bool], scope: Scope | None = None
-    ) -> None:
-        self._agent, self._may_read, self._scope = agent, may_read, scope or Scope()
+    def __init__(self, agent: str | None, may_read: Callable[[bytes], bool], scope: Scope) -> None:
+        self._agent, self._may_read, self._scope = agent, may_read, scope
         self._jobs: Jobs[bytes, _LookUp] = Jobs(
             self._scope, "seeder-base", limit=KEPT_MAX, what="look-ups of bases"
         )

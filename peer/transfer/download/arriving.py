@@ -144,9 +144,7 @@ class ArrivingFile:
             f"the fetched data for {self._store.destination} was changed or removed"
         )
 
-    def wait_for(
-        self, position: int, wanted: int = 0, cancel: Cancel | None = None, stopped=None
-    ) -> None:
+    def wait_for(self, position: int, wanted: int = 0, cancel: Cancel | None = None) -> None:
         """Wait for the piece at ``position``. A download on demand also requests the ``wanted``
         bytes from there on. Raises the error of the download if the piece will not arrive, and
         :class:`LocalError` once ``cancel`` is set."""
@@ -163,9 +161,7 @@ class ArrivingFile:
             while not store.has(piece, 1):
                 if download.ended:
                     raise download.error or LocalError("the download has ended")
-                if stopped and stopped():
-                    raise LocalError("the file is closed")
-                wait(0.01 if stopped else None)
+                wait(None)
 
     @contextmanager
     def _waiting(self, cancel: Cancel | None) -> Iterator[_Wait]:

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Final, Protocol
@@ -81,12 +81,12 @@ class BoundFetch:
         allowed: Sequence[str],
         start: DownloadStarter,
         final: FinalManifest,
-        stopped: Callable[[], bool] = lambda: False,
+        *,
         cancel: Cancel | None = None,
         until_s: float | None = None,
     ) -> None:
         self._name, self._trackers, self._peer, self._allowed = name, trackers, peer, allowed
-        self._start, self._final, self._old = start, final, stopped
+        self._start, self._final = start, final
         self._cancel = cancel or Cancel()
         self._until_s = math.inf if until_s is None else until_s
 
@@ -188,4 +188,4 @@ class BoundFetch:
             raise OriginError(f"stopped before it was known what {self._name} has")
 
     def _stopped(self) -> bool:
-        return self._cancel.is_set() or time.monotonic() >= self._until_s or self._old()
+        return self._cancel.is_set() or time.monotonic() >= self._until_s

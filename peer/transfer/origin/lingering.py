@@ -62,16 +62,14 @@ class ServedDraft:
 class Lingering:
     """The drafts that one peer serves."""
 
-    def __init__(
-        self, service: SharingService, trackers: Trackers, scope: Scope | None = None
-    ) -> None:
+    def __init__(self, service: SharingService, trackers: Trackers, scope: Scope) -> None:
         self._service = service
         self._trackers = trackers
         self._lock = threading.Lock()
         self._names: dict[bytes, str] = {}
         self._settled: set[bytes] = set()
         """Drafts whose names were published at the last turn."""
-        self._scope = (scope or Scope()).child()
+        self._scope = scope.child()
         self._loop: Loop | None = None
 
     def serve(self, name: str, encoded: bytes, content: bytes) -> None:
