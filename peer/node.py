@@ -28,7 +28,7 @@ from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
 from peer.store import ContentStore
 from peer.tasks import Scope
-from peer.trackers import ForeignClient, Trackers, adapted
+from peer.trackers import Trackers, adapted, native
 from peer.transfer.announce.copies import COPIES_POLL_S, wait_for_copies
 from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
@@ -553,9 +553,7 @@ class Peer:
     def client(self) -> TrackerClient:
         """The client for the trackers. Raises :class:`BadRequest` if the caller passed an object of
         another type."""
-        if isinstance(self.trackers, ForeignClient):
-            raise BadRequest(f"the trackers are {self.trackers.kind}, expected TrackerClient")
-        return self.trackers
+        return native(self.trackers)
 
     @property
     def address(self) -> Address | None:

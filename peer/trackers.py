@@ -14,7 +14,7 @@ from typing import Any, Final, NoReturn, TypeAlias
 
 from tracker_raft.client import TrackerClient
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.errors import NotFound, NoTracker, UnknownOperation
+from tracker_raft.errors import BadRequest, NotFound, NoTracker, UnknownOperation
 from tracker_raft.protocol.commands import FileRecord
 
 Trackers: TypeAlias = TrackerClient
@@ -23,6 +23,13 @@ Trackers: TypeAlias = TrackerClient
 def adapted(client: object) -> Trackers:
     """``client`` with the whole interface."""
     return client if isinstance(client, TrackerClient) else ForeignClient(client)
+
+
+def native(trackers: Trackers) -> TrackerClient:
+    """``trackers``, for a caller outside the peer. Raises :class:`BadRequest` if it is adapted."""
+    if isinstance(trackers, ForeignClient):
+        raise BadRequest(f"the trackers are {trackers.kind}, expected TrackerClient")
+    return trackers
 
 
 def _nothing(*_: object, **__: object) -> tuple[()]:
