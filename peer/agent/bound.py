@@ -1,6 +1,6 @@
 """Reads into the store what is still at its origin (:mod:`peer.transfer.origin`).
 
-A name is read while it is placed on this host, or a program waits for it. One thread for each name
+A name is read while it is placed on this host, or a program waits for it. One job for each name
 reads it together with the other agents. Then the name is published, and fetched like any other.
 """
 
@@ -10,100 +10,119 @@ import logging
 import os
 import threading
 from collections.abc import Callable, Collection
-from concurrent.futures import Future, wait
-from contextlib import suppress
+from concurrent.futures import Future
+from contextlib import ExitStack, suppress
+from functools import partial
 from typing import Final
 
-from peer.boundary import BOUNDARY
+from peer.agent.placed_jobs import OnProgress, PlacedJobs
+from peer.files.destination import explained
 from peer.node import Peer
+from peer.progress import Progress
 from peer.store import ContentStore
+from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.origin.fetching import Read
-from tracker_raft.backoff import backoff_s
-from tracker_raft.errors import Busy, LocalError, P2PError
+from tracker_raft.errors import Forbidden, NotFound, P2PError
 from tracker_raft.output.units import size
+from tracker_raft.protocol.commands import AgentReport
 
-RETRY_S: Final = 10.0
-"""After an origin could not be read. Doubled each time: it may be large, and its hash wrong."""
-RETRY_MAX_S: Final = 300.0
 AT_ONCE_MAX: Final = 4
-"""Placed names that are read at a time. One that has failed leaves its place until it is tried
-again."""
+"""Placed names that are read at a time."""
 READS_MAX: Final = 64
 """Together with those that programs ask for."""
 REMEMBERED_MAX: Final = 10_000
-LOOK_S: Final = 0.5
-"""Between two looks at whether a waiting name is still wanted, or may be read now."""
+PUBLISHED_S: Final = 10.0
+"""A placed name that was read has a version within this time, if any of its readers may publish."""
+PROGRESS_S: Final = 1.0
+"""Between two looks at how far a placed name is."""
 
 _log = logging.getLogger(__name__)
 
 
-class BoundRead:
-    """One attempt to read a name. Any thread."""
+class BoundRead(Job[Read | None]):
+    """One attempt to read a name. It is done once the content is in the store; with None if the
+    name has no origin, or is published. Any thread."""
 
-    def __init__(self, name: str) -> None:
-        self.name = name
-        self.done: Future[Read | None] = Future()
-        """Once the content is in the store. None: the name has no origin, or is published."""
+    def __init__(self, name: str, read: Callable[[BoundRead], Read | None]) -> None:
+        super().__init__()
+        self.name, self._read = name, read
         self.download: Download | None = None
         """That of the draft. It is replaced if the files change at the origin."""
-        self.cancel = threading.Event()
-        self.callers = 0
+        self.replaced: Future[None] = Future()
+        """Done when :attr:`download` is another one. Read it before that."""
+
+    def run(self) -> Read | None:
+        return self._read(self)
 
     def began(self, download: Download) -> None:
         self.download = download
+        replaced, self.replaced = self.replaced, Future()
+        replaced.set_result(None)
 
-    def wait(self, seconds: float) -> bool:
-        """Whether it has ended."""
-        return bool(wait([self.done], seconds).done)
+    def progress(self) -> Progress:
+        if self.download is None:
+            return Progress(0, 0, 0, 0.0)
+        now = self.download.snapshot()
+        return Progress(now["bytes_done"], now["bytes_total"], len(now["peers"]), 0.0)
 
 
 class BoundNames:
-    """The names that this agent reads at their origins. Until :meth:`close`."""
+    """The names that this agent reads at their origins: its :class:`~peer.agent.interfaces.Origins`
+    for them. Until :meth:`close`, or the end of ``scope``. Any thread."""
 
     def __init__(
-        self, store: ContentStore, peer: Peer, on_event: Callable[[str], object] = _log.info
+        self,
+        store: ContentStore,
+        peer: Peer,
+        scope: Scope,
+        on_event: Callable[[str], object] = _log.info,
     ) -> None:
         """``on_event`` gets lines for people."""
+        self.on_change: Callable[[], object] = lambda: None
         self._store, self._peer, self._on_event = store, peer, on_event
-        self._closed = False
-        self._places = threading.Semaphore(AT_ONCE_MAX)
+        self._scope = scope = scope.child()
+        self._reads = Jobs[str, BoundRead](
+            scope, "agent-origin", limit=READS_MAX, what="reads of origins"
+        )
         self._lock = threading.Lock()
-        self._drafts: set[bytes] = set()
-        """Those being read. Names at the same URL have the same one, and thus the same place."""
-        self._reading: dict[str, tuple[threading.Thread, threading.Event]] = {}
-        """The placed names."""
-        self._reads: dict[str, BoundRead] = {}
+        self._drafts: dict[bytes, Future[None]] = {}
+        """Those being read, each until its future is done. Names at the same URL have the same
+        one, and thus the same place."""
         self._contents: dict[tuple[str, bytes], bytes] = {}
         """What was read, by name and draft."""
+        self._waiting: dict[str, Read | None] = {}
+        """The placed names, each with its result while it waits for a version."""
+        self._placed = PlacedJobs(
+            scope,
+            "agent-bound",
+            self._place,
+            at_once=AT_ONCE_MAX,
+            again_s=PUBLISHED_S,
+            on_change=lambda: self.on_change(),  # the agent sets it later
+        )
 
     def assign(self, names: Collection[str]) -> None:
-        """Read these names, and no others any more. One thread calls this."""
-        if self._closed:
-            return
-        for name in [name for name in self._reading if name not in names]:
-            self._reading.pop(name)[1].set()
-        for name in names:
-            thread, _ = self._reading.get(name, (None, None))
-            if thread is None or not thread.is_alive():
-                cancel = threading.Event()
-                thread = threading.Thread(
-                    target=self._run, args=(name, cancel), name="agent-origin", daemon=True
-                )
-                self._reading[name] = thread, cancel
-                thread.start()
+        """Read these names, and no others any more."""
+        with self._lock:
+            self._waiting = {name: self._waiting.get(name) for name in names}
+        self._placed.assign(names)
+
+    def reports(self) -> list[AgentReport]:
+        return self._placed.reports()
+
+    def complete(self) -> list[str]:
+        """None: such a name is ready only with its version."""
+        return []
+
+    def contents(self) -> set[bytes]:
+        """Those of placed names that were read, and have no version yet."""
+        with self._lock:
+            return {bytes(one.fetched.content) for one in self._waiting.values() if one}
 
     def close(self) -> None:
         """What has arrived is kept. Idempotent."""
-        with self._lock:
-            self._closed = True
-            reads = list(self._reads.values())
-        reading, self._reading = self._reading, {}
-        for cancel in [*(one[1] for one in reading.values()), *(one.cancel for one in reads)]:
-            cancel.set()
-        for thread, _ in reading.values():
-            thread.join()
-        wait([one.done for one in reads])
+        self._scope.close()
 
     def content_of(self, name: str, draft: bytes) -> bytes | None:
         """The stored content that was read as this draft. An agent that may not publish ``name``
@@ -113,81 +132,55 @@ class BoundNames:
 
     def join(self, name: str) -> BoundRead:
         """The read of ``name``, which begins if there is none. Each call needs one of
-        :meth:`leave`. Raises :class:`Busy`."""
-        with self._lock:
-            if self._closed:
-                raise LocalError("the agent is stopping")
-            read = before = self._reads.get(name)
-            if read is None or read.cancel.is_set():
-                if len(self._reads) >= READS_MAX:
-                    raise Busy(f"{READS_MAX} origins are being read, and no more may")
-                read = BoundRead(name)
-                thread = threading.Thread(
-                    target=self._attempt, args=(read, before), name="agent-origin", daemon=True
-                )
-                try:
-                    thread.start()
-                except RuntimeError as error:
-                    raise Busy("this host has no thread left") from error
-                self._reads[name] = read
-            read.callers += 1
-            return read
+        :meth:`leave`. Raises what :meth:`Jobs.join` raises."""
+        return self._reads.join(name, partial(BoundRead, name, self._attempt))
 
-    def leave(self, read: BoundRead) -> None:
+    def leave(self, read: BoundRead, *, linger_s: float = 0.0) -> None:
         """A caller needs it no more. What has arrived is kept for the next one."""
-        with self._lock:
-            read.callers -= 1
-            if not read.callers:
-                read.cancel.set()
+        self._reads.leave(read, linger_s=linger_s)
 
-    def _run(self, name: str, cancel: threading.Event) -> None:
-        """Read a placed name, again and again until that succeeds."""
-        retries = 0
-        while not cancel.is_set():
-            if not self._places.acquire(timeout=LOOK_S):
-                continue
-            try:
-                if self._succeeds(name, cancel):
-                    return
-            finally:
-                self._places.release()
-            cancel.wait(backoff_s(retries, RETRY_S, RETRY_MAX_S))
-            retries += 1
+    # -- a placed name ----------------------------------------------------------------------------
 
-    def _succeeds(self, name: str, cancel: threading.Event) -> bool:
+    def _place(self, name: str, cancel: Cancel, on_progress: OnProgress) -> None:
+        if (before := self._waiting.get(name)) is not None and self._publish_again(name, before):
+            return
+        read = self.join(name)
         try:
-            read = self.join(name)
-        except P2PError:
-            return False
-        try:
-            while not read.wait(LOOK_S):
-                if cancel.is_set():
-                    return False
-            return read.done.exception() is None
+            while not wait_for([read.done], cancel, PROGRESS_S) and not cancel.is_set():
+                moment = read.progress()
+                on_progress(moment.bytes_done, moment.bytes_total)
+            result = result_of(read.done, cancel)
         finally:
             self.leave(read)
+        with self._lock:
+            if name in self._waiting:
+                self._waiting[name] = result
 
-    def _attempt(self, read: BoundRead, before: BoundRead | None) -> None:
-        """``before``: one of the same name that was cancelled, and may still be ending."""
-        result, failure = None, None
+    def _publish_again(self, name: str, read: Read) -> bool:
+        """False: it must be read again. Raises :class:`Forbidden` if it stays without a version."""
+        trackers, content = self._peer.trackers, bytes(read.fetched.content)
+        stored = self._store.find(content)
+        if stored is None or self.content_of(name, trackers.origin(name).origin.draft) != content:
+            return False
+        self._peer.publish_read(name, read, stored)
         try:
-            if before is not None:
-                before.done.exception()
-            result = self._read(read)
+            trackers.lookup(name)
+        except NotFound:
+            raise Forbidden(
+                "it was read at its origin, but this host may not publish it; "
+                "get it once as a user who may"
+            ) from None
+        return True
+
+    # -- one read ---------------------------------------------------------------------------------
+
+    def _attempt(self, read: BoundRead) -> Read | None:
+        try:
+            return self._read(read)
         except P2PError as error:
-            failure = error
             if not read.cancel.is_set():
                 self._on_event(f"{read.name}: {error}")
-        except Exception as error:  # noqa: BLE001  # the thread's boundary
-            failure = BOUNDARY.met("reading an origin into the store", error)
-        finally:
-            with self._lock:
-                if self._reads.get(read.name) is read:
-                    del self._reads[read.name]
-            if failure is None:
-                read.done.set_result(result)
-            else:
-                read.done.set_exception(failure)
+            raise
 
     def _read(self, wanted: BoundRead) -> Read | None:
         name, cancel = wanted.name, wanted.cancel
@@ -216,27 +209,39 @@ class BoundNames:
                     store.remove(draft)
             return read
         finally:
-            for draft in drafts:
-                store.give_up(draft)
-            with self._lock:
-                self._drafts.difference_update(drafts)
+            with ExitStack() as ends:  # a failing disk must not keep a draft taken
+                for draft in drafts:
+                    ends.callback(self._release, draft)
+                    ends.callback(store.give_up, draft)
 
-    def _take(self, draft: bytes, cancel: threading.Event) -> None:
+    def _take(self, draft: bytes, cancel: Cancel) -> None:
         """Wait until no other name reads these files. Raises :class:`Cancelled`."""
-        while True:
+        own = Future[None]()
+        while not cancel.is_set():
             with self._lock:
-                if draft not in self._drafts:
-                    self._drafts.add(draft)
-                    return
-            if cancel.wait(LOOK_S):
-                raise Cancelled("cancelled before anything was read")
+                taken = self._drafts.setdefault(draft, own)
+            if taken is own:
+                return
+            wait_for([taken], cancel)
+        raise Cancelled("cancelled before anything was read")
+
+    def _release(self, draft: bytes) -> None:
+        with self._lock:
+            taken = self._drafts.pop(draft)
+        taken.set_result(None)
 
     def _keep(self, name: str, read: Read, draft: bytes) -> None:
         """Move what was read to its content, serve it from there, and publish it."""
         store, content = self._store, bytes(read.fetched.content)
-        if store.room_for(content, read.manifest, replaces=draft):  # else another name has it
-            read.fetched.path.replace(store.incoming(content))
-        self._peer.publish_read(name, read, store.adopt(content, name))
+        try:
+            if store.room_for(content, read.manifest, replaces=draft):  # else another name has it
+                with explained(f"store {name}"):
+                    store.disk.rename(read.fetched.path, store.incoming(content))
+            stored = store.adopt(content, name)
+        except P2PError:
+            store.give_up(content)
+            raise
+        self._peer.publish_read(name, read, stored)
         with self._lock:
             self._contents[name, draft] = content
             if len(self._contents) > REMEMBERED_MAX:

@@ -20,6 +20,7 @@ from peer import Cancelled, Download, Peer
 from peer.agent.bound import AT_ONCE_MAX, BoundNames
 from peer.files.scan import scan
 from peer.store import ContentStore
+from peer.tasks import Scope
 from peer.transfer.origin import draft, fetching, opening, work
 from peer.transfer.origin.files import Origin, OriginChanged, OriginError, OriginFile
 from tracker_raft.client import PartClaim
@@ -329,7 +330,7 @@ def test_an_agent_reads_into_its_store(world: World) -> None:
     with room for two of it."""
     world.client.bind_origin(NAME, world.server.url)
     store = ContentStore(world.directory / "store", limit_bytes=len(DATA) * 3 // 2)
-    reading = BoundNames(store, world.peer())
+    reading = BoundNames(store, world.peer(), Scope())
     reading.assign([NAME])
     wait_until(store.contents, "it is in the store")
     reading.close()
@@ -347,7 +348,7 @@ def test_an_agent_reads_two_names_of_one_file(world: World) -> None:
     for name in names:
         world.client.bind_origin(name, world.server.url)
     store = ContentStore(world.directory / "store")
-    reading = BoundNames(store, world.peer(), lines.append)
+    reading = BoundNames(store, world.peer(), Scope(), lines.append)
     reading.assign(names)
     wait_until(lambda: len(lines) >= 2, "both were read, or failed")
     reading.close()
@@ -364,7 +365,7 @@ def test_an_agent_ends_while_a_server_is_down(world: World) -> None:
 
     world.server.answer_first = busy
     world.client.bind_origin(NAME, world.server.url)
-    reading = BoundNames(ContentStore(world.directory / "store"), world.peer())
+    reading = BoundNames(ContentStore(world.directory / "store"), world.peer(), Scope())
     reading.assign([NAME])
     wait_until(lambda: world.server.requests, "it asks")
     closing = threading.Thread(target=reading.close, daemon=True)
@@ -387,7 +388,7 @@ def test_an_agent_reads_a_few_names_at_a_time(tmp_path: Path) -> None:
             assert self.go_on.wait(60)
 
     peer, names = Slow(), [f"models/{number}" for number in range(3 * AT_ONCE_MAX)]
-    reading = BoundNames(ContentStore(tmp_path), peer)  # type: ignore[arg-type]
+    reading = BoundNames(ContentStore(tmp_path), peer, Scope())  # type: ignore[arg-type]
     reading.assign(names)
     wait_until(lambda: len(peer.begun) >= AT_ONCE_MAX, "some are being read")
     assert len(peer.begun) == AT_ONCE_MAX

@@ -8,30 +8,32 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from typing import Final
+from contextlib import suppress
 
 from peer.agent.bound import BoundRead
 from peer.gateways.http.pieces import PieceReader
 from peer.gateways.http.responses import OpenedFile
+from peer.tasks import Cancel, result_of, wait_for
 from peer.transfer.download.arriving import ArrivingFile
 from peer.transfer.download.downloader import Download
 from peer.transfer.origin.draft import has_digest
 from peer.transfer.origin.files import OriginChanged
-from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.errors import P2PError
 from tracker_raft.http.messages import Part
 
-LOOK_S: Final = 0.02
 
-
-def described(read: BoundRead) -> Download | None:
+def described(read: BoundRead, cancel: Cancel) -> Download | None:
     """Wait until the files of ``read`` are known. None: it has ended, and the name is published
     or unbound. Raises the error of the read."""
-    while not read.done.done():
-        download = read.download
-        if download is not None and download.store is not None and download.error is None:
-            return download
-        read.wait(LOOK_S)
-    read.done.result()
+    while not read.done.done() and not cancel.is_set():
+        replaced, download = read.replaced, read.download
+        if download is not None:
+            with suppress(P2PError):  # it is a directory, or has ended without its manifest
+                ArrivingFile(download, "", cancel=cancel)
+            if download.store is not None and download.error is None:
+                return download
+        wait_for([read.done, replaced], cancel)
+    result_of(read.done, cancel)
     return None
 
 
@@ -46,10 +48,11 @@ class BoundFile(OpenedFile):
         path: str,
         stored: Callable[[bytes, str], OpenedFile],
         leave: Callable[[bool], object],
+        cancel: Cancel,
     ) -> None:
         """Raises :class:`~tracker_raft.errors.NotFound`."""
         self._read, self._download, self._path = read, download, path
-        self._open_stored, self._leave = stored, leave
+        self._open_stored, self._leaves = stored, [leave]
         self._arriving = ArrivingFile(download, path)
         self.draft = download.content
         """Names this state of the origin, as a content id does."""
@@ -58,14 +61,13 @@ class BoundFile(OpenedFile):
         self._stored: OpenedFile | None = None
         self._lock = threading.Lock()
         """Held while the file is read or closed."""
-        self._left = threading.Lock()
-        """Locked once it was left."""
+        self._left = Cancel(cancel)
 
     def read(self, position: int, count: int) -> Part:
         with self._lock:
             if self._stored is None:
                 try:
-                    self._arriving.wait_for(position, stopped=self._left.locked)
+                    self._arriving.wait_for(position, cancel=self._left)
                     return self._pieces.read(self._arriving, position, count)
                 except P2PError:  # the files have moved into the store, or will never be there
                     self._pieces.close()
@@ -78,20 +80,21 @@ class BoundFile(OpenedFile):
 
     def _content(self) -> bytes:
         """Wait until this download is in the store. Raises the reason why it is not."""
-        while not self._read.wait(LOOK_S):
-            if self._left.locked():
-                raise LocalError("the file is closed")
-            if self._read.download is not self._download:
+        read, replaced = self._read, self._read.replaced
+        while read.download is self._download:
+            if read.done.done() or self._left.is_set():
+                result = result_of(read.done, self._left)
+                if result is not None and result.store is self._download.store:
+                    return bytes(result.fetched.content)
                 break
-        else:
-            result = self._read.done.result()
-            if result is not None and result.store is self._download.store:
-                return bytes(result.fetched.content)
+            wait_for([read.done, replaced], self._left)
+            replaced = read.replaced
         raise OriginChanged(f"{self._read.name} has changed at its origin while it was sent")
 
     def leave(self, complete: bool) -> None:
-        if self._left.acquire(blocking=False):
-            self._leave(complete)
+        with suppress(IndexError):  # only the first call counts
+            self._leaves.pop()(complete)
+        self._left.set()
         if (stored := self._stored) is not None:
             stored.leave(complete)
 
