@@ -19,7 +19,7 @@ from waiting import LIMIT_S
 from peer import Peer
 
 LIMITS = {
-    "peer.gateways.http.grace": {"GRACE_S": LIMIT_S},
+    "peer.gateways.http.responses": {"GRACE_S": LIMIT_S},
     "peer.agent.paths": {"ASK_S": LIMIT_S},
     "peer.agent.client.fetching": {"SILENT_S": LIMIT_S},
     "peer.agent.client.location": {"ANSWER_S": LIMIT_S},
@@ -30,7 +30,6 @@ LIMITS = {
     "peer.transfer.fetcher.resolver": {"PATIENCE_S": LIMIT_S / 2, "OUTAGE_PATIENCE_S": LIMIT_S / 4},
     "peer.gateways.hub.bodies": {"FIRST_S": LIMIT_S, "LEAD_S": LIMIT_S},
     "peer.gateways.hub.fetch": {"TRACKERS_S": LIMIT_S, "SILENT_S": LIMIT_S},
-    "peer.gateways.hub.files": {"CLOSE_S": LIMIT_S},
     "peer.gateways.hub.names": {"TRACKERS_S": LIMIT_S},
     "peer.gateways.hub.upstream": {"PATIENCE_S": LIMIT_S},
     "peer.transfer.origin.work": dict.fromkeys(

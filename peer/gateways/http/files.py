@@ -5,18 +5,17 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from functools import partial
 from typing import Final, NamedTuple
 
 from peer.agent.fetches import ContentFetch, Fetches
 from peer.content.pieces import HASH_BYTES
 from peer.files.open_files import fill
 from peer.files.scan import Scanned, SourceFile
-from peer.gateways.http.grace import Grace
 from peer.gateways.http.pieces import PieceReader
-from peer.gateways.http.responses import OpenedFile
+from peer.gateways.http.responses import OpenedFile, linger_s
 from peer.store import ContentStore
 from peer.store.checked_file import HEALS_MAX, DamagedFile, PublishedFile
+from peer.tasks import Cancel, result_of
 from peer.transfer.download.arriving import ArrivingFile, file_number
 from peer.transfer.download.downloader import Download
 from tracker_raft.errors import LocalError, NotFound, P2PError
@@ -136,13 +135,12 @@ class ContentFile(OpenedFile):
     """
 
     def __init__(
-        self, stored: StoredFiles, fetches: Fetches, grace: Grace, content: bytes, path: str
+        self, stored: StoredFiles, fetches: Fetches, content: bytes, path: str, cancel: Cancel
     ) -> None:
         """Waits for the manifest. Raises :class:`~tracker_raft.errors.NotFound` if the content has
         no file ``path``, and what a fetch raises."""
         self._stored = stored
         self._fetches = fetches
-        self._grace = grace
         self._content = content
         self._path = path
         self._fd = -1
@@ -150,9 +148,9 @@ class ContentFile(OpenedFile):
         """Held while the file is read or closed."""
         self._fetch: ContentFetch | None = None
         self._arriving: ArrivingFile | None = None
-        self._left = False
+        self._left = Cancel(cancel)
         self._joining = threading.Lock()
-        """Guards ``_fetch`` and ``_left``."""
+        """Guards ``_fetch``."""
         try:
             self._find()
         except BaseException:
@@ -167,7 +165,7 @@ class ContentFile(OpenedFile):
         if self._open():
             return
         with self._joining:
-            if self._left:
+            if self._left.is_set():
                 raise LocalError("the file is closed")
             before, self._fetch = self._fetch, (fetch := self._fetches.join(self._content))
         if before is not None:
@@ -181,7 +179,7 @@ class ContentFile(OpenedFile):
     def _begin(self, download: Download) -> None:
         """Other contents of the store may have the same file, which is then not fetched."""
         try:
-            arriving = ArrivingFile(download, self._path)
+            arriving = ArrivingFile(download, self._path, cancel=self._left)
         except NotFound:
             raise
         except P2PError:
@@ -205,7 +203,7 @@ class ContentFile(OpenedFile):
     def _wait_for_store(self) -> None:
         if (fetch := self._fetch) is None:
             raise LocalError("the file is closed")
-        fetch.done.result()
+        result_of(fetch.done, self._left)
         self._arriving = None
         if not self._open():
             raise LocalError("the content was removed as soon as it was here")
@@ -221,19 +219,19 @@ class ContentFile(OpenedFile):
             return self._read_once(position, count)
 
     def _heal(self, damage: DamagedFile) -> None:
-        if self._left:
+        if self._left.is_set():
             raise LocalError("the file is closed")
         _log.warning("content %s: %s; fetching it again", self._content.hex()[:16], damage)
         self._close_file()
         if (fetch := self._fetch) is not None:
-            fetch.done.result()  # it counts on that file, so another one must follow
+            result_of(fetch.done, self._left)  # it counts on that file, so another one must follow
         self._stored.reject(self._content, self._file)
         self._find()
 
     def _read_once(self, position: int, count: int) -> memoryview:
         if self._arriving is not None:
             try:
-                self._arriving.wait_for(position, stopped=lambda: self._left)
+                self._arriving.wait_for(position, cancel=self._left)
                 return self._pieces.read(self._arriving, position, count)
             except P2PError:
                 self._wait_for_store()  # raises the reason, unless the file is there by now
@@ -241,10 +239,11 @@ class ContentFile(OpenedFile):
 
     def leave(self, complete: bool) -> None:
         """Idempotent. After a complete response the fetch goes on for the next request."""
+        self._left.set()
         with self._joining:
-            fetch, self._fetch, self._left = self._fetch, None, True
+            fetch, self._fetch = self._fetch, None
         if fetch is not None:
-            self._grace.end(partial(self._fetches.leave, fetch), later=complete)
+            self._fetches.leave(fetch, linger_s=linger_s(complete))
 
     def close(self) -> None:
         """Idempotent. Waits for a read."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-from functools import partial
 from typing import Final
 
 from peer.agent.bound import BoundNames
@@ -11,11 +10,11 @@ from peer.agent.fetches import Fetches
 from peer.content.manifest import Kind, Manifest
 from peer.gateways.http.bound_file import BoundFile, described
 from peer.gateways.http.files import ContentFile, StoredFiles
-from peer.gateways.http.grace import Grace
-from peer.gateways.http.responses import OpenedFile
+from peer.gateways.http.responses import OpenedFile, linger_s
 from peer.gateways.http.single_files import SingleFiles
 from peer.node import Peer
 from peer.store import ContentStore
+from peer.tasks import Scope
 
 LISTED_MAX: Final = 8
 """Manifests of absent contents that are remembered."""
@@ -23,23 +22,19 @@ LISTING_LOCKS: Final = 256
 
 
 class Files:
-    """Any thread, until :meth:`close`."""
+    """Any thread, until ``scope`` closes."""
 
     def __init__(
-        self, peer: Peer, store: ContentStore, fetches: Fetches, bound: BoundNames
+        self, peer: Peer, store: ContentStore, fetches: Fetches, bound: BoundNames, scope: Scope
     ) -> None:
         self._peer, self._store, self._fetches, self._bound = peer, store, fetches, bound
         self.stored = StoredFiles(store)
-        self._grace = Grace()
-        self._single = SingleFiles(peer, self._grace)
+        self._cancel = scope.cancel
+        self._single = SingleFiles(peer, scope)
         self._lock = threading.Lock()
         self._listed: dict[bytes, Manifest] = {}
         self._listing = [threading.Lock() for _ in range(LISTING_LOCKS)]
         """By the first byte of the content id: simultaneous requests fetch a manifest once."""
-
-    def close(self) -> None:
-        self._grace.close()
-        self._single.close()
 
     def is_here(self, content: bytes) -> bool:
         """Whether it is in the store, or on its way there."""
@@ -54,7 +49,7 @@ class Files:
         """A single file is fetched into the store. A file of a directory that is not here is
         fetched alone. Raises :class:`~tracker_raft.errors.NotFound`, and what a fetch raises."""
         if not path or self.is_here(content):
-            return ContentFile(self.stored, self._fetches, self._grace, content, path)
+            return ContentFile(self.stored, self._fetches, content, path, self._cancel)
         return self._single.open(content, path)
 
     def is_listed(self, content: bytes) -> bool:
@@ -79,12 +74,12 @@ class Files:
         read = self._bound.join(name)
 
         def leave(complete: bool) -> None:
-            self._grace.end(partial(self._bound.leave, read), later=complete)
+            self._bound.leave(read, linger_s=linger_s(complete))
 
         file = None
         try:
-            if (download := described(read)) is not None:
-                file = BoundFile(read, download, path, self.open, leave)
+            if (download := described(read, self._cancel)) is not None:
+                file = BoundFile(read, download, path, self.open, leave, self._cancel)
         finally:
             if file is None:
                 leave(complete=False)
@@ -94,8 +89,8 @@ class Files:
         """The draft of a bound name, if that is a directory. The read goes on for a while."""
         read = self._bound.join(name)
         try:
-            download = described(read)
+            download = described(read, self._cancel)
         finally:
-            self._grace.end(partial(self._bound.leave, read), later=True)
+            self._bound.leave(read, linger_s=linger_s(is_likely=True))
         draft = download.store.manifest if download and download.store else None
         return draft if draft is not None and draft.kind is Kind.TREE else None
