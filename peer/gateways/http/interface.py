@@ -30,7 +30,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from peer.agent.bound import BoundNames, BoundRead
+from peer.agent.bound import BoundNames
 from peer.agent.client import events
 from peer.agent.fetches import Fetches
 from peer.content.manifest import Kind, Manifest
@@ -41,11 +41,10 @@ from peer.gateways.http.responses import BYTES, Responder, Unread, unmet
 from peer.node import Peer
 from peer.progress import Progress
 from peer.store import ContentStore
-from peer.transfer.announce.trackers import FileRegistry
+from peer.tasks import Scope
 from peer.transfer.download.arriving import file_number
 from peer.transfer.fetcher.resolver import Resolved
 from peer.transfer.origin.fetching import Read
-from peer.transfer.origin.interfaces import OriginTrackers
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Unavailable, Unsupported
 from tracker_raft.http.connection import HttpConnection
 from tracker_raft.http.messages import EVENTS, JSON, Request, Response, said
@@ -63,35 +62,31 @@ OWN_SITES: Final = ("", "none", "same-origin")
 
 
 class Interface:
-    """Answers requests. The coroutines are for the event loops of HTTP ports."""
+    """Answers requests. The coroutines are for the event loops of HTTP ports. Its threads end with
+    ``scope``."""
 
     def __init__(
         self,
         peer: Peer,
         store: ContentStore,
         fetches: Fetches,
-        trackers: FileRegistry,
         bound: BoundNames,
+        scope: Scope,
     ) -> None:
         self._peer = peer
         self._store = store
         self._fetches = fetches
-        self._trackers = trackers
+        self._trackers = peer.trackers
         self._bound = bound
-        self._lookups = Lookups(peer)
-        self.files = Files(peer, store, fetches, bound)
-        self.responder = Responder()
+        self._lookups = Lookups(peer, scope)
+        self.files = Files(peer, store, fetches, bound, scope)
+        self.responder = Responder(scope)
         self.answer = self.responder.handler(self._answer)
         """For a socket that only this user can open."""
 
     def removed(self, content: bytes) -> None:
         """A content is no longer in the store. Any thread."""
         self.files.stored.forget(content)
-
-    def close(self) -> None:
-        """After the ports and all fetches have ended."""
-        self.files.close()
-        self.responder.close()
 
     async def answer_web(self, request: Request, connection: HttpConnection) -> Response:
         """As :attr:`answer`, at a port that all users and all web pages of this host reach."""
@@ -185,12 +180,12 @@ class Interface:
             return events.of_fetched(read.fetched)
 
         read = self._bound.join(name)
-        parts = self._events(read.done, partial(_progress_of, read), last)
+        parts = self._events(read.done, read.progress, last)
         return Response(200, kind=EVENTS, parts=parts, end=partial(self._bound.leave, read))
 
     def _draft_of(self, name: str) -> bytes | None:
         """None unless ``name`` is bound to an origin; empty until a peer has listed its files."""
-        if "@" not in name and isinstance(self._trackers, OriginTrackers):
+        if "@" not in name:
             with suppress(NotFound, BadRequest, Unsupported):
                 return self._trackers.origin(name).origin.draft
         return None
@@ -205,7 +200,7 @@ class Interface:
     def _check_cluster(self, trackers: Sequence[str]) -> None:
         """Raises :class:`NotFound` for a program that uses another cluster: this agent would ask
         its own trackers, in vain."""
-        own = {str(one) for one in getattr(self._trackers, "endpoints", ())}
+        own = {str(one) for one in self._trackers.endpoints}
         if any(trackers) and own and own.isdisjoint(trackers):
             raise NotFound("this agent belongs to another cluster")
 
@@ -297,7 +292,7 @@ class Interface:
     def _check_right(self, content: bytes) -> None:
         """With identity, peers give a content only to those who may read a name of it. Raises
         :class:`NotFound` at once, where a download would look for peers for a while."""
-        if getattr(self._trackers, "identity", None) is not None:
+        if self._trackers.identity is not None:
             self._trackers.lookup(content)
 
     def _at_origin(self, name: str, path: str, request: Request) -> Response | None:
@@ -333,13 +328,6 @@ def _is_fresh(request: Request) -> bool:
 def _listed(manifest: Manifest, tag: str = "") -> Response:
     files = [{"path": file.path, "size": file.size} for file in manifest.files]
     return replace(_json(files), headers=(("ETag", tag),) if tag else ())
-
-
-def _progress_of(read: BoundRead) -> Progress:
-    if read.download is None:
-        return Progress(0, 0, 0, 0.0)
-    now = read.download.snapshot()
-    return Progress(now["bytes_done"], now["bytes_total"], len(now["peers"]), 0.0)
 
 
 def _json(value: Any) -> Response:

@@ -11,28 +11,27 @@ from collections.abc import Sequence
 from typing import Final
 
 from peer.node import Peer
+from peer.tasks import Cancel, Scope, Slots
 from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import Unavailable
 
 AT_ONCE_MAX: Final = 4
-LOOK_S: Final = 0.5
 
 
 class Lookups:
     """Any thread."""
 
-    def __init__(self, peer: Peer) -> None:
-        self._peer = peer
-        self._places = threading.Semaphore(AT_ONCE_MAX)
-        self._in_outage = False
-        """No tracker answered the last look-up. Then each waits for its time-out, so none queues
-        behind the others."""
+    def __init__(self, peer: Peer, scope: Scope) -> None:
+        self._peer, self._scope = peer, scope
+        self._places = Slots(AT_ONCE_MAX)
+        self._lock = threading.Lock()
+        self._outage = Cancel(scope.cancel)
+        """Set if no tracker answered the last look-up. Then each waits for its time-out, so none
+        queues behind the others."""
 
     def first(self, names: Sequence[str], *, fresh: bool) -> Resolved:
         """See :meth:`peer.node.Peer.resolve_first`."""
-        has_place = False
-        while not has_place and not self._in_outage:
-            has_place = self._places.acquire(timeout=LOOK_S)
+        has_place = self._places.acquire(self._outage)
         silent = False
         try:
             found = self._peer.resolve_first(names, fresh=fresh)
@@ -42,6 +41,10 @@ class Lookups:
             silent = True
             raise
         finally:
-            self._in_outage = silent
+            with self._lock:
+                if silent:
+                    self._outage.set()
+                elif self._outage.is_set():
+                    self._outage = Cancel(self._scope.cancel)
             if has_place:
                 self._places.release()

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from concurrent.futures import Future
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
+from peer.boundary import BOUNDARY
+from peer.tasks import Pool, Scope
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError, Refused
 from tracker_raft.http.conditions import Outcome, evaluate
 from tracker_raft.http.connection import HttpConnection
@@ -19,6 +20,8 @@ T = TypeVar("T")
 
 READERS_MAX: Final = DATA.connections_max
 """Threads that read files, or wait for their pieces. They are started as they are needed."""
+GRACE_S: Final = 10.0
+"""A fetch goes on for this long after a response: clients read a file as a series of ranges."""
 PART_BYTES: Final = 1024 * 1024
 BYTES: Final = "application/octet-stream"
 _STATUS: Final = ((NotFound, 404), (Forbidden, 403), (BadRequest, 400), (Refused, 409))
@@ -58,6 +61,11 @@ class Unread(OpenedFile):
         self.size = size
 
 
+def linger_s(is_likely: bool) -> float:
+    """How long a fetch outlasts a response. ``is_likely``: whether another request follows."""
+    return GRACE_S if is_likely else 0.0
+
+
 def refusal(error: P2PError) -> Response:
     found = (status for kind, status in _STATUS if isinstance(error, kind))
     return said(next(found, 503), error.message)
@@ -76,21 +84,21 @@ def unmet(request: Request, tag: str, headers: Headers = ()) -> Response | None:
 
 
 class Responder:
-    """The threads behind the HTTP ports of one agent."""
+    """The threads behind the HTTP ports of one agent. They end with ``scope``."""
 
-    def __init__(self) -> None:
-        self._threads = ThreadPoolExecutor(READERS_MAX, thread_name_prefix="agent-read")
-
-    def close(self) -> None:
-        """After the ports and all fetches have ended."""
-        self._threads.shutdown()
+    def __init__(self, scope: Scope) -> None:
+        self._pool = Pool(scope, "agent-read", limit=READERS_MAX)
 
     def handler(self, answer: Callable[[Request], Response]) -> Handler:
         """``answer`` runs in a thread. A :class:`P2PError` from it becomes a :func:`refusal`."""
 
         async def handle(request: Request, connection: HttpConnection) -> Response:
             try:
-                return await self._start(partial(answer, request))
+                answering = self._pool.submit(partial(answer, request))
+                return await asyncio.wrap_future(answering)
+            except asyncio.CancelledError:
+                answering.add_done_callback(_end_unsent)
+                raise
             except P2PError as error:
                 return refusal(error)
 
@@ -132,10 +140,7 @@ class Responder:
         )
 
     def _start(self, work: Callable[[], T]) -> asyncio.Future[T]:
-        try:
-            return asyncio.get_running_loop().run_in_executor(self._threads, work)
-        except RuntimeError as error:
-            raise LocalError("the agent is stopping, or this host has no thread left") from error
+        return asyncio.wrap_future(self._pool.submit(work))
 
     async def _parts(self, body: _Body) -> AsyncGenerator[Part, None]:
         """Each part is read and hashed while the one before is sent."""
@@ -154,8 +159,19 @@ class Responder:
     def _release(self, body: _Body) -> None:
         """All threads may be waiting for pieces, so they are freed first."""
         body.file.leave(complete=body.is_read)
-        with suppress(RuntimeError):  # the agent is stopping
-            self._threads.submit(body.file.close)
+        close = partial(BOUNDARY.guard, "closing a file", body.file.close)
+        try:
+            self._pool.submit(close)
+        except P2PError:  # the agent is stopping
+            close()
+
+
+def _end_unsent(answering: Future[Response]) -> None:
+    """Nobody waits for this response any more, and it may have a file or a fetch."""
+    if answering.cancelled() or answering.exception() is not None:
+        return
+    if (end := answering.result().end) is not None:
+        end()
 
 
 class _Body:
