@@ -9,56 +9,76 @@ from __future__ import annotations
 import hashlib
 import json
 import logging
-import os
 import threading
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from peer.store.layout import read, write
+from peer.store.disk import Disk
 from tracker_raft.config import MIB
 
 BYTES_MAX: Final = 1024 * MIB
 """Beyond that, the least recently confirmed answers go."""
 BLOCK_BYTES: Final = 4096
+UNWRITTEN_BYTES_MAX: Final = 32 * MIB
+"""Of answers that wait in memory for the disk. Beyond that, the oldest go."""
 
 _log = logging.getLogger(__name__)
 
 
 class Answers:
-    """Any thread. A failing disk loses answers, and raises nothing."""
+    """Any thread. No method raises for a failing disk: a change that it refuses counts all the
+    same, from memory, and is written after the next write that works."""
 
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory
+    def __init__(self, directory: Path, disk: Disk) -> None:
+        self._directory, self._disk = directory, disk
         self._lock = threading.Lock()
         self._written = BYTES_MAX
         """Since the last look at the sum."""
+        self._unwritten: dict[Path, bytes] = {}
+        """The oldest first. Empty: the answer is forgotten."""
 
     def recall(self, key: str, authorization: str = "") -> Any:
         """The answer for this caller, else that for everybody, else None."""
         for scope in dict.fromkeys((authorization, "")):
+            data = self._unwritten.get(place := self._place(key, scope))
             with suppress(OSError, ValueError):
-                return json.loads(read(self._place(key, scope)) or b"")
+                return json.loads((self._disk.read(place) or b"") if data is None else data)
         return None
 
     def keep(self, key: str, value: Any, authorization: str = "") -> None:
-        place, data = self._place(key, authorization), json.dumps(value).encode()
-        try:
-            if read(place) == data:
-                os.utime(place)
-                return
-            write(place, data)
-            with self._lock:
-                self._written += len(data) + BLOCK_BYTES
-                if self._written > BYTES_MAX // 16:
-                    self._written = 0
-                    self._prune()
-        except OSError as error:
-            _log.warning("cannot write into %s: %s", self._directory, error.strerror)
+        self._change(self._place(key, authorization), json.dumps(value).encode())
 
     def forget(self, key: str, authorization: str = "") -> None:
-        with suppress(OSError):
-            self._place(key, authorization).unlink()
+        self._change(self._place(key, authorization), b"")
+
+    def _change(self, place: Path, data: bytes) -> None:
+        with self._lock:
+            unwritten, was_failing = self._unwritten, bool(self._unwritten)
+            unwritten[place] = data
+            try:
+                for one in dict.fromkeys((place, *unwritten)):
+                    self._write(one, unwritten[one])
+                    del unwritten[one]
+            except OSError as error:
+                if not was_failing:
+                    _log.warning("cannot write into %s: %s", self._directory, error.strerror)
+                excess = sum(len(one) + BLOCK_BYTES for one in unwritten.values())
+                while excess > UNWRITTEN_BYTES_MAX:
+                    excess -= len(unwritten.pop(next(iter(unwritten)))) + BLOCK_BYTES
+
+    def _write(self, place: Path, data: bytes) -> None:
+        if not data:
+            self._disk.unlink(place, missing_ok=True)
+        elif self._disk.read(place) == data:
+            with suppress(OSError):  # the time only orders the pruning
+                self._disk.set_time(place)
+        else:
+            self._disk.replace(place, data, sync=False)  # what a power cut leaves is no JSON
+            self._written += len(data) + BLOCK_BYTES
+            if self._written > BYTES_MAX // 16:
+                self._written = 0
+                self._prune()
 
     def _place(self, key: str, authorization: str) -> Path:
         name = hashlib.sha256(json.dumps([key, authorization]).encode()).hexdigest()
@@ -66,12 +86,12 @@ class Answers:
 
     def _prune(self) -> None:
         found = []
-        for place in self._directory.glob("*.json"):
+        for place in map(self._directory.joinpath, self._disk.names(self._directory)):
             with suppress(FileNotFoundError):
-                status = place.stat()
+                status = self._disk.stat(place)
                 found.append((status.st_mtime, status.st_size, place))
         total = 0
         for _, size, place in sorted(found, reverse=True):
             total += size + BLOCK_BYTES
             if total > BYTES_MAX:
-                place.unlink(missing_ok=True)
+                self._disk.unlink(place, missing_ok=True)

@@ -16,7 +16,7 @@ import os
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import as_completed
-from contextlib import closing
+from contextlib import ExitStack, closing
 from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any, Final
@@ -26,12 +26,14 @@ from peer.content.manifest import check_path
 from peer.files.destination import explained
 from peer.gateways.hub.listing import Repo
 from peer.gateways.hub.routes import STORED
-from peer.gateways.hub.upstream import in_thread
-from peer.store.layout import write
+from peer.store.disk import DISK
+from peer.tasks import Scope
 from peer.transfer.origin.hub import HubPath
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.net.local_users import LocalUsers
+from tracker_raft.net.waking import shut_down_by
+from tracker_raft.system.cancel import Cancel, interrupting
 
 AT_ONCE_MAX: Final = 8
 CONNECT_S: Final = 10.0
@@ -77,18 +79,22 @@ def link_snapshot(
         on_file(path)
 
     waiting = iter(paths)
-    # Not an executor: after Ctrl-C the process would wait for the running fetches.
-    workers = [in_thread(lambda: [*map(link, waiting)]) for _ in range(AT_ONCE_MAX)]
-    try:
-        for worker in as_completed(workers):
+
+    def link_some() -> None:
+        for path in waiting:
+            if not scope.cancel.is_set():
+                link(path)
+
+    with Scope() as scope:  # an error or Ctrl-C ends the other requests
+        for worker in as_completed(
+            [scope.spawn("hub-link", link_some) for _ in range(AT_ONCE_MAX)]
+        ):
             worker.result()
-    finally:
-        paths.clear()
     if at.revision != commit:
         ref = top / "refs" / check_path(at.revision)
         with explained(f"write {ref}"):
             ref.parent.mkdir(parents=True, exist_ok=True)
-            write(ref, commit.encode())
+            DISK.replace(ref, commit.encode(), sync=False)
     return snapshot
 
 
@@ -123,9 +129,13 @@ def _replace(place: Path, make: Callable[[Path], object]) -> None:
 def _ask(mirror: Address, target: str, credentials: Mapping[str, str]) -> Any:
     """Waits as long as a fetch takes. No token is sent to the process of another user."""
     try:
-        with closing(http.client.HTTPConnection(mirror.host, mirror.port)) as connection:
+        with (
+            closing(http.client.HTTPConnection(mirror.host, mirror.port)) as connection,
+            ExitStack() as ends,
+        ):
             connection.sock = socket.create_connection((mirror.host, mirror.port), CONNECT_S)
             connection.sock.settimeout(None)
+            ends.enter_context(shut_down_by(interrupting() or Cancel(), connection.sock))
             connection.request("HEAD", "/")  # the kernel names the user once it is accepted
             connection.getresponse().read()
             with LocalUsers() as users:

@@ -6,7 +6,6 @@ is the start of a content id, and the ETag of a file is the start of its key in 
 
 from __future__ import annotations
 
-import time
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -71,7 +70,7 @@ class OwnNames:
 
     def tags(self, repo: Repo) -> dict[str, str]:
         """Their commits. Raises what trackers raise."""
-        versions = self._peer.client.versions(name_of(repo), deadline_s=TRACKERS_S)
+        versions = self._peer.trackers.versions(name_of(repo), deadline_s=TRACKERS_S)
         commits = {one.version: _commit(one.content) for one in versions}
         return {tag: commits[to] for one in versions for tag, to in one.tags if to in commits}
 
@@ -100,14 +99,14 @@ class OwnNames:
             return bytes.fromhex(known)
         if known is not None:
             return bytes.fromhex(known)
-        for record in self._peer.client.versions(name, deadline_s=TRACKERS_S):
+        for record in self._peer.trackers.versions(name, deadline_s=TRACKERS_S):
             if _commit(record.content) == commit:
                 return self._resolve(f"{name}@v{record.version}")
         raise _no_revision(name, commit)
 
     def _resolve(self, reference: str) -> bytes | None:
         """None: the trackers know no such reference. Raises :class:`Unavailable`."""
-        if time.monotonic() < self._offline_until_s:
+        if self._peer.scope.now_s() < self._offline_until_s:
             with suppress(P2PError):
                 return self._peer.resolve(reference, offline=True).content
             raise Unavailable(f"no tracker answers, and {reference} is not in the store")
@@ -118,7 +117,7 @@ class OwnNames:
         except Refused:
             raise
         except P2PError as error:
-            self._offline_until_s = time.monotonic() + OUTAGE_S
+            self._offline_until_s = self._peer.scope.now_s() + OUTAGE_S
             raise Unavailable(error.message) from error
 
     def _describe(self, repo: Repo, content: bytes) -> OwnRevision:

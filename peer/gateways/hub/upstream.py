@@ -11,15 +11,12 @@ from __future__ import annotations
 
 import logging
 import threading
-import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote, urljoin
 
-from peer.boundary import BOUNDARY
 from peer.gateways.hub.answers import Answers
 from peer.gateways.hub.listing import (
     COMMIT,
@@ -31,13 +28,12 @@ from peer.gateways.hub.listing import (
     is_restricted,
     without_xet,
 )
+from peer.tasks import Job, Jobs, Scope, interrupted_by, result_of, wait_for
 from peer.transfer.origin.files import WAIT_MAX_S, OriginError, OriginFile, OriginRefused
 from peer.transfer.origin.http import HttpOrigin
 from peer.transfer.origin.hub import PAGES_MAX, ask_json
 from peer.transfer.origin.session import REDIRECTS_MAX, Session, is_same_server
-from tracker_raft.errors import Busy, P2PError, Unavailable
-
-T = TypeVar("T")
+from tracker_raft.errors import P2PError, Unavailable
 
 PATIENCE_S: Final = 3.0
 """For the Hub, if an earlier answer is known. Clients give up after 10 s."""
@@ -45,6 +41,9 @@ SILENT_S: Final = 15.0
 """After that, known answers are used for this long without a question."""
 COMMIT_S: Final = 60.0
 """A commit never changes, but who may see it does. It is asked for again after this time."""
+ASKING_S: Final = 120.0
+"""A question goes on for this long without a caller, so that its answer is kept for the next."""
+QUESTIONS_MAX: Final = 1024
 RECENT_MAX: Final = 32
 """Commits and trees in memory."""
 LISTED_MAX: Final = 2000
@@ -60,23 +59,14 @@ _CAUSES: Final = {
 _log = logging.getLogger(__name__)
 
 
-def in_thread(work: Callable[[], T]) -> Future[T]:
-    """For work that its caller may not wait for. It does not delay the end of the process."""
-    future = Future[T]()
+class _Question(Job[Any]):
+    def __init__(self, ask: Callable[[], Any]) -> None:
+        super().__init__()
+        self._ask = ask
 
-    def run() -> None:
-        try:
-            future.set_result(work())
-        except P2PError as error:
-            future.set_exception(error)
-        except Exception as error:  # noqa: BLE001  # the thread's boundary
-            future.set_exception(BOUNDARY.met("asking the Hub", error))
-
-    try:
-        threading.Thread(target=run, name="hub-ask", daemon=True).start()
-    except RuntimeError as error:
-        raise Busy("this host has no thread left") from error
-    return future
+    def run(self) -> Any:
+        with interrupted_by(self.cancel):
+            return self._ask()
 
 
 class Hub:
@@ -85,17 +75,21 @@ class Hub:
     The methods raise :class:`HubRefusal`, and :class:`Unavailable` if no answer is known.
     """
 
-    def __init__(self, endpoint: str, answers: Answers, own: str) -> None:
+    def __init__(self, endpoint: str, answers: Answers, own: str, scope: Scope) -> None:
         self.endpoint = endpoint
         self._answers, self._own = answers, own
         self._session = Session(guarded=False)
         self._lock = threading.Lock()
-        self._asking: dict[tuple[str, str], Future[Any]] = {}
+        self._scope = scope.child()
+        self._questions = Jobs[tuple[str, str], _Question](
+            self._scope, "hub-ask", limit=QUESTIONS_MAX, what="questions to the Hub"
+        )
         self._recent: dict[tuple[str, str], tuple[float, Any]] = {}
         self._silent_until_s = 0.0
         self._is_failing = False
 
     def close(self) -> None:
+        self._scope.close()
         self._session.close()
 
     def revision(self, repo: Repo, revision: str, authorization: str) -> Revision:
@@ -209,15 +203,14 @@ class Hub:
     ) -> Any:
         """``ask`` keeps its answer under ``key``. It runs once for all who ask meanwhile."""
         known = None if fresh else self._answers.recall(key, authorization)
-        if known is not None and time.monotonic() < self._silent_until_s:
+        if known is not None and self._scope.now_s() < self._silent_until_s:
             return known
-        with self._lock:
-            if (future := self._asking.get((key, authorization))) is None:
-                work = partial(self._ask, key, authorization, ask)
-                future = self._asking[key, authorization] = in_thread(work)
+        make = partial(_Question, partial(self._ask, key, authorization, ask))
+        cancel = self._scope.cancel
         try:
-            return future.result(None if known is None else PATIENCE_S)
-        except TimeoutError:
+            with self._questions.joined((key, authorization), make, linger_s=ASKING_S) as question:
+                if known is None or wait_for([question.done], cancel, PATIENCE_S):
+                    return result_of(question.done, cancel)
             self._failed(f"no answer within {PATIENCE_S:.0f} s", SILENT_S)
         except Unavailable:
             if known is None:
@@ -236,15 +229,12 @@ class Hub:
             else:
                 self._failed(error.message, min(error.retry_after_s or 0, WAIT_MAX_S))
             raise refusal from None
-        finally:
-            with self._lock:
-                del self._asking[key, authorization]
         self._is_failing = False
         return answer
 
     def _failed(self, why: str, silent_s: float) -> None:
-        self._silent_until_s = max(self._silent_until_s, time.monotonic() + silent_s)
-        if not self._is_failing:
+        self._silent_until_s = max(self._silent_until_s, self._scope.now_s() + silent_s)
+        if not self._is_failing and not self._scope.cancel.is_set():
             _log.warning("the Hub fails, so known revisions are served: %s", why)
         self._is_failing = True
 
@@ -279,12 +269,12 @@ class Hub:
 
     def _recall_recent(self, key: str, scope: str) -> Any:
         until_s, value = self._recent.get((key, scope), (0.0, None))
-        return value if time.monotonic() < until_s else None
+        return value if self._scope.now_s() < until_s else None
 
     def _keep_recent(self, key: str, scope: str, value: Any) -> None:
         with self._lock:
             self._recent.pop((key, scope), None)
-            self._recent[key, scope] = time.monotonic() + COMMIT_S, value
+            self._recent[key, scope] = self._scope.now_s() + COMMIT_S, value
             if len(self._recent) > RECENT_MAX:
                 del self._recent[next(iter(self._recent))]
 
