@@ -193,7 +193,7 @@ class HubApi:
         with ExitStack() as ends:
             found = self._hub_files.obtain(revision, file, ends)
             if isinstance(found, FileFetch):
-                found = ends.enter_context(found.store.hold(found.done.result()))
+                found = ends.enter_context(found.store.hold(found.stored.result()))
             return _stored(file, found.sources[0].path)
 
     # -- files of both ----------------------------------------------------------------------------

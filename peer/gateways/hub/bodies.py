@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import os
 import threading
-import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, wait
+from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from typing import Final
 
@@ -17,9 +16,10 @@ from peer.gateways.http.pieces import PieceReader
 from peer.gateways.http.responses import OpenedFile
 from peer.gateways.hub.fetch import FileFetch
 from peer.gateways.hub.sent import SentPart
-from peer.gateways.hub.upstream import in_thread, refusal_of
+from peer.gateways.hub.upstream import refusal_of
 from peer.store import ContentStore
 from peer.store.checked_file import DamagedFile, PublishedFile
+from peer.tasks import Cancel, interrupted_by, wait_for
 from peer.transfer.origin.files import OriginError
 from tracker_raft.errors import Damaged, LocalError, P2PError
 from tracker_raft.http.messages import Part
@@ -94,41 +94,46 @@ class ArrivingBody(OpenedFile):
         self._taken: set[SentPart] = set()
         self._lead: Future[bytes] | None = None
         self._stored: StoredBody | None = None
-        self._lock, self._left = threading.Lock(), False
+        self._lock, self._left = threading.Lock(), Cancel(fetch.scope.cancel)
         if not self._begins_within(FIRST_S):
             lead_end = min(start + RESERVE_BYTES, end)
-            self._lead = lead = in_thread(lambda: b"".join(at_hub(start, lead_end)))
-            wait([lead], LEAD_S)
+
+            def read_lead() -> bytes:
+                with interrupted_by(self._left):
+                    return b"".join(at_hub(start, lead_end))
+
+            self._lead = lead = fetch.scope.spawn("hub-lead", read_lead)
+            wait_for([lead], self._left, LEAD_S)
             error = lead.exception() if lead.done() else None
             if isinstance(error, P2PError) and not fetch.has_company and not self._begins_within(0):
                 raise refusal_of(error)
-        if fetch.done.done() and isinstance(error := fetch.done.exception(), P2PError):
+        if fetch.stored.done() and isinstance(error := fetch.stored.exception(), P2PError):
             raise refusal_of(error)
 
     def _begins_within(self, seconds: float) -> bool:
-        until_s = time.monotonic() + seconds
-        while not self._fetch.done.done() and not self._take():
-            if time.monotonic() >= until_s:
+        until_s = self._fetch.scope.now_s() + seconds
+        while not self._fetch.stored.done() and not self._take():
+            if self._fetch.scope.now_s() >= until_s or self._left.is_set():
                 return False
-            wait([self._fetch.done], min(LOOK_S, seconds))
+            wait_for([self._fetch.stored], self._left, min(LOOK_S, seconds))
         return True
 
     def read(self, position: int, count: int) -> Part:
         with self._lock:
-            drip_at_s = time.monotonic() + DRIP_S
-            while not self._left:
-                if self._fetch.done.done():
+            drip_at_s = self._fetch.scope.now_s() + DRIP_S
+            while not self._left.is_set():
+                if self._fetch.stored.done():
                     return self._checked().read(position, count)
                 spare = len(self._ahead) - RESERVE_BYTES
                 if spare <= 0 and self._take():
                     continue
-                if spare <= 0 and time.monotonic() >= drip_at_s:
+                if spare <= 0 and self._fetch.scope.now_s() >= drip_at_s:
                     spare = min(len(self._ahead) - 1, 1)
                 if spare > 0:
                     part = self._ahead[: min(spare, count)]
                     self._ahead = self._ahead[len(part) :]
                     return part
-                wait([self._fetch.done], LOOK_S)
+                wait_for([self._fetch.stored], self._left, LOOK_S)
             raise LocalError("the caller has gone")
 
     def _take(self) -> bool:
@@ -151,7 +156,7 @@ class ArrivingBody(OpenedFile):
     def _checked(self) -> StoredBody:
         if self._stored is None:
             fetch = self._fetch
-            content, wrong = fetch.done.result(), fetch.sent.wrong or frozenset()
+            content, wrong = fetch.stored.result(), fetch.sent.wrong or frozenset()
             if wrong and (self._resumes or not wrong.isdisjoint(self._taken)):
                 raise Damaged(f"wrong bytes of {fetch.title} were sent")
             stored = self._ends.enter_context(fetch.store.hold(content))
@@ -159,10 +164,10 @@ class ArrivingBody(OpenedFile):
         return self._stored
 
     def leave(self, complete: bool) -> None:
-        self._left = True
+        self._left.set()
 
     def close(self) -> None:
-        self._left = True
+        self._left.set()
         with self._lock:
             self._ends.close()
 

@@ -10,8 +10,6 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
-import threading
-import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -26,9 +24,11 @@ from peer.files.scan import Scanned
 from peer.files.store import Store
 from peer.gateways.hub.listing import HubFile, Revision
 from peer.gateways.hub.sent import SentParts
-from peer.gateways.hub.upstream import Hub, in_thread
+from peer.gateways.hub.upstream import Hub
 from peer.progress import Progress
 from peer.store import ContentStore
+from peer.tasks import Job, Scope, interrupted_by
+from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.fetcher.sources import Sources
@@ -37,7 +37,7 @@ from peer.transfer.origin.draft import draft_of
 from peer.transfer.origin.files import OriginChanged, OriginFile, OriginRefused, read_all
 from peer.transfer.origin.http import HttpOrigin
 from peer.transfer.origin.work import OriginWork
-from tracker_raft.client import OriginState, TrackerClient
+from tracker_raft.client import OriginState
 from tracker_raft.errors import Conflict, P2PError, Unavailable
 from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.hashed_files import version_of
@@ -82,25 +82,39 @@ class _FileOrigin:
 
 class _HashedWork(OriginWork):
     digest: bytes
+    reset_in: Scope
 
     def check(self, store: Store) -> None:
         if digest_of(store, 0, len(self.digest)) != self.digest:
             error = OriginChanged("its bytes do not have the Hub's hash")
             self.close()
-            in_thread(lambda: self._reset(error, only_complete=True))  # waits for a lease to end
+            # Aside, because it waits for a lease to end.
+            self.reset_in.spawn("hub-reset", lambda: self._reset(error, only_complete=True))
             raise error
 
 
-class FileFetch:
-    """Any thread may read what has arrived, which is not checked before :attr:`done`."""
+class FileFetch(Job[None]):
+    """Any thread may read what has arrived, which is not checked before :attr:`stored`. The job is
+    ``work``: it calls :meth:`read`, and tidies up after its callers have the result."""
 
     def __init__(
-        self, hub: Hub, revision: Revision, file: HubFile, store: ContentStore, sent: SentParts
+        self,
+        hub: Hub,
+        revision: Revision,
+        file: HubFile,
+        *,
+        store: ContentStore,
+        sent: SentParts,
+        scope: Scope,
+        work: Callable[[FileFetch], None],
     ) -> None:
+        super().__init__()
         self.revision, self.file, self.store, self.sent = revision, file, store, sent
+        self.scope, self._work = scope, work
         self.title = f"hf://{revision.repo}/{file.path}"
-        self.done: Future[bytes] = Future()
+        self.stored: Future[bytes] = Future()
         """The id of its content in the store."""
+        self.done.add_done_callback(lambda done: self.fail(done.exception()))
         self.has_company = False
         """Whether other peers had pieces when it began."""
         self.bytes_done = self.bytes_from_hub = 0
@@ -113,24 +127,8 @@ class FileFetch:
         """Where the pieces arrive, and whether one is there."""
         self._arrived: Callable[[], Ranges] = Ranges
         """The pieces that were read together."""
-        self._lock = threading.Lock()
-        self._callers, self._left_s = 0, time.monotonic()
-        self._cancel = threading.Event()
 
     # -- for those who wait for it ----------------------------------------------------------------
-
-    def join(self) -> bool:
-        """False: it was cancelled. Else one call of :meth:`leave` must follow."""
-        with self._lock:
-            self._callers += 1
-            return not self._cancel.is_set()
-
-    def leave(self) -> None:
-        with self._lock:
-            self._callers, self._left_s = self._callers - 1, time.monotonic()
-
-    def cancel(self) -> None:
-        self._cancel.set()
 
     def piece(self, number: int) -> bytes | None:
         """None: it has not arrived, or the file is moving into the store."""
@@ -145,19 +143,20 @@ class FileFetch:
 
     # -- in its own thread ------------------------------------------------------------------------
 
+    def run(self) -> None:
+        self._work(self)
+
+    def fail(self, error: BaseException | None) -> None:
+        """Pass ``error`` on to the callers, unless they have their result."""
+        if not self.stored.done():
+            self.stored.set_exception(error)
+
     def pause(self, seconds: float = 0) -> None:
         """Raises :class:`Cancelled`."""
-        until_s = time.monotonic() + seconds
-        while True:
-            with self._lock:
-                if not self._callers and time.monotonic() - self._left_s > LINGER_S:
-                    self._cancel.set()
-            if self._cancel.wait(min(max(until_s - time.monotonic(), 0), 1.0)):
-                raise Cancelled(f"{self.title} is no longer wanted")
-            if time.monotonic() >= until_s:
-                return
+        if self.cancel.wait(seconds):
+            raise Cancelled(f"{self.title} is no longer wanted")
 
-    def bind(self, trackers: TrackerClient) -> OriginState:
+    def bind(self, trackers: Trackers) -> OriginState:
         """Raises what trackers raise."""
         name = trackers.bind_hash(self.file.digest, self.file.size, deadline_s=TRACKERS_S)
         update = trackers.origin(name, level=Level.SESSION, deadline_s=TRACKERS_S)
@@ -166,7 +165,7 @@ class FileFetch:
         self.has_company = update.peers > 0
         return replace(update.origin, url=self.title, readers=CONNECTIONS)
 
-    def run(self, name: str, together: tuple[Sources, OriginState] | None) -> Scanned:
+    def read(self, name: str, together: tuple[Sources, OriginState] | None) -> Scanned:
         """Read, check and store it under ``name``. Afterwards call :meth:`clear`, in any case."""
         self.store.room_for(self.draft, self._draft)
         place, read, kept = self.store.incoming(self.draft), None, Ranges()
@@ -183,13 +182,14 @@ class FileFetch:
                     kept = self._arrived()
         if read is None:
             place = partial
-            with suppress(OriginChanged):  # a piece from a peer may be wrong
-                read = self._alone(place, kept) if kept else None
-            read = read or self._alone(place, Ranges())
+            with interrupted_by(self.cancel):
+                with suppress(OriginChanged):  # a piece from a peer may be wrong
+                    read = self._alone(place, kept) if kept else None
+                read = read or self._alone(place, Ranges())
         content = content_id(read.encode())
         if self.store.room_for(content, read, replaces=self.draft):
             with explained(f"store {self.title}"):  # peers go on reading the other link
-                self.store.incoming(content).hardlink_to(place)
+                self.store.disk.link(place, self.store.incoming(content))
         return self.store.adopt(content, name)
 
     def clear(self, *, resumable: bool) -> None:
@@ -201,16 +201,14 @@ class FileFetch:
                 self.store.remove(self.draft)
 
     def _together(self, sources: Sources, state: OriginState, place: Path) -> Manifest:
-        moved_s = time.monotonic()
+        moved_s = self.scope.now_s()
 
         def progress(moment: Progress) -> None:
             nonlocal moved_s
             if moment.bytes_done != self.bytes_done or moment.phase != "fetching":
-                self.bytes_done, moved_s = moment.bytes_done, time.monotonic()
-            elif time.monotonic() - moved_s > STALL_S:
+                self.bytes_done, moved_s = moment.bytes_done, self.scope.now_s()
+            elif self.scope.now_s() - moved_s > STALL_S:
                 download.fail(Unavailable(f"no piece has arrived for {STALL_S:.0f} s"))
-            with suppress(Cancelled):  # the request has the same event
-                self.pause()
 
         def unbound() -> NoReturn:
             raise Conflict("the trackers have forgotten it")
@@ -223,13 +221,12 @@ class FileFetch:
             DownloadOptions(),
             seed=True,
             stall_timeout_s=SILENT_S,
-            cancel=self._cancel,
+            cancel=self.cancel,
             progress=progress,
         )
         trackers, origin = sources.trackers, self._origin
-        assert isinstance(trackers, TrackerClient)  # it has bound the file
         work = _HashedWork(trackers, sources.peer, state, lambda: origin, unbound, self._encoded)
-        work.digest = self.file.digest
+        work.digest, work.reset_in = self.file.digest, self.scope
         download: Download = sources.download(
             request.resolved(self.draft, None, place), source=work
         )

@@ -10,29 +10,29 @@ from __future__ import annotations
 import logging
 import re
 import threading
-import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
 from peer.agent.serving import StoreServing
-from peer.boundary import BOUNDARY
 from peer.content.manifest import content_id
 from peer.files.scan import Scanned
-from peer.gateways.hub.fetch import FileFetch, draft_for
+from peer.gateways.hub.fetch import LINGER_S, FileFetch, draft_for
 from peer.gateways.hub.listing import HubFile, Revision
 from peer.gateways.hub.sent import SentParts
 from peer.gateways.hub.upstream import Hub
 from peer.node import Peer
 from peer.store import ContentStore
+from peer.tasks import Jobs, Scope, Slots, wait_for
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.fetcher.sources import Sources
 from peer.transfer.origin.lingering import ServedDraft
 from tracker_raft.client import OriginState
 from tracker_raft.config import MIB
-from tracker_raft.errors import Busy, LocalError, NotFound, P2PError, Refused
+from tracker_raft.errors import NotFound, P2PError, Refused
 from tracker_raft.output.units import size
 
 LARGE_BYTES: Final = 64 * MIB
@@ -43,7 +43,6 @@ OUTAGE_S: Final = 15.0
 """After trackers did not answer, files are read alone for this long."""
 OFFER_S: Final = 1.0
 """Between two looks at which files the agent serves."""
-CLOSE_S: Final = 2.0
 _NAME: Final = re.compile(r"hf://([^:]+):[^#]*#((?:[0-9a-f]{2}){20,32})")
 
 _log = logging.getLogger(__name__)
@@ -60,6 +59,8 @@ class HubFiles:
         self,
         hub: Hub,
         peer: Peer,
+        scope: Scope,
+        *,
         serving: StoreServing,
         public: ContentStore,
         private: ContentStore,
@@ -72,28 +73,22 @@ class HubFiles:
         self._stored: dict[Key, bytes] = {}
         self._offered: dict[bytes, bytes] = {}
         """By content, the draft under which it is served."""
-        self._running: dict[Key, tuple[FileFetch, threading.Thread]] = {}
-        self._places = threading.Semaphore(SMALL_MAX), threading.Semaphore(LARGE_MAX)
+        self._scope = scope.child()
+        self._fetches = Jobs[Key, FileFetch](
+            self._scope, "hub-fetch", limit=WAITING_MAX, what="fetches of files"
+        )
+        self._places = Slots(SMALL_MAX), Slots(LARGE_MAX)
         self._alone_until_s = 0.0
-        self._closing = threading.Event()
         for store in (public, private):
             for one in store.contents():
                 for found in filter(None, map(_NAME.fullmatch, one.names)):
                     repo = found[1] if store is private else ""
                     self._stored[repo, bytes.fromhex(found[2])] = one.content
-        self._thread = threading.Thread(target=self._keep_offering, name="hub-offer", daemon=True)
-        self._thread.start()
+        self._scope.every("hub-offer", self._keep_offering)
 
     def close(self) -> None:
-        """Idempotent. A thread that waits for the Hub or for trackers is left behind."""
-        with self._lock:
-            self._closing.set()
-            running = [*self._running.values()]
-        for fetch, _ in running:
-            fetch.cancel()
-        until_s = time.monotonic() + CLOSE_S
-        for thread in (self._thread, *(thread for _, thread in running)):
-            thread.join(max(until_s - time.monotonic(), 0))
+        """Idempotent."""
+        self._scope.close()
 
     def store_of(self, revision: Revision) -> ContentStore:
         return self._private if revision.is_restricted else self._public
@@ -110,11 +105,11 @@ class HubFiles:
         return [*filter(None, [self._stored.get(_key(revision, file))])]
 
     def is_fetched(self, revision: Revision, file: HubFile) -> bool:
-        return _key(revision, file) in self._running
+        return self._fetches.get(_key(revision, file)) is not None
 
     def sent_wrong(self, file: HubFile) -> bool:
         """Whether a caller may have wrong bytes of a file that is stored by now."""
-        return (self._sent / file.digest.hex()).exists()
+        return self._sent_of(file).is_recorded()
 
     def obtain(self, revision: Revision, file: HubFile, ends: ExitStack) -> Scanned | FileFetch:
         """The stored file as by :meth:`hold`, else its fetch, which is wanted until ``ends``
@@ -128,58 +123,56 @@ class HubFiles:
                 if self._stored.get(key) != known:
                     continue  # it has just arrived
                 self._stored.pop(key, None)
-                fetch, thread = self._running.get(key) or self._begin(revision, file)
-                if not fetch.done.done() and fetch.join():
-                    ends.callback(fetch.leave)
+                before = self._fetches.get(key)
+                fetch = self._fetches.join(key, partial(self._new_fetch, revision, file))
+                if not fetch.stored.done() or fetch is not before:
+                    ends.callback(self._fetches.leave, fetch, linger_s=LINGER_S)
                     return fetch
-            thread.join()
+            self._fetches.leave(fetch)
+            wait_for([fetch.done], self._scope.cancel)  # it has had its result, and is tidying up
 
-    def _begin(self, revision: Revision, file: HubFile) -> tuple[FileFetch, threading.Thread]:
-        if self._closing.is_set():
-            raise LocalError("the agent is stopping")
-        if len(self._running) >= WAITING_MAX:
-            raise Busy(f"{WAITING_MAX} files are being fetched, and no more may")
-        sent = SentParts(self._sent / file.digest.hex())
-        fetch = FileFetch(self._hub, revision, file, self.store_of(revision), sent)
-        thread = threading.Thread(target=self._run, args=(fetch,), name="hub-fetch", daemon=True)
-        try:
-            thread.start()
-        except RuntimeError as error:
-            raise Busy("this host has no thread left") from error
-        self._running[_key(revision, file)] = fetch, thread
-        return fetch, thread
+    def _sent_of(self, file: HubFile) -> SentParts:
+        return SentParts(self._sent / file.digest.hex(), self._public.disk)
+
+    def _new_fetch(self, revision: Revision, file: HubFile) -> FileFetch:
+        return FileFetch(
+            self._hub,
+            revision,
+            file,
+            store=self.store_of(revision),
+            sent=self._sent_of(file),
+            scope=self._scope,
+            work=self._run,
+        )
 
     # -- one fetch --------------------------------------------------------------------------------
 
     def _run(self, fetch: FileFetch) -> None:
-        failure = None
+        is_unwanted = False
         try:
             self._fetch(fetch)
         except P2PError as error:
-            failure = error
-        except Exception as error:  # noqa: BLE001  # the thread's boundary
-            failure = BOUNDARY.met("fetching a file of the Hub", error)
-        try:
-            if failure is not None and not isinstance(failure, Cancelled):
-                self._on_event(f"{fetch.title}: {failure}")
-            if failure is not None and not fetch.done.done():
-                fetch.done.set_exception(failure)
-            if not fetch.revision.is_restricted and fetch.draft not in [*self._offered.values()]:
-                self._peer.withdraw(fetch.draft)  # the place where it arrived goes
-            fetch.clear(resumable=isinstance(failure, Cancelled))
+            if not (is_unwanted := fetch.cancel.is_set()):
+                self._on_event(f"{fetch.title}: {error}")
+            fetch.fail(error)
         finally:
-            with self._lock:
-                del self._running[_key(fetch.revision, fetch.file)]
+            try:
+                if not fetch.revision.is_restricted and fetch.draft not in [
+                    *self._offered.values()
+                ]:
+                    self._peer.withdraw(fetch.draft)  # the place where it arrived goes
+            finally:
+                fetch.clear(resumable=is_unwanted)
 
     def _fetch(self, fetch: FileFetch) -> None:
         revision, file = fetch.revision, fetch.file
         places = self._places[file.size > LARGE_BYTES]
-        while not places.acquire(timeout=OFFER_S):
-            fetch.pause()
+        if not places.acquire(fetch.cancel):
+            raise Cancelled(f"{fetch.title} is no longer wanted")
         try:
-            began_s = time.monotonic()
+            began_s = self._scope.now_s()
             name = f"hf://{revision.repo}:{quote(file.path)}#{file.digest.hex()}"
-            stored = fetch.run(name, None if revision.is_restricted else self._bind(fetch))
+            stored = fetch.read(name, None if revision.is_restricted else self._bind(fetch))
         finally:
             places.release()
         content = content_id(stored.manifest.encode())
@@ -188,8 +181,8 @@ class HubFiles:
             self._stored[_key(revision, file)] = content
             if not revision.is_restricted:
                 self._offered.pop(content, None)  # before it was evicted
-        fetch.done.set_result(content)
-        took_s, read = time.monotonic() - began_s, size(fetch.bytes_from_hub)
+        fetch.stored.set_result(content)
+        took_s, read = self._scope.now_s() - began_s, size(fetch.bytes_from_hub)
         self._on_event(f"{fetch.title}: here after {took_s:.1f} s, {read} from the Hub")
         if not revision.is_restricted:
             self._serving.serve(stored, content)
@@ -197,14 +190,14 @@ class HubFiles:
                 self._offer(file.digest, content)
 
     def _bind(self, fetch: FileFetch) -> tuple[Sources, OriginState] | None:
-        if time.monotonic() < self._alone_until_s:
+        if self._scope.now_s() < self._alone_until_s:
             return None
         try:
-            return self._peer.sources, fetch.bind(self._peer.client)
+            return self._peer.sources, fetch.bind(self._peer.trackers)
         except P2PError as error:
             _log.warning("%s is read without the swarm: %s", fetch.title, error)
             if not isinstance(error, Refused):
-                self._alone_until_s = time.monotonic() + OUTAGE_S
+                self._alone_until_s = self._scope.now_s() + OUTAGE_S
             return None
 
     # -- for other agents, who know a file by its draft -------------------------------------------
@@ -220,22 +213,20 @@ class HubFiles:
             service.serve_content(draft)
             self._offered[content] = draft.id
 
-    def _keep_offering(self) -> None:
+    def _keep_offering(self, _now_s: float) -> float:
         served = self._peer.sources.service.contents
-        while not self._closing.wait(OFFER_S):
-            try:
-                with self._offering:
-                    for content in self._offered.keys() - served.keys():
-                        draft = self._offered.pop(content, b"")
-                        if isinstance(served.get(draft), ServedDraft):  # else it is fetched again
-                            self._peer.withdraw(draft)
-                for (repo, digest), content in [*self._stored.items()]:
-                    if not repo and content not in self._offered and not self._closing.is_set():
-                        self._offer(digest, content)
-            except P2PError as error:
-                _log.info("files of the Hub are not offered yet: %s", error)
-            except Exception as error:  # noqa: BLE001  # the next look may work
-                BOUNDARY.met("offering files of the Hub", error)
+        try:
+            with self._offering:
+                for content in self._offered.keys() - served.keys():
+                    draft = self._offered.pop(content, b"")
+                    if isinstance(served.get(draft), ServedDraft):  # else it is fetched again
+                        self._peer.withdraw(draft)
+            for (repo, digest), content in [*self._stored.items()]:
+                if not repo and content not in self._offered and not self._scope.cancel.is_set():
+                    self._offer(digest, content)
+        except P2PError as error:
+            _log.info("files of the Hub are not offered yet: %s", error)
+        return OFFER_S
 
 
 def _key(revision: Revision, file: HubFile) -> Key:

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 
 from peer.files.destination import explained
 from peer.files.scan import Scanned
+from peer.store.disk import Disk
 
 _ROW: Final = struct.Struct(">QI32s")
 
@@ -30,12 +31,17 @@ class SentParts:
     """Of one file, in the file ``place``. Any thread. The methods raise
     :class:`~tracker_raft.errors.LocalError`."""
 
-    def __init__(self, place: Path) -> None:
+    def __init__(self, place: Path, disk: Disk) -> None:
         self.wrong: frozenset[SentPart] | None = None
         """Once the file is checked."""
-        self._place = place
+        self._place, self._disk = place, disk
         self._lock = threading.Lock()
         self._parts: set[SentPart] = set()
+
+    def is_recorded(self) -> bool:
+        """Whether parts were sent that the file has not proved right."""
+        with explained(f"read {self._place}"):
+            return self._disk.exists(self._place)
 
     def add(self, offset: int, data: bytes) -> SentPart | None:
         """Before they are sent. None: it is too late, so read the checked file."""
@@ -44,20 +50,19 @@ class SentParts:
             if self.wrong is not None:
                 return None
             if part not in self._parts:
-                with self._place.open("ab") as file:
-                    file.write(_ROW.pack(*part))
+                self._disk.append(self._place, _ROW.pack(*part))
                 self._parts.add(part)
         return part
 
     def settle(self, checked: Scanned) -> None:
         """Compare all parts with the file, also those of earlier fetches."""
         with self._lock, explained(f"read {self._place}"):
-            rows = self._place.read_bytes() if self._place.exists() else b""
+            rows = self._disk.read(self._place) or b""
             whole = rows[: len(rows) - len(rows) % _ROW.size]
             parts = self._parts.union(map(SentPart._make, _ROW.iter_unpack(whole)))
             self.wrong = frozenset(part for part in parts if part.sha256 != _hash(checked, part))
             if not self.wrong:
-                self._place.unlink(missing_ok=True)
+                self._disk.unlink(self._place, missing_ok=True)
 
 
 def _hash(checked: Scanned, part: SentPart) -> bytes:
