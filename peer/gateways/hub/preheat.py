@@ -8,100 +8,106 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Collection
-from concurrent.futures import wait
 from contextlib import ExitStack
 from typing import Final
 
-from peer.boundary import BOUNDARY
+from peer.agent.placed_jobs import OnProgress, PlacedJobs
 from peer.gateways.hub.fetch import FileFetch
 from peer.gateways.hub.files import HubFiles
 from peer.gateways.hub.listing import HubFile, HubRefusal, Repo, Revision
 from peer.gateways.hub.upstream import Hub
 from peer.node import Peer
+from peer.tasks import Cancel, Scope, wait_for
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.origin.credentials import hub_credentials
 from peer.transfer.origin.hub import HubPath
 from peer.transfer.origin.opening import is_listed
 from peer.transfer.origin.urls import encoded_url
-from tracker_raft.backoff import backoff_s
-from tracker_raft.errors import P2PError
-from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, AgentReport, FetchState
-from tracker_raft.protocol.placed_repos import mark_of, repo_url
+from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.protocol.agents import AgentReport
+from tracker_raft.protocol.placed_repos import repo_url
 
 FOLLOW_S: Final = 600.0
 """Between two questions for the commit of a branch."""
-RETRY_S: Final = 10.0
+REPOS_MAX: Final = 8
+"""Repositories that are fetched at a time."""
 AT_ONCE_MAX: Final = 8
 """Files of one repository."""
-LOOK_S: Final = 0.2
-
-
-class _Placed:
-    def __init__(self, name: str) -> None:
-        self.url, self.mark = repo_url(name), mark_of(name)
-        self.ended = threading.Event()
-        self.report: AgentReport | None = AgentReport(self.mark)
-        """None: all is here."""
-        self.contents: set[bytes] = set()
+PROGRESS_S: Final = 0.5
+"""Between two looks at how far the files are."""
 
 
 class Preheat:
-    """Until :meth:`close`. Any thread."""
+    """The :class:`~peer.agent.interfaces.Origins` for repositories, until :meth:`close`. Any
+    thread."""
 
     def __init__(
-        self, hub: Hub, files: HubFiles, peer: Peer, on_event: Callable[[str], object]
+        self, hub: Hub, files: HubFiles, peer: Peer, scope: Scope, on_event: Callable[[str], object]
     ) -> None:
         self.on_change: Callable[[], object] = lambda: None
         """Called when what the methods return has changed."""
         self._hub, self._files, self._peer, self._on_event = hub, files, peer, on_event
-        self._placed: dict[str, _Placed] = {}
-        self._lock, self._closed = threading.Lock(), False
+        self._lock = threading.Lock()
+        self._contents: dict[str, set[bytes]] = {}
+        """By placed name."""
+        self._scope = scope.child()
+        self._placed = PlacedJobs(
+            self._scope,
+            "hub-preheat",
+            self._attempt,
+            at_once=REPOS_MAX,
+            again_s=FOLLOW_S,
+            on_change=lambda: self.on_change(),  # the agent sets it later
+        )
 
     def assign(self, names: Collection[str]) -> None:
         """Keep these, and no others any more."""
         with self._lock:
-            for name in self._placed.keys() - set(names):
-                self._placed.pop(name).ended.set()
-            for name in () if self._closed else set(names) - self._placed.keys():
-                one = self._placed[name] = _Placed(name)
-                threading.Thread(target=self._run, args=(one,), name="preheat", daemon=True).start()
+            self._contents = {name: self._contents.get(name, set()) for name in names}
+        self._placed.assign(names)
 
     def reports(self) -> list[AgentReport]:
-        return [report for one in [*self._placed.values()] if (report := one.report) is not None]
+        return self._placed.reports()
 
     def complete(self) -> list[str]:
         """The names of which all files are here."""
-        return [name for name, one in [*self._placed.items()] if one.report is None]
+        return self._placed.done()
 
     def contents(self) -> set[bytes]:
         """Those that must not be evicted."""
-        return set[bytes]().union(*(one.contents.copy() for one in [*self._placed.values()]))
+        with self._lock:
+            return set[bytes]().union(*self._contents.values())
+
+    def removed(self, content: bytes) -> None:
+        """A content is no longer in its store, which is locked."""
+        with self._lock:
+            names = [name for name, contents in self._contents.items() if content in contents]
+        for name in names:
+            self._placed.lost(name)
 
     def close(self) -> None:
-        """Idempotent."""
-        self._closed = True
-        self.assign(())
+        """What is here stays protected. Idempotent."""
+        self._scope.close()
 
-    def _run(self, placed: _Placed) -> None:
-        retries = 0
-        while not placed.ended.is_set():
-            try:
-                self._keep(placed)
-                retries, pause_s = 0, FOLLOW_S
-            except Exception as error:  # noqa: BLE001  # the thread's boundary
-                if placed.ended.is_set():
-                    break
-                why = error if isinstance(error, P2PError) else BOUNDARY.met("preheating", error)
-                self._on_event(f"{placed.url}: {why}")
-                message = why.message.encode()[:MESSAGE_BYTES_MAX].decode(errors="ignore")
-                self._report(placed, AgentReport(placed.mark, FetchState.FAILED, message=message))
-                retries, pause_s = retries + 1, backoff_s(retries, RETRY_S, FOLLOW_S)
-            placed.ended.wait(pause_s)
+    def _attempt(self, name: str, cancel: Cancel, on_progress: OnProgress) -> None:
+        try:
+            revision, files = self._list(repo_url(name))
+            contents = self._fetch(name, revision, files, cancel, on_progress)
+            if not all(map(self._files.store_of(revision).find, contents)):
+                raise LocalError("the store has no room for all of its files at once")
+        except P2PError as error:
+            if not cancel.is_set():
+                self._on_event(f"{repo_url(name)}: {error}")
+            raise
+        with self._lock:
+            if name in self._contents:
+                self._contents[name] = contents
 
-    def _keep(self, placed: _Placed) -> None:
-        at = HubPath.parse(placed.url)
+    def _list(self, url: str) -> tuple[Revision, list[HubFile]]:
+        """The files that are not empty."""
+        at = HubPath.parse(url)
         # As for any origin: a publisher must not spend a token that its owner has not listed.
-        is_allowed = is_listed(encoded_url(placed.url), self._peer.sources.settings.origins)
+        is_allowed = is_listed(encoded_url(url), self._peer.sources.settings.origins)
         authorization = hub_credentials().get("Authorization", "") if is_allowed else ""
         try:
             revision = self._hub.revision(Repo(at.kind, at.repository), at.revision, authorization)
@@ -120,16 +126,22 @@ class Preheat:
             raise HubRefusal(f"{error.message.rstrip('.')}. {hint}", error.status) from None
         if not files:
             raise revision.lacks(at.path)
-        placed.contents = self._fetch(placed, revision, [file for file in files if file.size])
-        self._report(placed, None)
+        return revision, [file for file in files if file.size]
 
-    def _fetch(self, placed: _Placed, revision: Revision, files: list[HubFile]) -> set[bytes]:
+    def _fetch(
+        self,
+        name: str,
+        revision: Revision,
+        files: list[HubFile],
+        cancel: Cancel,
+        on_progress: OnProgress,
+    ) -> set[bytes]:
         """Their contents. Those of the commit before stay until these are all here."""
         contents, running = set[bytes](), dict[FileFetch, ExitStack]()
         total, done, waiting = sum(file.size for file in files), 0, files[::-1]
         with ExitStack() as all_ends:
             while waiting or running:
-                if placed.ended.is_set():
+                if cancel.is_set():
                     raise Cancelled("it is no longer placed here")
                 while waiting and len(running) < AT_ONCE_MAX:
                     file, ends = waiting.pop(), all_ends.enter_context(ExitStack())
@@ -141,17 +153,18 @@ class Preheat:
                     done += file.size
                     ends.close()
                 if running:
-                    percent = 100 * (done + sum(one.bytes_done for one in running)) // total
-                    self._report(placed, AgentReport(placed.mark, percent=min(percent, 99)))
-                    wait([one.done for one in running], LOOK_S, "FIRST_COMPLETED")
-                for fetch in [one for one in running if one.done.done()]:
-                    contents.add(fetch.done.result())
+                    on_progress(done + sum(one.bytes_done for one in running), total)
+                    wait_for([one.stored for one in running], cancel, PROGRESS_S)
+                for fetch in [one for one in running if one.stored.done()]:
+                    contents.add(fetch.stored.result())
                     done += fetch.file.size
                     running.pop(fetch).close()
-                placed.contents |= contents
+                self._protect(name, contents)
         return contents
 
-    def _report(self, placed: _Placed, report: AgentReport | None) -> None:
-        before, placed.report = placed.report, report
-        if report != before or report is None:
-            self.on_change()
+    def _protect(self, name: str, contents: set[bytes]) -> None:
+        with self._lock:
+            if name not in self._contents or contents <= self._contents[name]:
+                return
+            self._contents[name] |= contents
+        self.on_change()
