@@ -1,5 +1,6 @@
 """Lets unchanged programs read the cluster's files. Each gateway translates one protocol.
 
+* :mod:`host`: :class:`~peer.gateways.host.HostAgent`, the agent with its gateways; read it first.
 * :mod:`http`: the agent's own HTTP interface.
 * :mod:`hub`: a mirror of the Hugging Face Hub.
 * :mod:`fsspec`: ``p2p://`` for fsspec.

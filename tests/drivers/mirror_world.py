@@ -11,40 +11,28 @@ from peer_world import QUICK
 
 from bench.harness.hub import FakeHub
 from peer import Peer
-from peer.agent.agent import HostAgent
+from peer.gateways.host import HostAgent
 from peer.agent.ownership import listening, owned
 from peer.gateways.hub import files as hub_files
 from peer.gateways.hub.options import MirrorOptions
 from peer.store import ContentStore
+from peer.store.disk import DISK
 from peer.transfer.origin import files, work
 from tracker_raft.config import Address, MachineLimits
-from tracker_raft.errors import NoTracker
-
-
-class Trackers(MachineClient):
-    is_down = False
-
-    def call(self, operation, **options):
-        if self.is_down:
-            raise NoTracker("no tracker answers")
-        return super().call(operation, **options)
-
-    def assignments(self, *_, **__):
-        raise NoTracker("nothing is placed in this world")
 
 
 class Host:
     """One agent, and a client of its mirror."""
 
-    def __init__(self, directory, trackers, names=()):
-        self.store, self.said = ContentStore(directory), []
+    def __init__(self, directory, trackers, names=(), disk=DISK, **of_peer):
+        self.store, self.said = ContentStore(directory, disk=disk), []
         options = MirrorOptions(Address("127.0.0.1", 0), names)
         with ExitStack() as ends:
             peer_id = ends.enter_context(owned(directory))
             socket = ends.enter_context(socket_directory()) / "agent"
             _, listener = ends.enter_context(listening(str(socket)))
             self.peer = ends.enter_context(
-                Peer(client=trackers, limits=QUICK, peer_id=peer_id, agent=False)
+                Peer(client=trackers, limits=QUICK, peer_id=peer_id, agent=False, **of_peer)
             )
             parts = self.store, self.peer, trackers, listener
             agent = ends.enter_context(HostAgent(*parts, mirror=options, on_event=self.said.append))
@@ -68,11 +56,11 @@ class Host:
 class World:
     def __init__(self, directory, hub, ends, patch):
         self.directory, self.hub, self.ends, self._patch = directory, hub, ends, patch
-        self.trackers = Trackers(MachineLimits(origin_claim_ms=60_000))
+        self.trackers = MachineClient(MachineLimits(origin_claim_ms=60_000))
 
     def read_lost_parts_soon(self):
         """Before the first host. Not in tests that count bytes: a reader may lose its claim."""
-        self.trackers = Trackers(MachineLimits(origin_claim_ms=200))
+        self.trackers = MachineClient(MachineLimits(origin_claim_ms=200))
         self._patch.setattr(work, "LOST_ALONE_S", 0.05)
         self._patch.setattr(work, "ALONE_S", 0.05)  # after wrong hashes, it reads without the swarm
 

@@ -162,7 +162,7 @@ def test_a_damaged_file_is_fetched_again_and_offered(world):
 @pytest.mark.parametrize("down", [False, True], ids=["together", "alone"])
 def test_bytes_stream_while_they_arrive(world, down):
     host, go = world.host(), world.hold_from(2 * MIB)
-    world.trackers.is_down = down
+    world.trackers.away = down
     reply = host.ask(FILE, stream=True)
     first = reply.read(MIB)
     go.set()
@@ -270,7 +270,7 @@ def test_a_silent_hub_is_not_waited_for(world, monkeypatch):
 def test_without_trackers_the_store_and_the_hub_are_served(world):
     host = world.host()
     host.read("config.json")
-    world.trackers.is_down = True
+    world.trackers.away = True
     assert host.read("weights") == WEIGHTS
     host.close()
     world.hub.status = 503
@@ -283,7 +283,7 @@ def test_trackers_that_go_down_halfway_cost_no_byte_twice(world, monkeypatch):
     host, go = world.host(), world.hold_from(3 * MIB)
     reply = host.ask(FILE, stream=True)
     first = reply.read(2 * MIB)
-    world.trackers.is_down = True
+    world.trackers.away = True
     monkeypatch.setattr(work, "ALONE_S", 0.1)  # until now, silence has not counted
     go.set()
     assert first + reply.read() == WEIGHTS
@@ -383,7 +383,7 @@ def test_without_trackers_a_name_is_served_from_the_store_and_never_by_the_hub(w
     world.hub.push("models/a", {"config.json": b"of a stranger"})
     host = world.host()
     assert host.ask("/api/models/models/a/p2p-stored/stable/config.json").status == 200
-    world.trackers.is_down = True
+    world.trackers.away = True
     assert host.read("config.json", "models/a", published[0]) == b"one"
     assert host.ask("/models/a/resolve/main/config.json").status == 503
 

@@ -10,6 +10,7 @@ Below the store it has::
 from __future__ import annotations
 
 import socket
+import stat
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
@@ -18,7 +19,6 @@ from urllib.parse import urlsplit
 
 from peer.agent.fetches import Fetches
 from peer.agent.serving import StoreServing
-from peer.boundary import BOUNDARY
 from peer.files.destination import explained
 from peer.files.scan import Scanned
 from peer.gateways.http.opening import Files
@@ -30,14 +30,15 @@ from peer.gateways.hub.names import OwnNames
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.hub.preheat import Preheat
 from peer.gateways.hub.upstream import Hub
+from peer.http_thread import HttpThread
 from peer.node import Peer
 from peer.store import ContentStore, Upkeep
+from peer.tasks import Scope
 from peer.transfer.origin.credentials import hub_endpoint
 from peer.transfer.origin.urls import WEB
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
 from tracker_raft.http.port import DATA
-from tracker_raft.http.thread import HttpThread
 
 HUB: Final = "https://huggingface.co"
 _WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not bound to
@@ -50,6 +51,8 @@ class Mirror:
     def __init__(
         self,
         options: MirrorOptions,
+        scope: Scope,
+        *,
         peer: Peer,
         store: ContentStore,
         serving: StoreServing,
@@ -61,21 +64,32 @@ class Mirror:
         bind, opened = options.bind, options.names
         hosts = socket.gethostname().lower(), bind.host.lower()
         self.upstream = upstream_for(hub_endpoint(), bind, hosts)
-        top = store.directory / "hub"
+        top, disk = store.directory / "hub", store.disk
         with explained(f"create {top}"):
             for directory in (top, top / "answers", top / "sent"):
-                directory.mkdir(0o700, exist_ok=True)
-            top.chmod(0o700)  # also if the store is readable by others
+                disk.make_directories(directory, sync=False)
+            if stat.S_IMODE(disk.stat(top, follow=True).st_mode) & 0o077:
+                disk.chmod(top, 0o700)  # also if the store is readable by others
         with ExitStack() as ends:
-            private = ContentStore(top / "private", limit_bytes=store.limit_bytes)
-            ends.callback(Upkeep(private).close)
-            answers = Answers(top / "answers")
-            hub = Hub(self.upstream, answers, peer.id)
+            private = ContentStore(top / "private", limit_bytes=store.limit_bytes, disk=disk)
+            ends.callback(Upkeep(private, scope).close)
+            answers = Answers(top / "answers", disk)
+            hub = Hub(self.upstream, answers, peer.id, scope)
             ends.callback(hub.close)
-            hub_files = HubFiles(hub, peer, serving, store, private, top / "sent", on_event)
+            hub_files = HubFiles(
+                hub,
+                peer,
+                scope,
+                serving=serving,
+                public=store,
+                private=private,
+                sent=top / "sent",
+                on_event=on_event,
+            )
             ends.callback(hub_files.close)
-            self.preheat = Preheat(hub, hub_files, peer, on_event)
+            self.preheat = Preheat(hub, hub_files, peer, scope, on_event)
             ends.callback(self.preheat.close)
+            private.on_removed = self.preheat.removed
             api = HubApi(
                 hub,
                 hub_files,
@@ -88,7 +102,7 @@ class Mirror:
                 opened=opened,
                 is_local=is_loopback(bind.host),
             )
-            port = HttpThread(bind, responder.handler(api.answer), BOUNDARY, limits=DATA)
+            port = HttpThread(scope, bind, responder.handler(api.answer), limits=DATA)
             ends.callback(port.close)
             at = Address(_WILDCARDS.get(bind.host, bind.host), port.address.port)
             self.endpoint = f"http://{at}"

@@ -1,0 +1,129 @@
+"""The agent of a host with its gateways: the composition root of ``p2p-cluster agent``.
+
+::
+
+    store = ContentStore(Path("/srv/store"), limit_bytes=200 * 10**9)
+    with (
+        owned(store.directory) as peer_id,
+        Peer(trackers, peer_id=peer_id, agent=False) as peer,
+        listening(None) as (_, listener),
+        HostAgent(store, peer, peer.client, listener, labels={"gpu": "h200"}),
+    ):
+        ...                                                     # until the end of the block
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, NoReturn, Self
+
+from peer.agent.agent import Agent
+from peer.agent.bound import BoundNames
+from peer.gateways.http.interface import Interface
+from peer.gateways.hub.options import MirrorOptions
+from peer.http_thread import HttpThread
+from peer.node import Peer
+from peer.store import ContentStore
+from peer.store.local.directory import Readers
+from peer.trackers import Trackers
+from tracker_raft.http.port import DATA
+
+if TYPE_CHECKING:
+    from peer.gateways.hub.mirror import Mirror
+
+_log = logging.getLogger(__name__)
+
+
+class HostAgent:
+    """Serves, fetches and keeps, from its creation until :meth:`close`. A context manager.
+
+    ``store`` and ``peer`` are its own (:func:`~peer.agent.ownership.owned`), and the caller closes
+    ``peer`` after it. ``listener``: where programs of this user ask it. With the HTTP port of
+    ``peer`` they can do so there too. ``labels``: for placements. ``on_event`` gets lines for
+    people. ``paths``: the directory of the placed names; None: in the store. ``readers``: who else
+    may read it. ``mirror``: also mirror the Hugging Face Hub.
+    """
+
+    mirror: Mirror | None = None
+
+    def __init__(
+        self,
+        store: ContentStore,
+        peer: Peer,
+        trackers: Trackers,
+        listener: socket.socket,
+        *,
+        labels: Mapping[str, str] | None = None,
+        on_event: Callable[[str], object] = _log.info,
+        paths: Path | None = None,
+        readers: Readers | None = None,
+        mirror: MirrorOptions | None = None,
+    ) -> None:
+        place = Path(listener.getsockname().removesuffix(".new"))  # it was renamed since
+        with ExitStack() as ends:
+            self.agent = agent = Agent(
+                store,
+                peer,
+                trackers,
+                place,
+                labels=labels,
+                on_event=on_event,
+                paths=paths,
+                readers=readers,
+            )
+            ends.callback(agent.close)
+            self.paths, core = agent.paths, agent.core
+            # The ports close first. Then the handlers are woken, and the agent ends with them.
+            scope = agent.scope.child()
+            ends.callback(scope.cancel.set)
+            bound = BoundNames(store, peer, scope, on_event)
+            ends.callback(bound.close)
+            self._interface = interface = Interface(
+                peer=peer, store=store, fetches=core.fetches, bound=bound, scope=scope
+            )
+            core.on_removed = self._removed
+            if mirror is not None:
+                # Imported here: it loads urllib3, which other agents may never need.
+                from peer.gateways.hub.mirror import Mirror
+
+                self.mirror = Mirror(
+                    mirror,
+                    scope,
+                    peer=peer,
+                    store=store,
+                    serving=core.serving,
+                    fetches=core.fetches,
+                    files=interface.files,
+                    responder=interface.responder,
+                    on_event=on_event,
+                )
+                ends.callback(self.mirror.close)
+            agent.start(bound=bound, repos=None if self.mirror is None else self.mirror.preheat)
+            ends.callback(HttpThread(scope, listener, interface.answer, limits=DATA).close)
+            peer.add_pages(interface.answer_web)
+            self._ends = ends.pop_all()
+
+    def wait(self) -> NoReturn:
+        """See :meth:`peer.agent.agent.Agent.wait`."""
+        self.agent.wait()
+
+    def _removed(self, content: bytes) -> None:
+        """The store is locked, so nothing here uses it."""
+        self._interface.removed(content)
+        if self.mirror is not None:
+            self.mirror.preheat.removed(content)
+
+    def close(self) -> None:
+        """Stop fetching, tell the trackers, and end every thread. What has arrived is kept.
+        Idempotent."""
+        self._ends.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()
