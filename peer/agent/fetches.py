@@ -4,22 +4,19 @@ from __future__ import annotations
 
 import logging
 import threading
-import time
 from collections.abc import Callable
-from concurrent.futures import Future
 from functools import partial
 from typing import Final
 
-from peer.agent.previous import previous_version
+from peer.agent.interfaces import Transfers
 from peer.agent.serving import StoreServing
-from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest
-from peer.node import Peer
 from peer.progress import Fetched, Progress
 from peer.store import ContentStore
-from peer.transfer.announce.trackers import FileRegistry
+from peer.tasks import Job, Jobs, Scope
+from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download
-from tracker_raft.errors import Busy, LocalError, NotFound, P2PError
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import ContentId
 
@@ -33,24 +30,23 @@ class AllHere(P2PError):
     """Every file of a content is in the store, as part of others."""
 
 
-class ContentFetch:
-    """One content on its way into the store. Any thread."""
+class ContentFetch(Job[Fetched]):
+    """One content on its way into the store. It is done once the content is there. Any thread."""
 
-    def __init__(self, content: bytes, name: str) -> None:
+    def __init__(self, content: bytes, name: str, work: Callable[[ContentFetch], Fetched]) -> None:
+        super().__init__()
         self.content = content
         self.name = name
-        self.began_s = time.monotonic()
         self.moment = Progress(0, 0, 0, 0.0)
-        self.done: Future[Fetched] = Future()
-        """Once the content is in the store."""
         self.hashing: Progress | None = None
         """While the files that the store has of it already are hashed."""
-        self.cancel = threading.Event()
-        self.callers = 0
-        """Who waits for it. It is cancelled when nobody does."""
+        self._work = work
         self._download: Download | None = None
         self._changed = threading.Condition()
         self.done.add_done_callback(lambda _: self._notify())
+
+    def run(self) -> Fetched:
+        return self._work(self)
 
     def report(self, moment: Progress) -> None:
         self.moment = self.hashing or moment
@@ -70,109 +66,63 @@ class ContentFetch:
         return self._download
 
     def __repr__(self) -> str:
-        return f"<ContentFetch {self.content.hex()[:8]} for {self.callers} callers>"
+        return f"<ContentFetch {self.content.hex()[:8]}>"
 
 
 class Fetches:
-    """All fetches of one agent. Any thread."""
+    """All fetches of one agent, which end with ``scope``. Any thread."""
 
     def __init__(
         self,
+        scope: Scope,
         store: ContentStore,
-        peer: Peer,
-        trackers: FileRegistry,
+        trackers: Trackers,
+        transfers: Transfers,
         serving: StoreServing,
         on_event: Callable[[str], object] = _log.info,
     ) -> None:
         """``on_event`` gets a line for people when a fetch begins, ends or fails."""
-        self._serving = serving
-        self._store = store
-        self._peer = peer
-        self._trackers = trackers
-        self._on_event = on_event
-        self._lock = threading.Lock()
-        self._running: dict[bytes, ContentFetch] = {}
-        self._threads: set[threading.Thread] = set()
-        self._closed = False
+        self._store, self._trackers, self._transfers = store, trackers, transfers
+        self._serving, self._on_event = serving, on_event
+        self._jobs: Jobs[bytes, ContentFetch] = Jobs(
+            scope, "agent-fetch", limit=FETCHES_MAX, what="fetches"
+        )
 
     def is_running(self, content: bytes) -> bool:
-        with self._lock:
-            return content in self._running
+        return self._jobs.get(content) is not None
 
     def running(self) -> list[ContentFetch]:
-        with self._lock:
-            return list(self._running.values())
+        return self._jobs.running()
 
     def join(self, content: bytes, name: str = "") -> ContentFetch:
         """The fetch of ``content``, which begins if there is none. ``name``: by which it was asked
         for. Each call needs one of :meth:`leave`. Raises :class:`Busy`."""
-        with self._lock:
-            if self._closed:
-                raise LocalError("the agent is stopping")
-            fetch = self._running.get(content)
-            if fetch is None or fetch.cancel.is_set():
-                if len(self._running) >= FETCHES_MAX:
-                    raise Busy(f"{FETCHES_MAX} fetches are running, and no more may")
-                fetch = self._begin(ContentFetch(content, name), fetch)
-            fetch.callers += 1
-            return fetch
+        return self._jobs.join(content, partial(ContentFetch, content, name, self._run))
 
-    def _begin(self, fetch: ContentFetch, before: ContentFetch | None) -> ContentFetch:
-        """``before``: one of the same content that was cancelled, and may still be ending."""
-        thread = threading.Thread(
-            target=self._run, args=(fetch, before), name="agent-fetch", daemon=True
-        )
-        try:
-            thread.start()
-        except RuntimeError as error:
-            raise Busy("this host has no thread left") from error
-        self._threads.add(thread)
-        self._running[fetch.content] = fetch
-        return fetch
-
-    def leave(self, fetch: ContentFetch) -> None:
-        """A caller needs it no more. What has arrived is kept for the next one."""
-        with self._lock:
-            fetch.callers -= 1
-            if not fetch.callers:
-                fetch.cancel.set()
-
-    def close(self) -> None:
-        """Stop all fetches, and wait until they have ended. Idempotent."""
-        with self._lock:
-            self._closed = True
-            threads = list(self._threads)
-            for fetch in self._running.values():
-                fetch.cancel.set()
-        for thread in threads:
-            thread.join()
+    def leave(self, fetch: ContentFetch, *, linger_s: float = 0.0) -> None:
+        """A caller needs it no more. What has arrived is kept for the next one. ``linger_s``: keep
+        it going so long."""
+        self._jobs.leave(fetch, linger_s=linger_s)
 
     # -- one fetch --------------------------------------------------------------------------------
 
-    def _run(self, fetch: ContentFetch, before: ContentFetch | None) -> None:
-        fetched, failure = None, None
+    def _run(self, fetch: ContentFetch) -> Fetched:
         try:
-            if before is not None:
-                before.done.exception()
-            fetched = self._fetch(fetch)
+            self._check_right(fetch.content)
+            with self._serving.arriving(fetch.content):
+                fetched = self._fetch(fetch)
         except P2PError as error:
-            failure = error
-        except Exception as error:  # noqa: BLE001  # the thread's boundary
-            failure = BOUNDARY.met("fetching into the store", error)
-        with self._lock:
-            if self._running.get(fetch.content) is fetch:
-                del self._running[fetch.content]
-            self._threads.discard(threading.current_thread())
-        if fetched is not None:
-            fetch.done.set_result(fetched)
-        elif failure is not None:
-            if not isinstance(failure, Cancelled):
-                self._on_event(f"{_title(fetch)}: {failure}")
-            fetch.done.set_exception(failure)
+            if not fetch.cancel.is_set():
+                self._on_event(f"{_title(fetch)}: {error}")
+            raise
+        peers = f" from {fetched.peers} {'peer' if fetched.peers == 1 else 'peers'}"
+        how = peers if fetched.peers else ""
+        how += f", deltas saved {size(fetched.bytes_saved)}" if fetched.bytes_saved else ""
+        self._on_event(f"{_title(fetch)}: here after {fetched.seconds:.1f} s{how}")
+        return fetched
 
     def _fetch(self, fetch: ContentFetch) -> Fetched:
         content, store = fetch.content, self._store
-        self._check_right(content)
         try:
             fetched = self._download(fetch)
             stored = store.adopt(content, fetch.name)
@@ -181,32 +131,19 @@ class Fetches:
             raise
         # Until now it was served from where it arrived.
         self._serving.serve(stored, content)
-        peers = f" from {fetched.peers} {'peer' if fetched.peers == 1 else 'peers'}"
-        how = peers if fetched.peers else ""
-        how += f", deltas saved {size(fetched.bytes_saved)}" if fetched.bytes_saved else ""
-        self._on_event(f"{_title(fetch)}: here after {fetched.seconds:.1f} s{how}")
         return fetched
 
     def _download(self, fetch: ContentFetch) -> Fetched:
         try:
-            return self._peer.fetch(
-                fetch.content.hex(),
-                self._store.incoming(fetch.content),
-                seed=True,
-                progress=fetch.report,
-                cancel=fetch.cancel,
-                on_start=fetch.began,
-                on_manifest=partial(self._make_room, fetch),
-                local=self._store.pieces,
-                previous=previous_version(self._store, fetch.name),
-            )
+            into = self._store.incoming(fetch.content)
+            return self._transfers.fetch(fetch, into, partial(self._make_room, fetch))
         except AllHere:
             return Fetched(self._store.directory, ContentId(fetch.content), 0, 0.0, 0)
 
     def _check_right(self, content: bytes) -> None:
         """With identity, peers give a content only to those who may read a name of it. Raises
         :class:`NotFound` at once, where a download would look for peers for a while."""
-        if getattr(self._trackers, "identity", None) is not None:
+        if self._trackers.identity is not None:
             try:
                 self._trackers.lookup(content)
             except NotFound:

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Final
 
 from peer.agent.heartbeat import CALL_S, LEASE_S
-from peer.agent.trackers import AgentTrackers
 from peer.files.destination import explained
-from peer.store.layout import read, write
+from peer.store.disk import DISK, Disk
+from peer.trackers import Trackers
 from peer.transfer.announce.copies import PEERS_ASKED
 from tracker_raft.errors import LocalError, NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol.commands import AgentState, FileRecord
@@ -20,36 +20,36 @@ FORMER_S: Final = 2 * LEASE_S
 """So long may the trackers count the same disk under its former id too."""
 
 
-def note_holder(store: Path, peer: str) -> None:
+def note_holder(store: Path, peer: str, disk: Disk = DISK) -> None:
     """Raises :class:`LocalError`."""
-    known = holders_of(store)
+    known = holders_of(store, disk)
     if known[:1] != [peer]:
-        _write(store, [peer, *known[:1]])
+        _write(store, [peer, *known[:1]], disk)
 
 
-def forget_former(store: Path) -> None:
+def forget_former(store: Path, disk: Disk = DISK) -> None:
     """The agent has run for :data:`FORMER_S`. Raises :class:`LocalError`."""
-    if len(known := holders_of(store)) > 1:
-        _write(store, known[:1])
+    if len(known := holders_of(store, disk)) > 1:
+        _write(store, known[:1], disk)
 
 
-def _write(store: Path, peers: list[str]) -> None:
+def _write(store: Path, peers: list[str], disk: Disk) -> None:
     with explained(f"write {store / HOLDER_NAME}"):
-        write(store / HOLDER_NAME, "\n".join(peers).encode())
+        disk.replace(store / HOLDER_NAME, "\n".join(peers).encode(), sync=True)
 
 
-def holders_of(store: Path) -> list[str]:
+def holders_of(store: Path, disk: Disk = DISK) -> list[str]:
     """Empty: no agent has reported its copies. Raises :class:`LocalError`."""
     with explained(f"read {store / HOLDER_NAME}"):
-        return (read(store / HOLDER_NAME) or b"").decode("ascii", "replace").splitlines()
+        return (disk.read(store / HOLDER_NAME) or b"").decode("ascii", "replace").splitlines()
 
 
 class TrackerGuard:
     """A :class:`~peer.store.eviction.CopyGuard` for the store in ``directory``."""
 
-    def __init__(self, directory: Path, trackers: AgentTrackers) -> None:
-        self._directory, self._trackers = directory, trackers
-        if not (holders := holders_of(directory)):
+    def __init__(self, directory: Path, trackers: Trackers, disk: Disk = DISK) -> None:
+        self._directory, self._trackers, self._disk = directory, trackers, disk
+        if not (holders := holders_of(directory, disk)):
             raise LocalError(f"{directory / HOLDER_NAME} names no agent")
         self._peer = holders[0]
 
@@ -69,7 +69,7 @@ class TrackerGuard:
 
     def _counted_twice(self) -> frozenset[bytes]:
         """The copies of the former id, while that may be this very store."""
-        if not (former := holders_of(self._directory)[1:]):
+        if not (former := holders_of(self._directory, self._disk)[1:]):
             return frozenset()
         try:
             return self._trackers.held_copies(former[0], deadline_s=CALL_S).contents
@@ -87,7 +87,7 @@ class TrackerGuard:
             return False
         swarm = self._trackers.peers(content, limit=PEERS_ASKED, deadline_s=CALL_S).peers
         lower = {one.peer for one in swarm if one.complete and one.peer < self._peer}
-        lower.difference_update(holders_of(self._directory))
+        lower.difference_update(holders_of(self._directory, self._disk))
         agents = self._trackers.agents(deadline_s=CALL_S) if lower else ()
         return not any(one.peer in lower and one.state is AgentState.LIVE for one in agents)
 

@@ -1,6 +1,6 @@
 """Repeats the report that keeps an agent listed.
 
-It has a thread of its own, so that a slow disk does not cost the lease.
+It is a loop of its own and never uses the store, so that a slow disk does not cost the lease.
 """
 
 from __future__ import annotations
@@ -8,23 +8,24 @@ from __future__ import annotations
 import logging
 import secrets
 import threading
-import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
-from peer.agent.trackers import AgentTrackers
-from peer.boundary import BOUNDARY
-from peer.store import ContentStore
+from peer.agent.reports import failures_of, in_turn
+from peer.tasks import Scope, interrupted_by
+from peer.trackers import Trackers
 from tracker_raft.errors import (
     Forbidden,
     LocalError,
+    NotFound,
     P2PError,
     Refused,
     UnknownOperation,
     Unsupported,
 )
-from tracker_raft.protocol.commands import AgentReport, FetchState
+from tracker_raft.protocol.commands import READY_MAX as FAILURES_MAX
+from tracker_raft.protocol.commands import REPORTS_MAX, AgentReport
 from tracker_raft.system.this_machine import host_name
 
 LEASE_S: Final = 60.0
@@ -46,47 +47,62 @@ class Cloned(LocalError):
 
 
 class Heartbeat:
-    """From its creation until :meth:`close`. Any thread."""
+    """A loop of ``scope``, from :meth:`start` on. Any thread."""
 
     def __init__(
-        self, peer: str, store: ContentStore, trackers: AgentTrackers, labels: Mapping[str, str]
+        self,
+        scope: Scope,
+        peer: str,
+        trackers: Trackers,
+        labels: Mapping[str, str],
+        limit_bytes: int | None,
+        *,
+        host: str | None = None,
+        run: int | None = None,
     ) -> None:
-        self.heard = threading.Event()
-        """The trackers know this agent, or it is closed."""
+        self.is_heard = False
+        """The trackers know this agent."""
         self.fatal: P2PError | None = None
         """Why it can never report again."""
-        self._peer, self._store, self._trackers = peer, store, trackers
-        self._labels = dict(labels)
-        self._run = 1 + secrets.randbits(62)
+        self.store_bytes = 0
+        self._scope, self._peer, self._trackers = scope, peer, trackers
+        self._labels, self._limit_bytes = dict(labels), limit_bytes
+        self._host, self._run = host or host_name(), run or 1 + secrets.randbits(62)
+        self._lock = threading.Lock()
         self._registered_until_s = 0.0
         """Later the lease may have ended, and the registration with it. 0: it never registered."""
+        self._losses = 0
         self._reports: Sequence[AgentReport] = ()
-        self._store_bytes = 0
+        self._sent_s: dict[bytes, float] = {}
+        """When each failure was last in a report."""
+        self._listed: dict[bytes, str] = {}
+        """The failures that the trackers have beside the reports."""
         self._problem = ""
         """The kind of error of the last report."""
-        self._due_s = 0.0
-        self._changed = threading.Condition()
-        self._closing = False
-        self._thread = threading.Thread(target=self._repeat, name="agent-heartbeat", daemon=True)
-        self._thread.start()
+        self._on_heard: Callable[[], object] | None = None
+        self._loop = scope.every("agent-heartbeat", self._step, first_s=None)
 
     @property
     def is_failing(self) -> bool:
         return bool(self._problem)
 
+    def start(self, on_heard: Callable[[], object]) -> None:
+        """``on_heard`` is called whenever the trackers have come to know this agent."""
+        self._on_heard = on_heard
+        self._loop.wake()
+
     def say(self, reports: Sequence[AgentReport]) -> None:
-        """What the next reports have."""
+        """What the next reports have. There may be any number."""
         before, self._reports = self._reports, reports
         if reports != before:
-            self._report_in(NEWS_S if _failures(reports) == _failures(before) else FAILURE_S)
+            self._loop.wake(NEWS_S if failures_of(reports) == failures_of(before) else FAILURE_S)
 
     def lost(self) -> None:
         """The trackers do not know this agent any more."""
-        with self._changed:
-            if not self._closing:
-                self.heard.clear()
-            self._registered_until_s = min(self._registered_until_s, time.monotonic())
-            self._report_in(0.0)
+        with self._lock:
+            self.is_heard, self._losses = False, self._losses + 1
+            self._registered_until_s = min(self._registered_until_s, self._scope.now_s())
+        self._loop.wake(FAILURE_S)
 
     def is_own(self, run: int) -> bool:
         """Whether the trackers mean this process, if they have its peer id with ``run``."""
@@ -98,86 +114,94 @@ class Heartbeat:
             self.lost()
         return not run
 
-    def close(self) -> None:
-        """Tell the trackers that the lease ends. Idempotent."""
-        with self._changed:
-            self._closing = True
-            self.heard.set()
-            self._changed.notify_all()
-        self._thread.join()
-
-    def _report_in(self, pause_s: float) -> None:
-        with self._changed:
-            self._due_s = min(self._due_s, time.monotonic() + pause_s)
-            self._changed.notify_all()
-
-    def _repeat(self) -> None:
-        while True:
-            with self._changed:
-                while not self._closing and (left_s := self._due_s - time.monotonic()) > 0:
-                    self._changed.wait(left_s)
-                if self._closing or self.fatal is not None:
-                    break
-                self._due_s = time.monotonic() + LEASE_S / REPORTS_PER_LEASE
-            try:
-                self._beat()
-            except Exception as error:  # noqa: BLE001  # the next report may work
-                BOUNDARY.met("reporting to the trackers", error)
-        if self.fatal is None:  # else the lease is another agent's, or there is none
-            with suppress(P2PError):
+    def stop(self) -> None:
+        """Tell the trackers that the lease ends, once the scope is closed. They wait a minute for a
+        restart before they move a copy. Idempotent."""
+        was_started, self._on_heard = self._on_heard is not None, None
+        if was_started and self.fatal is None:  # else the lease is another agent's, or none
+            with suppress(P2PError), interrupted_by(None):
                 self._send(LAST_REPORT_S, (), 0, LAST_REPORT_S)
 
-    def _beat(self) -> None:
+    def _step(self, now_s: float) -> float | None:
+        if self.fatal is not None or self._on_heard is None:
+            return None
+        reports, losses = self._reports, self._losses
         try:
-            self._report()
+            sent = self._report(reports, now_s)
+            with self._lock:
+                is_news = not self.is_heard and losses == self._losses
+                self.is_heard |= is_news
+            if is_news:
+                self._on_heard()
+            has_all = self._list_failures(reports, sent)
         except P2PError as error:
-            is_new, self._problem = self._problem != type(error).__name__, type(error).__name__
-            level = logging.WARNING if is_new and not self._closing else logging.INFO
-            if isinstance(error, Forbidden) and not is_new:
-                self.fatal = Forbidden(f"the trackers refuse this agent: {error}")
-            elif isinstance(error, Refused) and not isinstance(error, Forbidden):
-                _log.log(level, "nothing can be placed on this host: %s", error)
-            else:
-                _log.log(
-                    level, "the trackers do not know of this agent, which tries again: %s", error
-                )
-                self._report_in(RETRY_S)
-        else:
-            self._problem = ""
-            self.heard.set()
+            return self._after(error)
+        self._problem = ""
+        return LEASE_S / REPORTS_PER_LEASE if has_all else NEWS_S
 
-    def _report(self) -> None:
-        until_s = time.monotonic() + LEASE_S
-        run = 0 if time.monotonic() + 2 * CALL_S < self._registered_until_s else self._run
+    def _after(self, error: P2PError) -> float:
+        """The pause after a report has failed."""
+        is_new, self._problem = self._problem != type(error).__name__, type(error).__name__
+        level = logging.WARNING if is_new and not self._scope.cancel.is_set() else logging.INFO
+        if isinstance(error, Forbidden) and not is_new:
+            self.fatal = Forbidden(f"the trackers refuse this agent: {error}")
+        elif isinstance(error, Refused) and not isinstance(error, Forbidden):
+            _log.log(level, "nothing can be placed on this host: %s", error)
+            return LEASE_S / REPORTS_PER_LEASE
+        else:
+            _log.log(level, "the trackers do not know of this agent, which tries again: %s", error)
+        return RETRY_S
+
+    def _report(self, reports: Sequence[AgentReport], now_s: float) -> Sequence[AgentReport]:
+        """Returns those of ``reports`` that there was room for."""
+        losses = self._losses
+        sent = in_turn(reports, {} if self._listed else self._sent_s, REPORTS_MAX)
+        run = 0 if now_s + 2 * CALL_S < self._registered_until_s else self._run
         try:
-            self._send(LEASE_S, self._reports, run, CALL_S)
+            self._send(LEASE_S, sent, run, CALL_S)
         except (Unsupported, UnknownOperation):
             if not run:
                 raise
             self._registered_until_s = 0.0  # before cluster version 4
-            self._send(LEASE_S, self._reports, 0, CALL_S)
+            self._send(LEASE_S, sent, 0, CALL_S)
         else:
-            with self._changed:
-                if run or self._registered_until_s > time.monotonic():  # not lost meanwhile
-                    self._registered_until_s = until_s
+            with self._lock:
+                if run or losses == self._losses:
+                    self._registered_until_s = now_s + LEASE_S
+            if run:  # the list may have gone with a lease
+                self._listed = dict.fromkeys(self._listed, "")
+        failed = {one.content for one in failures_of(reports)}
+        self._sent_s |= {one.content: now_s for one in sent}
+        self._sent_s = {one: at_s for one, at_s in self._sent_s.items() if one in failed}
+        return sent
+
+    def _list_failures(self, reports: Sequence[AgentReport], sent: Sequence[AgentReport]) -> bool:
+        """Report the failures that did not fit. False: before cluster version 5 they can only take
+        turns in the reports."""
+        rest = [one for one in failures_of(reports) if one not in sent][:FAILURES_MAX]
+        if (wanted := {one.content: one.message for one in rest}) == self._listed:
+            return True
+        # If the outcome stays unknown, the next list is sent whatever it has.
+        self._listed = dict.fromkeys(self._listed | wanted, "")
+        try:
+            self._trackers.report_failures(self._peer, wanted, deadline_s=CALL_S)
+        except (Unsupported, UnknownOperation, NotFound):
+            self._listed = {}
+            return False
+        self._listed = wanted
+        return True
 
     def _send(
         self, lease_s: float, reports: Sequence[AgentReport], run: int, deadline_s: float
     ) -> None:
-        with suppress(LocalError):  # an agent that has lost its store must still say that it ends
-            self._store_bytes = self._store.used_bytes()
         self._trackers.report_agent(
             self._peer,
-            host=host_name(),
+            host=self._host,
             labels=self._labels,
-            store_bytes=self._store_bytes,
-            store_limit_bytes=self._store.limit_bytes,
+            store_bytes=self.store_bytes,
+            store_limit_bytes=self._limit_bytes,
             lease_s=lease_s,
             reports=reports,
             run=run,
             deadline_s=deadline_s,
         )
-
-
-def _failures(reports: Sequence[AgentReport]) -> list[AgentReport]:
-    return [one for one in reports if one.state == FetchState.FAILED]

@@ -1,108 +1,200 @@
-"""Serves to the swarm what is in the store, and nothing else."""
+"""Serves to the swarm what is in the store, and nothing else.
+
+A loop compares the store with what is served. A few tasks make up the difference, because one
+content may have to be hashed first.
+"""
 
 from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Set
+from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
+from peer.agent.interfaces import Transfers
 from peer.boundary import BOUNDARY
 from peer.files.scan import Scanned
-from peer.node import Peer
 from peer.store import ContentStore
-from tracker_raft.errors import NotFound, P2PError
+from peer.tasks import Scope
+from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
 
-RETRY_S: Final = 2.0
-"""After trackers did not answer."""
-CLOSE_S: Final = 1.0
-"""Longer does nobody wait for trackers that do not answer."""
+LOOK_S: Final = 2.0
+"""Between two looks at the store, and after a failure."""
+TASKS_MAX: Final = 4
 
 _log = logging.getLogger(__name__)
 
 
 class StoreServing:
-    """Begins with what is in the store now. Until :meth:`close`; any thread."""
+    """A loop of ``scope``, which :meth:`look` wakes for the first time. Any thread."""
 
-    def __init__(self, store: ContentStore, peer: Peer) -> None:
-        self.on_gone: Callable[[], object] = lambda: None
-        """Called when a content has gone, whoever removed it. Not from within the store."""
-        self._store = store
-        self._peer = peer
+    def __init__(self, scope: Scope, store: ContentStore, transfers: Transfers) -> None:
+        self.on_served: Callable[[], object] = lambda: None
+        """Called when other contents are served than before. It must not use the store."""
+        self.on_obstacle: Callable[[], object] = lambda: None
+        """The same for :meth:`obstacles`."""
+        self._scope, self._store, self._transfers = scope, store, transfers
         self._changed = threading.Condition()
-        self._stale = dict.fromkeys((one.content for one in store.contents()), False)
-        """Contents that may have come or gone, the earliest one first; and whether one was found
-        damaged."""
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="agent-serving", daemon=True)
-        self._thread.start()
+        self._served: set[bytes] = set()
+        self._due: dict[bytes, None] = {}
+        """Contents that may have come or gone, the earliest one first."""
+        self._suspects: set[bytes] = set()
+        """Those that must be hashed before they are served again."""
+        self._first: Set[bytes] = frozenset()
+        self._busy: set[bytes] = set()
+        self._arriving: set[bytes] = set()
+        self._failed: dict[bytes, str] = {}
+        """With the reason; empty: the trackers did not answer."""
+        self._tasks = 0
+        self._revision: int | None = None
+        self._retry_at_s = 0.0
+        self._is_paused = False
+        """The trackers did not answer, so the others need not try."""
+        self._loop = scope.every("agent-serving", self._step, first_s=None)
+
+    def served_of(self, contents: Set[bytes]) -> set[bytes]:
+        with self._changed:
+            return self._served.intersection(contents)
+
+    def obstacles(self) -> dict[bytes, str]:
+        """Why stored contents are not served."""
+        with self._changed:
+            return {content: why for content, why in self._failed.items() if why}
+
+    def prefer(self, contents: Set[bytes]) -> None:
+        """Somebody waits for these."""
+        self._first = contents
+
+    def look(self, contents: Iterable[bytes] = ()) -> None:
+        """These have gone, or have other files. Does not use the store."""
+        with self._changed:
+            for content in contents:
+                self._served.discard(content)
+                self._due[content] = None
+        self._loop.wake()
+        self.on_served()
 
     def serve(self, scanned: Scanned, content: bytes) -> None:
         """Serve a content that has just arrived. Raises nothing: it is tried again."""
-        try:
-            self._peer.serve(scanned, partial(self._withdrawn, content))
-        except P2PError as error:
-            _log.info("the trackers do not know of content %s: %s", content.hex()[:16], error)
-            self.look([content])
+        with self._alone(content):
+            self._attempt(content, partial(self._serve, scanned, content))
 
-    def look(self, contents: Iterable[bytes]) -> None:
-        """These have come or gone. Does not use the store."""
+    @contextmanager
+    def arriving(self, content: bytes) -> Iterator[None]:
+        """A download serves the pieces that it has during the block, and is not withdrawn."""
+        with self._alone(content):
+            if content not in self._store.snapshot().stored:
+                self._withdraw(content)
+            self._arriving.add(content)
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._arriving.discard(content)
+                if content not in self._served:
+                    self._due[content] = None
+            self._loop.wake()
+
+    def _step(self, now_s: float) -> float:
+        try:
+            if self._revision != self._store.revision():
+                snapshot = self._store.snapshot()
+                with self._changed:
+                    differing = self._served.symmetric_difference(snapshot.stored)
+                    self._due.update(dict.fromkeys(sorted(differing.difference(self._failed))))
+                self._revision = snapshot.revision
+        except P2PError as error:  # the reconciler reports it
+            _log.info("cannot see what there is to serve: %s", error)
         with self._changed:
-            for content in contents:
-                self._stale.setdefault(content, False)
-            self._changed.notify_all()
+            if now_s >= self._retry_at_s:
+                self._retry_at_s, self._is_paused = now_s + LOOK_S, False
+                self._due.update(dict.fromkeys(self._failed))
+            while not self._is_paused and self._tasks < min(TASKS_MAX, len(self._due)):
+                self._scope.spawn("agent-serve", self._work)
+                self._tasks += 1
+        return self._retry_at_s - now_s
+
+    def _work(self) -> None:
+        while (content := self._take()) is not None:
+            with self._alone(content):
+                if content not in self._arriving:  # else it is due again afterwards
+                    self._attempt(content, partial(self._update, content))
+
+    def _take(self) -> bytes | None:
+        with self._changed:
+            if not self._due or self._is_paused or self._scope.cancel.is_set():
+                self._tasks -= 1
+                return None
+            first = self._due.keys() & self._first
+            content = min(first) if first else next(iter(self._due))
+            del self._due[content]
+            return content
+
+    @contextmanager
+    def _alone(self, content: bytes) -> Iterator[None]:
+        with self._changed:
+            self._changed.wait_for(lambda: content not in self._busy)
+            self._busy.add(content)
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._busy.discard(content)
+                self._changed.notify_all()
+
+    def _attempt(self, content: bytes, work: Callable[[], None]) -> None:
+        why: str | None = None
+        try:
+            work()
+        except (Unavailable, OutcomeUnknown) as error:
+            _log.info("content %s is not served yet: %s", content.hex()[:16], error)
+            why, self._is_paused = "", True
+        except P2PError as error:
+            why = f"it is here, and cannot be served: {error}"
+        except Exception as error:  # noqa: BLE001  # the others are still served
+            why = str(BOUNDARY.met("serving the store", error))
+        with self._changed:
+            before = self._failed.pop(content, None)
+            if why is not None:
+                self._failed[content] = why
+                self._served.discard(content)
+        self.on_served()
+        if (why or "") != (before or "") and not self._scope.cancel.is_set():
+            if why:
+                _log.warning("content %s: %s", content.hex()[:16], why)
+            self.on_obstacle()
+
+    def _update(self, content: bytes) -> None:
+        try:
+            if content in self._suspects:
+                self._store.verify(content, stop=self._scope.cancel)
+            scanned = self._store.find(content)
+        except NotFound:  # there was nothing left to verify
+            scanned = None
+        self._suspects.discard(content)
+        if scanned is None:
+            self._withdraw(content)
+        elif not self._scope.cancel.is_set():
+            self._serve(scanned, content)
+
+    def _serve(self, scanned: Scanned, content: bytes) -> None:
+        self._transfers.serve(scanned, partial(self._withdrawn, content))
+        with self._changed:
+            if content not in self._suspects:
+                self._served.add(content)
+
+    def _withdraw(self, content: bytes) -> None:
+        with self._changed:
+            self._served.discard(content)
+        self._suspects.discard(content)
+        self._transfers.withdraw(content)
 
     def _withdrawn(self, content: bytes, reason: str) -> None:
         """A peer got wrong bytes, or a file was written to. The store hashes it again, and what it
         lacks then is fetched."""
         cause = reason.partition("; ")[0]  # the rest is advice for those who share
         _log.warning("content %s is verified again: %s", content.hex()[:16], cause)
-        with self._changed:
-            self._stale[content] = True
-            self._changed.notify_all()
-
-    def close(self) -> None:
-        """What is served goes on until the peer is closed. Idempotent."""
-        self._closing.set()
-        self.look(())
-        self._thread.join(CLOSE_S)  # it may be waiting for a tracker, and holds nothing
-
-    def _run(self) -> None:
-        while not self._closing.is_set():
-            with self._changed:
-                self._changed.wait_for(lambda: self._stale or self._closing.is_set())
-                content = next(iter(self._stale), None)
-            if content is None:
-                continue
-            try:
-                self._update(content)
-            except P2PError as error:
-                _log.info("content %s is not served yet: %s", content.hex()[:16], error)
-                self._closing.wait(RETRY_S)
-            except Exception as error:  # noqa: BLE001  # the others are still served
-                BOUNDARY.met("serving the store", error)
-                self._closing.wait(RETRY_S)
-
-    def _update(self, content: bytes) -> None:
-        with self._changed:
-            is_damaged = self._stale.pop(content, False)
-        try:
-            if is_damaged:
-                self._store.verify(content, stop=self._closing)
-            scanned = self._store.find(content)
-            if scanned is None:
-                self._withdraw(content)
-            else:
-                self._peer.serve(scanned, partial(self._withdrawn, content))
-        except NotFound:  # there was nothing left to verify
-            self._withdraw(content)
-        except BaseException:
-            self.look([content])
-            raise
-
-    def _withdraw(self, content: bytes) -> None:
-        self._peer.withdraw(content)
-        if self._store.find(content) is not None:  # fetched again and served a moment ago
-            self.look([content])
-        self.on_gone()
+        self._suspects.add(content)
+        self.look([content])

@@ -3,42 +3,32 @@
 from __future__ import annotations
 
 import os
-import threading
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from peer.agent.ownership import OWNER_NAME
 from peer.files.destination import explained
+from peer.tasks import Scope
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.identity.credentials import Credentials
 
 STORE_PARTS: Final = OWNER_NAME, "contents", "files", "incoming", "removed"
-THREADS: Final = frozenset(
-    {"http", "store-upkeep"}
-    | {f"agent-{job}" for job in ("serving", "paths", "assignments", "placements")}
-    | {"agent-heartbeat", "agent-copies"}
-)
-"""The names of those that last as long as the agent."""
 
 
 class Watchdog:
-    """Made before the agent starts its threads."""
+    """Watches a store, a socket, and the loops of ``scope``."""
 
-    def __init__(self, store: Path, socket: Path, identity: object) -> None:
+    def __init__(
+        self, store: Path, socket: Path, identity: Credentials | None, scope: Scope
+    ) -> None:
         self._identity: tuple[Path, str] | None = None
-        if isinstance(identity, Credentials):
+        if identity is not None:
             self._identity = identity.directory, identity.principal.key
-        self._others = set(threading.enumerate())
-        self._threads: list[threading.Thread] = []
+        self._scope = scope
         with explained(f"read the store {store}"):
             places = [socket, *(store / part for part in STORE_PARTS)]
             self._places = {place: place.stat() for place in places}
-
-    def started(self) -> None:
-        """The agent has started its threads."""
-        new = (one for one in threading.enumerate() if one not in self._others)
-        self._threads = [one for one in new if one.name in THREADS]
 
     def check(self) -> None:
         """Raises :class:`LocalError` for what is lost."""
@@ -49,9 +39,8 @@ class Watchdog:
                 why = error.strerror or str(error)
             if why:
                 raise LocalError(f"the agent has lost {place} ({why}), and ends; start it again")
-        for thread in self._threads:
-            if not thread.is_alive():
-                raise LocalError(f"the agent has lost its thread {thread.name!r}; start it again")
+        if lost := self._scope.lost():
+            raise LocalError(f"the agent has lost its thread {lost[0]!r}; start it again")
 
     def check_identity(self) -> None:
         """Raises :class:`LocalError` if the host has joined again, as after a restore of the

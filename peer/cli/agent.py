@@ -138,8 +138,8 @@ def _run(
     **settings: Any,
 ) -> None:
     # Imported here: they load libraries that other commands do not need.
-    from peer.agent.agent import HostAgent
     from peer.agent.ownership import listening, owned
+    from peer.gateways.host import HostAgent
     from peer.store import ContentStore
 
     meant = cluster_meant(trackers)  # before anything is created

@@ -13,38 +13,42 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import http_client
 import pytest
-from agent_world import LABELS, FakeAgentTrackers, running_agent, socket_directory
+from agent_world import LABELS, running_agent, said_by_agents, socket_directory
 from click.testing import CliRunner
+from machine_client import MachineClient
 from peer_limits import be_patient, impatient
 from peer_world import QUICK, Gate, small_pieces
 from waiting import wait_until
 
 from peer import Cancelled, Fetched, NoSource, Peer, Progress
-from peer.agent import fetches, heartbeat
-from peer.agent import placed as placed_module
+from peer.agent import fetches, heartbeat, plan
 from peer.agent.client.connection import LocalAgent
 from peer.agent.client.location import connect, find_socket
-from peer.agent.ownership import listening
-from peer.boundary import BOUNDARY
+from peer.agent.ownership import listening, owned
 from peer.cli.group import main
+from peer.gateways.host import HostAgent
 from peer.gateways.http import responses
+from peer.http_thread import HttpThread
 from peer.store import ContentStore
 from peer.store.layout import STORED_NS
+from peer.tasks import Scope
 from peer.transfer.download.arriving import AHEAD_PIECES
 from peer.transfer.download.downloader import Download
 from peer.transfer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.http.connection import HttpConnection
 from tracker_raft.http.messages import EVENTS, Request, Response, said
-from tracker_raft.http.thread import HttpThread
 from tracker_raft.net.local_users import LocalUsers
+from tracker_raft.protocol.agents import parse_labels
 
 SIZE = 3_000_000
 PIECE_BYTES = 512 * 1024
+SIZES = "size", "manifest_bytes", "piece_bytes"
 
 
 @pytest.fixture(autouse=True)
@@ -53,9 +57,9 @@ def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def trackers() -> Iterator[FakeAgentTrackers]:
+def trackers() -> Iterator[MachineClient]:
     with small_pieces():
-        yield FakeAgentTrackers()
+        yield MachineClient()
 
 
 @pytest.fixture
@@ -64,7 +68,7 @@ def socket() -> Iterator[Path]:
         yield directory / "agent.sock"
 
 
-def peer_of(trackers: FakeAgentTrackers, **options: Any) -> Peer:
+def peer_of(trackers: MachineClient, **options: Any) -> Peer:
     return Peer(client=trackers, limits=QUICK, **options)
 
 
@@ -92,7 +96,7 @@ def pass_when_read(gate: Gate, monkeypatch: pytest.MonkeyPatch, *pieces: int) ->
 
 
 def test_eight_programs_get_a_content_once(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path
+    trackers: MachineClient, socket: Path, tmp_path: Path
 ) -> None:
     """Broken: each worker of a host fetches its own copy, or gets another file than was shared."""
     shared = made(tmp_path / "a")
@@ -117,7 +121,7 @@ def test_eight_programs_get_a_content_once(
 
 
 def test_a_restarted_agent_serves_what_it_had(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path
+    trackers: MachineClient, socket: Path, tmp_path: Path
 ) -> None:
     """Broken: after a restart of the hosts nobody has the content, or each one is another peer."""
     shared = made(tmp_path / "a")
@@ -128,7 +132,7 @@ def test_a_restarted_agent_serves_what_it_had(
             with peer_of(trackers, agent=str(socket)) as peer:
                 peer.fetch("a", tmp_path / "first")
     assert not socket.exists()
-    trackers.forget_leases()
+    trackers.skip(61)
     with running_agent(tmp_path / "store", trackers, socket) as agent:
         assert agent.peer.id == peer_id
         with peer_of(trackers, agent=False) as peer:
@@ -138,7 +142,7 @@ def test_a_restarted_agent_serves_what_it_had(
 
 
 def test_a_fetch_goes_on_when_the_agent_ends(
-    trackers: FakeAgentTrackers,
+    trackers: MachineClient,
     socket: Path,
     tmp_path: Path,
     caplog: pytest.LogCaptureFixture,
@@ -166,7 +170,7 @@ def test_a_fetch_goes_on_when_the_agent_ends(
 
 
 def test_a_full_store_keeps_nobody_from_fetching(
-    trackers: FakeAgentTrackers,
+    trackers: MachineClient,
     socket: Path,
     tmp_path: Path,
     caplog: pytest.LogCaptureFixture,
@@ -186,7 +190,7 @@ def test_a_full_store_keeps_nobody_from_fetching(
 
 
 def test_what_the_agent_may_not_read_is_fetched_without_it(
-    trackers: FakeAgentTrackers,
+    trackers: MachineClient,
     socket: Path,
     tmp_path: Path,
     caplog: pytest.LogCaptureFixture,
@@ -194,16 +198,19 @@ def test_what_the_agent_may_not_read_is_fetched_without_it(
     """Broken: a user waits for an agent whose certificate gives it fewer rights, or one of another
     cluster."""
 
-    class Strange(FakeAgentTrackers):
+    class Strange(MachineClient):
         """Trackers with identity that tell this agent nothing."""
 
-        identity = "another one"
+        identity = SimpleNamespace(directory=tmp_path, principal=SimpleNamespace(key="another"))
         endpoints = ("10.0.0.1:7000",)
 
     made(tmp_path / "a")
     with (
         peer_of(trackers, agent=False) as giver,
-        running_agent(tmp_path / "store", Strange(), socket, client=trackers),
+        Peer(client=trackers, limits=QUICK, agent=False) as own,
+        listening(str(socket)) as (_, listener),
+        owned((store := ContentStore(tmp_path / "store")).directory),
+        HostAgent(store, own, Strange(), listener),
         peer_of(trackers, agent=str(socket)) as peer,
     ):
         giver.share(tmp_path / "a", "a")
@@ -213,9 +220,7 @@ def test_what_the_agent_may_not_read_is_fetched_without_it(
     assert caplog.text == ""  # nothing was expected of it
 
 
-def test_an_agent_of_another_release(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path
-) -> None:
+def test_an_agent_of_another_release(trackers: MachineClient, socket: Path, tmp_path: Path) -> None:
     """Broken: after an update of the programs, but not of the agent, nothing can be fetched."""
     shared = made(tmp_path / "a")
 
@@ -232,8 +237,8 @@ def test_an_agent_of_another_release(
     with peer_of(trackers, agent=False) as giver:
         giver.share(tmp_path / "a", "a")
         for answer in (refuse, confuse, elsewhere):
-            with listening(str(socket)) as (_, listener):
-                port = HttpThread(listener, answer, BOUNDARY)
+            with listening(str(socket)) as (_, listener), Scope() as scope:
+                port = HttpThread(scope, listener, answer)
                 with peer_of(trackers, agent=str(socket)) as peer:
                     peer.fetch("a", tmp_path / answer.__name__)
                     with peer.open("a") as file:
@@ -242,7 +247,7 @@ def test_an_agent_of_another_release(
 
 
 def test_one_agent_for_a_store_and_a_user(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    trackers: MachineClient, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: two agents end each other's leases, a killed one blocks the next, or a program talks
     to an agent of somebody else."""
@@ -274,10 +279,10 @@ def test_one_agent_for_a_store_and_a_user(
 
 
 def test_a_host_has_what_is_placed_there(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    trackers: MachineClient, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a rollout leaves a host without any version, or never ends."""
-    monkeypatch.setattr(placed_module, "RETRY_MIN_S", 0.1)
+    monkeypatch.setattr(plan, "RETRY_MIN_S", 0.1)
     monkeypatch.setattr(heartbeat, "NEWS_S", 0.1)
     made(tmp_path / "v1")
     made(tmp_path / "v2")
@@ -292,29 +297,30 @@ def test_a_host_has_what_is_placed_there(
 
         trackers.place("a")
         wait_until(lambda: placed() == {first}, "the first version is here")
-        second = giver.share(tmp_path / "v2", "a", replace=True)
+        second = giver.share(tmp_path / "v2", "b")
         second.close()  # nobody has it
         with impatient(agent.peer):
-            trackers.moved()
+            sizes = {key: getattr(second.record, key) for key in SIZES}
+            trackers.publish("a", content=second.record.content, replace=True, **sizes)
             wait_until(lambda: failures(trackers), "the failure is reported")
         assert placed() == {first}
         giver.share(tmp_path / "v2", "a")
         wait_until(lambda: placed() == {second.content}, "the second version has replaced it")
-        wait_until(lambda: not agent.agent._placements._missing, "nothing is to be done")
+        wait_until(lambda: trackers.rollout("a").is_complete, "the rollout has ended")
         ContentStore(agent.store.directory).remove(second.content)  # another process does so
         wait_until(lambda: placed() == {second.content}, "it is here again")
-        assert trackers.reports[-1]["labels"] == LABELS
-    assert trackers.reports[-1]["lease_s"] < 60  # it went by itself
+        assert parse_labels(said_by_agents(trackers)[-1].labels) == LABELS
+    assert said_by_agents(trackers)[-1].lease_ms < 60_000  # it went by itself
 
 
-def failures(trackers: FakeAgentTrackers) -> list[str]:
-    found = [report for one in trackers.reports for report in one["of"]]
+def failures(trackers: MachineClient) -> list[str]:
+    found = [report for one in said_by_agents(trackers) for report in one.reports]
     return [report.message for report in found if report.state == "failed"]
 
 
 @pytest.mark.parametrize("finder", ["agent", "command", "monitor"])
 def test_a_damaged_file_is_fetched_again(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, finder: str
+    trackers: MachineClient, socket: Path, tmp_path: Path, finder: str
 ) -> None:
     """Broken: a host loses what it should have when its disk fails, or serves wrong bytes.
     ``finder``: who finds the damage; a command is another process, ``p2p-cluster store verify``."""
@@ -342,7 +348,7 @@ def test_a_damaged_file_is_fetched_again(
 
 
 def test_a_content_whose_files_are_all_here(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path
+    trackers: MachineClient, socket: Path, tmp_path: Path
 ) -> None:
     """Broken: a new version that only removes files cannot be fetched, or is fetched anew."""
     (tmp_path / "d").mkdir()
@@ -366,10 +372,10 @@ def test_a_content_whose_files_are_all_here(
 
 
 def test_a_busy_agent_stays_listed(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    trackers: MachineClient, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: programs fetch so much that an agent reports no more, and loses its placements."""
-    monkeypatch.setattr(heartbeat, "LEASE_S", 0.1)
+    monkeypatch.setattr(heartbeat, "REPORTS_PER_LEASE", 600)
     monkeypatch.setattr(fetches, "FETCHES_MAX", 0)
     made(tmp_path / "a")
     with (
@@ -379,12 +385,12 @@ def test_a_busy_agent_stays_listed(
         giver.share(tmp_path / "a", "a")
         trackers.place("a")
         wait_until((tmp_path / "store" / "placed").exists, "the agent knows")
-        before = len(trackers.reports)
-        wait_until(lambda: len(trackers.reports) > before + 2, "it goes on to report")
+        before = len(said_by_agents(trackers))
+        wait_until(lambda: len(said_by_agents(trackers)) > before + 2, "it goes on to report")
 
 
 def test_what_a_user_writes_to_is_fetched_again(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path
+    trackers: MachineClient, socket: Path, tmp_path: Path
 ) -> None:
     """Broken: a program changes its hard link, and the host lacks for a month what is placed
     there."""
@@ -405,7 +411,7 @@ def test_what_a_user_writes_to_is_fetched_again(
 
 
 def test_rotten_bytes_are_not_offered_again(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path
+    trackers: MachineClient, socket: Path, tmp_path: Path
 ) -> None:
     """Broken: a disk has changed a file, and each peer that asks this host gets wrong pieces."""
     made(tmp_path / "a")
@@ -457,7 +463,7 @@ def ask(socket: Path, path: str, **headers: str) -> tuple[int, str]:
 
 
 def test_the_store_command_finds_the_store_of_the_agent(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    trackers: MachineClient, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: beside 'agent --store DIR', 'store ls' shows another store, or says there is none."""
     monkeypatch.setenv("P2P_AGENT", str(socket))
@@ -468,7 +474,7 @@ def test_the_store_command_finds_the_store_of_the_agent(
 
 
 def test_files_can_be_read_while_they_arrive(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    trackers: MachineClient, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a browser or a loader waits for a whole data set to read one of its files, or gets
     other bytes than were shared."""
@@ -521,7 +527,7 @@ def test_files_can_be_read_while_they_arrive(
 
 
 def test_the_last_event_names_no_file_that_has_moved(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path
+    trackers: MachineClient, socket: Path, tmp_path: Path
 ) -> None:
     """Broken: a program that fetches over HTTP opens the path it got, and nothing is there."""
     made(tmp_path / "a", 1000)
@@ -540,7 +546,7 @@ def test_the_last_event_names_no_file_that_has_moved(
 
 
 def test_readers_that_went_keep_nobody_waiting(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    trackers: MachineClient, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a killed job had many files open, and the agent answers nobody until the last piece
     of them has arrived."""
@@ -563,7 +569,7 @@ def test_readers_that_went_keep_nobody_waiting(
 
 
 def test_one_file_of_a_directory_is_fetched_alone(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path
+    trackers: MachineClient, socket: Path, tmp_path: Path
 ) -> None:
     """Broken: who reads one small file waits for a whole data set, and the store loses other
     contents for it."""
@@ -585,7 +591,7 @@ def test_one_file_of_a_directory_is_fetched_alone(
 
 
 def test_a_reader_goes_on_when_the_agent_ends(
-    trackers: FakeAgentTrackers, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    trackers: MachineClient, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a program that reads a file fails because the agent was restarted."""
     shared = made(tmp_path / "a", 6 * SIZE)  # more than is requested ahead
@@ -602,7 +608,7 @@ def test_a_reader_goes_on_when_the_agent_ends(
 
 
 def test_a_named_agent_that_does_not_run_is_mentioned(
-    trackers: FakeAgentTrackers, tmp_path: Path, caplog: pytest.LogCaptureFixture
+    trackers: MachineClient, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Broken: with a typing error in ``P2P_AGENT`` every process of a job fetches by itself."""
     made(tmp_path / "a", 1000)
@@ -612,7 +618,7 @@ def test_a_named_agent_that_does_not_run_is_mentioned(
     assert caplog.messages == ["no agent answers at /none.sock; fetching without it"]
 
 
-def test_links_to_the_store(trackers: FakeAgentTrackers, socket: Path, tmp_path: Path) -> None:
+def test_links_to_the_store(trackers: MachineClient, socket: Path, tmp_path: Path) -> None:
     """Broken: eight copies of a model need eight times its space."""
     made(tmp_path / "a")
     with (

@@ -1,7 +1,7 @@
-"""Keeps this peer listed by the trackers: one lease, renewed by one thread.
+"""Keeps this peer listed by the trackers: one lease, renewed by one loop.
 
 Unavailable trackers are retried until they answer. A lease that they have dropped meanwhile is
-opened again with every content that this peer serves.
+opened again with every content that this peer serves, however often that is interrupted.
 """
 
 from __future__ import annotations
@@ -9,13 +9,13 @@ from __future__ import annotations
 import contextlib
 import logging
 import threading
-import time
 from collections.abc import Sequence
+from itertools import islice
 from typing import Final
 
-from peer.boundary import BOUNDARY
-from peer.transfer.announce.trackers import InvitationRelay, PeerLeases
-from tracker_raft.errors import NotFound, P2PError, UnknownOperation
+from peer.tasks import Loop, Scope, interrupted_by
+from peer.trackers import Trackers
+from tracker_raft.errors import NotFound, P2PError
 
 LEASE_S: Final = 60.0
 GRANTED_S_MIN: Final = 1.0
@@ -27,6 +27,8 @@ RENEWAL_S_MAX: Final = 60.0
 RETRY_S: Final = 1.0
 CALL_DEADLINE_S: Final = 5.0
 LEAVE_DEADLINE_S: Final = 1.0
+JOINS_MAX: Final = 100
+"""Swarms that are joined again between two renewals."""
 
 _log = logging.getLogger(__name__)
 
@@ -36,26 +38,28 @@ class PeerLease:
 
     def __init__(
         self,
-        trackers: PeerLeases,
+        trackers: Trackers,
         peer: str,
         address: str,
         *,
+        scope: Scope | None = None,
         zone: str = "",
         lease_s: float = LEASE_S,
     ) -> None:
+        self._scope = Scope() if scope is None else scope.child()
         self._trackers = trackers
         self._peer = peer
         self._address = address
         self._zone = zone
         self._lease_s = lease_s
         self._granted_s = lease_s
-        self._renewed_s = time.monotonic()
+        self._renewed_s = self._tried_s = self._scope.now_s()
         self._lock = threading.Lock()
         self._contents: dict[bytes, bool] = {}
-        self._closing = threading.Event()
-        self._wanted = threading.Event()
-        """Renew without waiting for the next turn, or close."""
-        self._thread: threading.Thread | None = None
+        self._unlisted: dict[bytes, None] = {}
+        """Those of them that went with a lease, and are to be joined again."""
+        self._loop: Loop | None = None
+        self._problem = ""
 
     def join(self, content: bytes, *, complete: bool) -> None:
         """Announce that this peer serves ``content``, and keep announcing it.
@@ -64,109 +68,145 @@ class PeerLease:
         content is then not announced later either.
         """
         with self._lock:
-            if self._contents.get(content) is complete:
+            if self._contents.get(content) is complete and content not in self._unlisted:
                 return
         self._join(content, complete)
         with self._lock:
             self._contents[content] = complete
-            if self._thread is None:
-                self._thread = threading.Thread(target=self._keep, name="peer-lease", daemon=True)
-                self._thread.start()
+            self._unlisted.pop(content, None)
+            if self._loop is None:
+                self._loop = self._scope.every("peer-lease", self._step, first_s=self._pause_s)
+            elif self._unlisted:
+                self._loop.wake()
 
     def leave(self, content: bytes) -> None:
         """Stop announcing ``content``, within a second. Unavailable trackers forget it when the
         lease expires."""
         with self._lock:
             self._contents.pop(content, None)
+            self._unlisted.pop(content, None)
         with contextlib.suppress(P2PError):
             self._trackers.leave(self._peer, content, deadline_s=LEAVE_DEADLINE_S)
 
+    def unlisted(self) -> frozenset[bytes]:
+        """The contents whose swarms have lost this peer. If the lease may have ended, this asks
+        the trackers, and raises :class:`P2PError` without an answer. Any thread."""
+        if self._contents and self._has_ended():
+            self._renew()
+        with self._lock:
+            return frozenset(self._unlisted)
+
     def renew_soon(self) -> None:
         """Renew within :data:`RETRY_S`, for what a renewal tells about tickets. Any thread."""
-        self._wanted.set()
+        if self._loop is not None:  # not at once: anybody can show invalid tickets
+            self._loop.wake(max(0.0, self._tried_s + RETRY_S - self._scope.now_s()))
 
     def invite(self, peers: Sequence[str], token: bytes) -> None:
         """Ask peers that cannot be reached to connect to this one and to present ``token``.
 
         Raises :class:`UnknownOperation` if the trackers do not support invitations.
         """
-        if not isinstance(self._trackers, InvitationRelay):
-            raise UnknownOperation("these trackers know of no invitations")
         self._trackers.invite(peers, self._address, token)
 
     def close(self) -> None:
         """Leave all swarms, if a tracker answers within a second."""
-        self._closing.set()
-        self._wanted.set()
-        with self._lock:  # a concurrent `join` may be starting it
-            thread = self._thread
-        if thread is None:
-            return
-        try:
-            self._trackers.leave(self._peer, deadline_s=LEAVE_DEADLINE_S)
-        except P2PError as error:
-            _log.info("the trackers were not notified that this peer leaves: %s", error)
-        # At most one call is under way; it holds nothing.
-        thread.join(LEAVE_DEADLINE_S)
+        with self._lock:  # a concurrent `join` may be starting the loop
+            self._scope.cancel.set()
+            has_begun = self._loop is not None
+        self._scope.close()
+        if has_begun:
+            try:
+                with interrupted_by(None):
+                    self._trackers.leave(self._peer, deadline_s=LEAVE_DEADLINE_S)
+            except P2PError as error:
+                _log.info("the trackers were not notified that this peer leaves: %s", error)
+
+    def problem(self) -> str:
+        """Why the trackers may not list this peer any more; empty: they do. Any thread."""
+        if self._loop is None or not self._has_ended():
+            return ""
+        return f"no tracker has renewed the lease for {self._scope.now_s() - self._renewed_s:.0f} s"
+
+    def _has_ended(self) -> bool:
+        return self._scope.now_s() - self._renewed_s >= self._granted_s
 
     def _join(self, content: bytes, complete: bool) -> None:
-        self._granted(
-            self._trackers.join(
-                self._peer,
-                self._address,
-                content,
-                complete=complete,
-                zone=self._zone,
-                lease_s=self._lease_s,
-            )
+        """A join opens a new lease without saying so, and that has no other content. So a lease
+        that may end before the join arrives is renewed first."""
+        is_old = self._scope.now_s() - self._renewed_s > 2 * self._pause_s
+        if self._contents and (is_old or self._problem):
+            self._renew()
+        asked_s = self._scope.now_s()
+        granted_s = self._trackers.join(
+            self._peer,
+            self._address,
+            content,
+            complete=complete,
+            zone=self._zone,
+            lease_s=self._lease_s,
         )
+        with self._lock:
+            if self._has_ended():  # the join took that long
+                self._lose_all()
+            self._granted(granted_s, asked_s)
 
-    def _granted(self, lease_s: float) -> None:
+    def _renew(self) -> None:
+        asked_s = self._scope.now_s()
+        try:
+            granted_s = self._trackers.renew(self._peer, deadline_s=CALL_DEADLINE_S)
+        except NotFound:
+            with self._lock:
+                self._lose_all()
+                self._renewed_s = asked_s  # all is accounted for, until the next lease ends
+        else:
+            with self._lock:
+                self._granted(granted_s, asked_s)
+
+    def _lose_all(self) -> None:
+        self._unlisted = dict.fromkeys(self._contents)
+        if self._unlisted and self._loop is not None:
+            self._loop.wake(RETRY_S)
+
+    def _granted(self, lease_s: float, asked_s: float) -> None:
         """Bound the granted time, so that no tracker makes this peer renew without pause, or never
         again."""
         least_s = min(GRANTED_S_MIN, self._lease_s)
         self._granted_s = min(max(lease_s, least_s), GRANTED_S_MAX)
-        self._renewed_s = time.monotonic()
-
-    def problem(self) -> str:
-        """Why the trackers may not list this peer any more; empty: they do. Any thread."""
-        silent_s = time.monotonic() - self._renewed_s
-        if self._thread is None or silent_s < self._granted_s:
-            return ""
-        return f"no tracker has renewed the lease for {silent_s:.0f} s"
+        self._renewed_s = max(self._renewed_s, asked_s)
 
     @property
     def _pause_s(self) -> float:
         return min(self._granted_s / RENEWALS_PER_LEASE, RENEWAL_S_MAX)
 
-    def _keep(self) -> None:
-        rest_s = self._pause_s
-        while True:
-            self._wanted.wait(rest_s)
-            self._wanted.clear()
-            if self._closing.is_set():
-                return
-            try:
-                self._renew()
-                wait_s = self._pause_s
-            except P2PError as error:
-                _log.warning("the lease of %s was not renewed: %s", self._peer, error)
-                wait_s = min(RETRY_S, self._pause_s)
-            except Exception as error:  # noqa: BLE001  # the lease is kept, whatever it was
-                BOUNDARY.met("renewing the lease", error)
-                wait_s = min(RETRY_S, self._pause_s)
-            apart_s = min(RETRY_S, wait_s)  # anybody can show invalid tickets
-            if self._closing.wait(apart_s):
-                return
-            rest_s = wait_s - apart_s
-
-    def _renew(self) -> None:
+    def _step(self, now_s: float) -> float:
+        self._tried_s, before = now_s, self._problem
         try:
-            self._granted(self._trackers.renew(self._peer, deadline_s=CALL_DEADLINE_S))
-        except NotFound:
+            self._renew()
+            self._problem = ""
+            self._join_again()
+        except P2PError as error:
+            self._problem = type(error).__name__
+            is_news = before != self._problem and not self._scope.cancel.is_set()
+            level = logging.WARNING if is_news else logging.INFO
+            _log.log(level, "the lease of %s was not renewed: %s", self._peer, error)
+            return min(RETRY_S, self._pause_s)
+        return 0.0 if self._unlisted else self._pause_s
+
+    def _join_again(self) -> None:
+        with self._lock:
+            due = [*islice(self._unlisted, JOINS_MAX)]
+        for content in due:
             with self._lock:
-                contents = dict(self._contents)
-            for content, complete in contents.items():
-                if self._closing.is_set():
-                    return
-                self._join(content, complete)
+                if self._scope.cancel.is_set() or content not in self._unlisted:
+                    continue
+                complete = self._contents[content]
+                self._unlisted[content] = self._unlisted.pop(content)  # last, if it is refused
+            self._join(content, complete)
+            with self._lock:
+                by_now = self._contents.get(content)
+                if by_now is complete:
+                    self._unlisted.pop(content, None)
+                elif by_now is not None:  # this join may have overtaken a newer one
+                    self._unlisted[content] = None
+            if by_now is None:
+                self.leave(content)

@@ -1,0 +1,137 @@
+"""Waits for what the trackers assign to this host, and verifies it.
+
+Trackers decide what is placed here, but not what its name stands for: that is signed. Without
+trackers the last answer stays in force.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+from peer.agent.heartbeat import RETRY_S, Heartbeat
+from peer.agent.interfaces import Transfers
+from peer.agent.plan import Duty
+from peer.boundary import BOUNDARY
+from peer.tasks import Scope
+from peer.trackers import Trackers
+from tracker_raft.client import Assignments
+from tracker_raft.errors import NotFound, P2PError, Unavailable
+from tracker_raft.protocol.commands import FileRecord, ready_mark
+from tracker_raft.protocol.placed_repos import is_repo
+
+POLL_S: Final = 30.0
+REFUSED_POLL_S: Final = 3.0
+"""While a signer is refused: this host may come to trust it."""
+VERIFIED_S: Final = 30.0
+"""An accepted record is verified again after this time: its signer may be trusted no more."""
+GAP_S: Final = 0.5
+"""At least between two questions, unless the first one had a new answer."""
+
+_log = logging.getLogger(__name__)
+
+
+class Assigned(NamedTuple):
+    """An answer of the trackers."""
+
+    duties: Sequence[Duty]
+    """The placed ones first."""
+    placed: frozenset[str]
+    """The references that get a path, also those without a duty."""
+    bound: Sequence[str]
+    """Those of them that are still at their origins."""
+    repos: Sequence[str]
+
+
+class _Verdict(NamedTuple):
+    duty: Duty
+    at_s: float
+    unanswered_s: float | None = None
+    """Since when the trackers were needed for it, and did not answer."""
+
+
+class AssignmentWatch:
+    """A loop of ``scope``. ``on_revision`` gets the revision of the copies with each answer."""
+
+    def __init__(
+        self,
+        scope: Scope,
+        peer: str,
+        trackers: Trackers,
+        transfers: Transfers,
+        heartbeat: Heartbeat,
+        on_assigned: Callable[[Assigned], object],
+        on_revision: Callable[[int], object],
+    ) -> None:
+        self._peer, self._trackers, self._transfers = peer, trackers, transfers
+        self._heartbeat, self._on_assigned, self._on_revision = heartbeat, on_assigned, on_revision
+        self._seen: str | None = None
+        self._verdicts: dict[tuple[str, bool], _Verdict] = {}
+        self._now_s = scope.now_s
+        self.loop = scope.every("agent-assignments", self._step, first_s=None)
+
+    def _step(self, _now_s: float) -> float | None:
+        if not self._heartbeat.is_heard:
+            return None  # it wakes this loop
+        self.loop.wake(GAP_S)
+        is_open = any(one.duty.refusal for one in self._verdicts.values())
+        try:
+            wait_s = REFUSED_POLL_S if is_open else POLL_S
+            found = self._trackers.assignments(self._peer, self._seen, wait_s)
+        except NotFound:  # the lease has ended
+            self._seen = None
+            self._on_revision(0)
+            self._heartbeat.lost()
+            return None
+        except P2PError as error:
+            _log.info("cannot ask what is placed here: %s", error)
+            return RETRY_S
+        before, self._seen = self._seen, None
+        if not self._heartbeat.is_own(found.run):
+            return None
+        self._on_revision(found.copies_revision)
+        self._on_assigned(self._verified(found, self._now_s()))  # the answer has taken its time
+        self._seen = found.revision
+        return 0.0 if self._seen != before else None
+
+    def _verified(self, found: Assignments, now_s: float) -> Assigned:
+        placed = {one.name: one.record for one in found.assignments if not is_repo(one.name)}
+        kept = {one.name: one.record for one in found.kept}
+        self._verdicts = {
+            (name, is_placed): self._verdict(name, record, is_placed, now_s)
+            for is_placed, records in ((True, placed), (False, kept))
+            for name, record in records.items()
+            if record is not None
+        }
+        return Assigned(
+            [
+                one.duty
+                for one in self._verdicts.values()
+                if one.unanswered_s is None or now_s - one.unanswered_s >= VERIFIED_S
+            ],
+            frozenset(placed),
+            [name for name, record in placed.items() if record is None],
+            [one.name for one in found.assignments if is_repo(one.name)],
+        )
+
+    def _verdict(self, name: str, record: FileRecord, is_placed: bool, now_s: float) -> _Verdict:
+        before = self._verdicts.get((name, is_placed))
+        if before is not None and before.duty.record != record:
+            before = None
+        accepted = None if before is None or before.duty.refusal else before
+        if accepted is not None and now_s - accepted.at_s < VERIFIED_S:
+            return accepted
+        duty = Duty(name, record, is_placed, ready_mark(name, record))
+        try:
+            self._transfers.verify(record, name)
+        except Unavailable as error:
+            _log.info("%s cannot be verified yet: %s", name, error)
+            since_s = now_s if before is None else before.unanswered_s
+            return accepted or _Verdict(duty._replace(refusal=str(error)), now_s, since_s)
+        except Exception as error:  # noqa: BLE001  # the other names go on
+            why = error if isinstance(error, P2PError) else BOUNDARY.met("verifying a name", error)
+            if before is None or not before.duty.refusal:  # this is asked repeatedly
+                _log.warning("%s is placed here, and not fetched: %s", name, why)
+            duty = duty._replace(refusal=str(why))
+        return _Verdict(duty, now_s)

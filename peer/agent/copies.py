@@ -1,0 +1,151 @@
+"""Tells the trackers which copies this host has, and which names are ready.
+
+Rules
+-----
+* A copy counts only while it is durable, served, and listed in its swarm.
+* A report builds on a revision that was known before the store was listed. An eviction in between
+  gives the trackers another revision, so a report never brings back a copy that was released.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Mapping, Set
+from typing import Final, NamedTuple
+
+from peer.agent.heartbeat import CALL_S, RETRY_S
+from peer.agent.interfaces import Transfers
+from peer.agent.reports import has_grown, to_report
+from peer.agent.serving import StoreServing
+from peer.store import ContentStore
+from peer.tasks import Scope
+from peer.trackers import Trackers
+from tracker_raft.errors import Conflict, LocalError, NotFound, P2PError
+from tracker_raft.protocol.commands import ready_mark
+
+LOOK_S: Final = 2.0
+"""Between two looks at the store and the lease."""
+ROOM_S: Final = 10.0
+"""Between two looks at the room, while nothing else changes."""
+GAP_S: Final = 0.05
+"""Until a change is reported, so that several share a report."""
+TOO_MANY: Final = "the trackers count no more copies of this agent; remove some with 'store gc'"
+
+_log = logging.getLogger(__name__)
+
+
+class _Offer(NamedTuple):
+    ready: Mapping[bytes, bytes]
+    complete: Collection[str]
+    awaited: Set[bytes]
+
+
+class CopyReports:
+    """A loop of ``scope``. Any thread."""
+
+    def __init__(
+        self,
+        scope: Scope,
+        peer: str,
+        store: ContentStore,
+        trackers: Trackers,
+        transfers: Transfers,
+        serving: StoreServing,
+    ) -> None:
+        self.on_refused: Callable[[], object] = lambda: None
+        """Called when :meth:`obstacles` has another result."""
+        self._peer, self._store, self._trackers = peer, store, trackers
+        self._transfers, self._serving = transfers, serving
+        self._offer = _Offer({}, (), frozenset())
+        self._counted: frozenset[bytes] = frozenset()
+        """What the trackers have, as far as it is known."""
+        self._seen = self._handled = 0
+        """The revision in the last assignments; 0: this agent is not registered."""
+        self._revision: int | None = None
+        """That of the counted copies; None: the trackers must be asked."""
+        self._said: tuple[int, bytes] | None = None
+        """Room and marks of the last report."""
+        self._refused: frozenset[bytes] = frozenset()
+        self._measure_at_s = 0.0
+        self._loop = scope.every("agent-copies", self._step, first_s=None)
+
+    def changed(self) -> None:
+        self._loop.wake(GAP_S)
+
+    def seen(self, revision: int) -> None:
+        """The trackers have said this revision with the assignments."""
+        self._seen = revision
+        if revision != self._revision:
+            self.changed()
+
+    def offer(
+        self, ready: Mapping[bytes, bytes], complete: Collection[str], awaited: Set[bytes]
+    ) -> None:
+        """``ready``: marks, which hold while their contents count. ``complete``: the ready names
+        without a version. ``awaited``: contents to report first."""
+        self._offer = _Offer(ready, complete, awaited)
+        self.changed()
+
+    def obstacles(self) -> dict[bytes, str]:
+        """Why contents do not count although they were reported."""
+        return dict.fromkeys(self._refused, TOO_MANY)
+
+    def _step(self, now_s: float) -> float | None:
+        if not (seen := self._seen):
+            return None
+        if seen not in (self._handled, self._revision):
+            self._revision = None
+        self._handled = seen
+        try:
+            return GAP_S if self._report(now_s) else LOOK_S
+        except Conflict:
+            return GAP_S
+        except NotFound:  # the heartbeat registers it again
+            return RETRY_S
+        except P2PError as error:
+            _log.info("the trackers do not know what is here: %s", error)
+            return RETRY_S
+
+    def _report(self, now_s: float) -> bool:
+        """Returns whether other copies count than before: one report may not take all."""
+        if self._revision is None:
+            known = self._trackers.held_copies(self._peer, deadline_s=CALL_S)
+            self._revision, self._counted, self._said = known.revision, known.contents, None
+        offer, held, said = self._offer, self._held(), self._said
+        if measures := now_s >= self._measure_at_s:
+            self._measure_at_s = now_s + ROOM_S
+        again = self._refused & offer.awaited if measures else frozenset()
+        added, lost = to_report(self._counted, held - (self._refused - again), offer.awaited)
+        marks = {mark for mark, content in offer.ready.items() if content in held}
+        ready = b"".join(sorted(marks.union(ready_mark(one, None) for one in offer.complete)))
+        is_same = said is not None and ready == said[1] and not added and not lost
+        if is_same and not measures:
+            return False
+        room = self._room_bytes()
+        if said is not None and is_same and not has_grown(*sorted((room, said[0]))):
+            return False
+        revision, self._revision = self._revision, None  # unknown, if this fails
+        self._revision, refused = self._trackers.report_copies(
+            self._peer, revision, added, lost, room, ready, deadline_s=CALL_S
+        )
+        self._said = room, ready
+        refused_now = refused if lost else refused | (self._refused & held).difference(added)
+        if refused_now != self._refused:
+            self._refused = refused_now
+            self.on_refused()
+        before, self._counted = self._counted, self._counted.union(added).difference(lost, refused)
+        return self._counted != before
+
+    def _held(self) -> Set[bytes]:
+        """A store that cannot be read has no copy."""
+        try:
+            durable = self._store.snapshot().durable
+        except LocalError:
+            return frozenset()
+        return self._serving.served_of(durable).difference(self._transfers.unlisted())
+
+    def _room_bytes(self) -> int:
+        try:
+            return self._store.room_bytes()
+        except LocalError:
+            return 0

@@ -1,0 +1,79 @@
+"""Decides what the reports to the trackers contain, within their limits. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Mapping, Sequence, Set
+from typing import Final
+
+from peer.progress import Progress
+from tracker_raft.protocol.agents import (
+    LABELS_MAX,
+    MESSAGE_BYTES_MAX,
+    ZONE_LABEL,
+    AgentReport,
+    FetchState,
+)
+from tracker_raft.protocol.copies import CONTENTS_MAX
+
+_NOT_PRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+
+
+def progress_report(content: bytes, moment: Progress) -> AgentReport:
+    percent = 100 * moment.bytes_done // moment.bytes_total if moment.bytes_total else 0
+    rate = round(moment.rate_bytes_s)
+    return AgentReport(content, FetchState.FETCHING, min(percent, 100), rate)
+
+
+def failure_report(content: bytes, reason: str, retries: int = 0) -> AgentReport:
+    """It has another text after each attempt, so that those who wait see that one was made."""
+    count = f" (attempt {retries + 1})" if retries else ""
+    message = cut_message(reason, MESSAGE_BYTES_MAX - len(count)) + count
+    return AgentReport(content, FetchState.FAILED, message=message)
+
+
+def cut_message(message: str, bytes_max: int = MESSAGE_BYTES_MAX) -> str:
+    """Its first sentences, as far as there is room; of a longer one the beginning. The trackers
+    would refuse the whole report for one character that they do not take."""
+    message = _NOT_PRINTABLE.sub(" ", message)
+    if len(message.encode()) <= bytes_max:
+        return message
+    beginning = message.encode()[: bytes_max - 4].decode(errors="ignore")
+    sentences, end, _ = beginning.rpartition(". ")
+    return f"{sentences}." if end else f"{beginning} ..."
+
+
+def failures_of(reports: Sequence[AgentReport]) -> list[AgentReport]:
+    return [one for one in reports if one.state == FetchState.FAILED]
+
+
+def in_turn(
+    reports: Sequence[AgentReport], sent: Mapping[bytes, float], limit: int
+) -> list[AgentReport]:
+    """Up to ``limit`` of them. Failures come first, and take turns if they are too many. ``sent``:
+    when the failure of each content was last reported."""
+    failures = failures_of(reports)
+    if len(failures) > limit:
+        failures.sort(key=lambda one: (one.content in sent, sent.get(one.content, 0.0)))
+    return [*failures, *(one for one in reports if one.state != FetchState.FAILED)][:limit]
+
+
+def to_report(
+    counted: Set[bytes], held: Set[bytes], first: Container[bytes]
+) -> tuple[list[bytes], list[bytes]]:
+    """What the next report adds to the ``counted`` copies, and what it takes from them. ``first``:
+    contents that somebody waits for."""
+    added = sorted(held - counted, key=lambda one: (one not in first, one))
+    return added[:CONTENTS_MAX], sorted(counted - held)[:CONTENTS_MAX]
+
+
+def with_zone(labels: Mapping[str, str], zone: str) -> dict[str, str]:
+    """The zone of the peer is also the label by which copies spread, unless that one is given."""
+    value = re.sub(r"[^A-Za-z0-9._:/+-]", "-", zone).lstrip("._:/+-")
+    is_possible = value and len(labels) < LABELS_MAX
+    return {ZONE_LABEL: value, **labels} if is_possible else dict(labels)
+
+
+def has_grown(before_bytes: int, room_bytes: int) -> bool:
+    """Whether there is more room, beyond what other programs write and remove all the time."""
+    return room_bytes > before_bytes + before_bytes // 16
