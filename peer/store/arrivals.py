@@ -71,6 +71,9 @@ class Arrivals:
             self._room.make((content, replaces), new, limit_bytes)
             self._disk.mkdir(entry.path, exist_ok=True)
             if self._disk.read(entry.manifest) != encoded:
+                # A power cut took the manifest, so what had arrived was not hashed above.
+                if self._disk.exists(entry.arrived):
+                    self._disk.remove(entry.arrived)
                 self._disk.replace(entry.manifest, encoded, sync=False)
             self._disk.set_time(entry.manifest)
             entry.set_verified(synced=False)

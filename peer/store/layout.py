@@ -459,11 +459,3 @@ def allocated_below(directory: Path, disk: Disk) -> int:
                 with contextlib.suppress(FileNotFoundError):
                     total += disk.stat(found.path).st_blocks * 512
     return total
-
-
-def write(place: Path, data: bytes) -> None:
-    DISK.replace(place, data, sync=False)
-
-
-def read(place: Path) -> bytes | None:
-    return DISK.read(place)

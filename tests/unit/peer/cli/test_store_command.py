@@ -168,7 +168,7 @@ def test_verify_mends_and_reports_a_changed_path(run, store, tmp_path):
     (tmp_path / "tree").mkdir()
     for name in ("kept", "removed"):
         random_file(tmp_path / "tree" / name)
-    path = VersionPaths(store).provide(put(store, scan(tmp_path / "tree")))
+    path = VersionPaths(store).use(put(store, scan(tmp_path / "tree")))
     path.chmod(0o700)
     (path / "removed").rename(path / "added")
     found = run("verify")

@@ -1,4 +1,4 @@
-"""If a test here fails, a full, read-only or failing disk, or a power cut, costs what a store had."""
+"""If a test here fails, a full or failing disk, or a power cut, costs what a store had."""
 
 import errno
 import itertools

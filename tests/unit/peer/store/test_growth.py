@@ -18,6 +18,7 @@ def stocked(top, count, limit_bytes=None):
     """A store that has read its ``count`` contents, and their ids from the oldest on."""
     top.mkdir(exist_ok=True)
     (layout := StoreLayout(top / "store")).create()
+    (layout.top / "lock").touch()
     contents = []
     for number in range(count):
         manifest = random_file(top / str(number), SIZE).manifest

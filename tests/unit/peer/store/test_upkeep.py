@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from content_store_driver import put, random_file, stored_files
+from content_store_driver import put, random_file, rot, stored_files
+from store_driver import PIECE
 from waiting import wait_until
 
-from peer.store import ContentStore, StoredContent, Upkeep
+from peer.store import ContentStore, StoredContent, Upkeep, upkeep
 from peer.store.upkeep import next_to_verify
 
 
@@ -36,3 +37,17 @@ def test_damage_is_found_in_the_background(tmp_path: Path) -> None:
     with Upkeep(store, interval_s=0.0, look_s=0.01):
         wait_until(lambda: removed == [content], "the damage is found")
     assert [one.content for one in store.unfinished()] == [content]
+
+
+def test_a_step_verifies_a_little_and_leaves_the_pause_to_its_loop(tmp_path, monkeypatch):
+    """Broken if a step reads a terabyte, or a restart begins anew."""
+    monkeypatch.setattr(upkeep, "STEP_BYTES", PIECE)
+    store = ContentStore(tmp_path / "store")
+    content = put(store, random_file(tmp_path / "file", 3 * PIECE))
+    rot(stored_files(store)[0], 2 * PIECE)
+    for _ in range(3):
+        assert store.snapshot().damaged == set()
+        with Upkeep(store, interval_s=0.0, bytes_s=PIECE // 2, look_s=3600.0) as one:
+            pause_s = one.step(0.0)
+        assert pause_s == (3600.0 if store.unfinished() else 2.0)
+    assert store.snapshot().damaged == {content}
