@@ -9,7 +9,6 @@ from tracker_raft import Unavailable
 from tracker_raft.testing import ChaosCluster, Workload, kill, pause
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("kills", [1, pytest.param(40, marks=pytest.mark.slow)])
 def test_leader_killed_again_and_again_under_publishing(
     tracker_cluster: ChaosCluster, kills: int
