@@ -33,7 +33,7 @@ from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.counters import DownloadCounts, FetchCounters
 from peer.files.destination import FreeBytes, check_destination, exists, free_bytes
-from peer.files.resume import LocalPieces
+from peer.files.resume import LocalPieces, manifest_to_repair
 from peer.files.scan import Scanned
 from peer.files.store import Store
 from peer.limits import PeerLimits
@@ -226,6 +226,8 @@ class Download:
         self._service.begin(self._scope, self._learn, self._connections.take_in)
         if self._source is not None and (encoded := self._source.encoded):
             self.describe(bytearray(encoded))
+        elif known := manifest_to_repair(self._options.local, self.content):
+            self.describe(bytearray(known))
         try:
             try:
                 with suppress(Closing):  # it has failed already, and the next line says why
@@ -392,6 +394,8 @@ class Download:
             if store is None:
                 self._checking = False
         here, deltas = store.verified, self._deltas_for(store)
+        # Before any connection gains a piece, which this call would forget.
+        self._service.add(store, store.served, self._knows)
         with self.changed:  # both at once: another peer may be sending the manifest now
             self.store, self.deltas, self._checking = store, deltas, False
             self.swarm.described(manifest.pieces, store.wanted)
@@ -401,7 +405,6 @@ class Download:
                 self.swarm.verified(start, end - start)
             self.arrived.notify_all()
             self.wake()
-        self._service.add(store, here, self._knows)
 
     def _deltas_for(self, store: Store) -> DeltaReceiver | None:
         previous = self._options.previous

@@ -137,5 +137,5 @@ class PeerSearch:
         return (
             not self._service.is_announced
             and task.store is not None
-            and task.swarm.bytes_verified > 0
+            and (task.swarm.bytes_verified > 0 or task.store.served.count > 0)
         )
