@@ -60,6 +60,7 @@ from peer.files.resume import (
     Stopped,
     hash_candidates,
     lacking_by_hash,
+    manifest_to_repair,
     pieces_below,
     pieces_in_partial,
 )
@@ -119,7 +120,8 @@ class Store:
         self._beside = Ranges()
         """In a repair, the pieces of the intact files. They are served from ``local``."""
         self._local = local if isinstance(local, RepairablePieces) else None
-        if self._local is not None and not include and self._local.damaged_manifest(content):
+        self._repairs = manifest_to_repair(local, content) is not None
+        if self._repairs and not include:
             self._beside = Ranges(*self.selected.pieces.gaps(0, manifest.pieces.count))
         self._update = update
         self._durable = durable
@@ -199,7 +201,8 @@ class Store:
         except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
             raise self._partial.changed("a directory was removed or added") from None
         except OSError as error:
-            self._unwritable = self._unwritable or error.errno in _NO_SPACE
+            if error.errno in _NO_SPACE and not self._repairs:  # its pieces may be the last ones
+                self._unwritable = True
             with explained(f"write {self.destination}"):
                 raise
         finally:

@@ -94,6 +94,12 @@ class Changes:
         """Remove files that belong to no content, for example after a manifest was damaged. Reads
         the whole directory."""
         self._catalog.compare_names()
+        stored, incoming = map(sorted, self._layout.ids())
+        for entry in (*map(self._layout.stored, stored), *map(self._layout.incoming, incoming)):
+            # An empty one may belong to a fetch that waits for its manifest.
+            if not entry.exists() and (allocated := entry.allocated()):
+                self._disk.remove(entry.path)
+                self.freed_bytes += allocated
         for key in sorted(self._catalog.unused(self._layout.all_files())):
             self._unlink(self._layout.file(key))
         set_aside = self._layout.all_damaged()

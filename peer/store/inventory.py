@@ -156,7 +156,7 @@ class Inventory:
 
     def refuse(self, damaged: Mapping[bytes, StoredFile | None]) -> None:
         """Do not use these files, although they stay on disk."""
-        self._refused.update((key, one and one.stamps) for key, one in damaged.items())
+        self._refused.update((key, one.stamps if one else None) for key, one in damaged.items())
 
     def accept(self, keys: Iterable[bytes]) -> None:
         """The disk tells the truth about these files again."""

@@ -197,7 +197,8 @@ class Room:
         self._catalog.forget()
         held = self._look(self._holdings()).values()
         damaged = self._catalog.snapshot().damaged
-        self._remove(o for o in held if not (o.kept or o.whole or o.content in damaged))
+        remains = [one for one in held if not one.kept and not one.whole]
+        self._remove(one for one in remains if one.content not in damaged or not one.files)
         self._changes.remove_strays()
         consent, excess = Consent([]), None
         while limit_bytes is not None:

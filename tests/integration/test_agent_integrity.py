@@ -6,14 +6,15 @@ import mmap
 import os
 import random
 import time
-from contextlib import closing
+from contextlib import ExitStack, closing
 from http.client import HTTPConnection, IncompleteRead
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from agent_world import FakeAgentTrackers, running_agent, socket_directory
-from content_store_driver import rot, stored_files
+from agent_world import running_agent, socket_directory
+from content_store_driver import put, rot, stored_files
+from machine_client import MachineClient
 from peer_limits import be_patient, impatient
 from peer_world import QUICK, small_pieces
 from waiting import wait_until
@@ -22,7 +23,9 @@ from peer import NoSource, Peer
 from peer.agent.client import events
 from peer.agent.client.location import connect
 from peer.agent.ownership import listening
+from peer.files.scan import scan
 from peer.files.store import Store
+from peer.store import ContentStore
 from tracker_raft.errors import Damaged, LocalError
 
 DATA = random.Random(1).randbytes(1_000_000)
@@ -38,7 +41,7 @@ def _patient(monkeypatch):
 def host(request, tmp_path):
     """An agent whose store has "a", a peer that shares it, and a program of the agent's host."""
     (tmp_path / "a").write_bytes(DATA)
-    trackers, options = FakeAgentTrackers(), {"watch_s": 3600, **getattr(request, "param", {})}
+    trackers, options = MachineClient(), {"watch_s": 3600, **getattr(request, "param", {})}
     with (
         small_pieces(),
         socket_directory() as directory,
@@ -50,7 +53,7 @@ def host(request, tmp_path):
         trackers.place("a")
         wait_until(agent.store.contents, "it is stored")
         wait_until(lambda: not ask(agent, "/contents")[1].count(b"fetching"), "the fetch has ended")
-        trackers.place()
+        trackers.unplace("a")
         (file,) = stored_files(agent.store)
         yield SimpleNamespace(
             trackers=trackers, giver=giver, shared=shared, agent=agent, program=program, file=file
@@ -167,6 +170,31 @@ def test_a_peer_reveals_one_rotten_piece_and_is_served_after_the_repair(host, tm
             assert host.program.fetch("b", tmp_path / "second").by_agent
         taken = taker.fetch("b", tmp_path / "taken")
         assert taken.path.read_bytes() == data
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("places", [((0, 0), (0, ROTTEN)), ((0, ROTTEN), (1, 5)), ((1, 5), (2, 5))])
+def test_two_agents_heal_each_other_without_a_whole_copy(tmp_path, places):
+    """Both know of their damage when they start, so nobody else serves even the manifest."""
+    (tmp_path / "tree").mkdir()
+    for name, data in (("a", DATA), ("b", b"one piece"), ("c", b"another piece")):
+        (tmp_path / "tree" / name).write_bytes(data)
+    trackers = MachineClient()
+    with small_pieces(), socket_directory() as directory, ExitStack() as running:
+        with Peer(client=trackers, limits=QUICK, agent=False) as giver:
+            content = giver.share(tmp_path / "tree", "m").content
+            scanned = scan(tmp_path / "tree", piece_bytes=trackers.lookup("m").piece_bytes)
+        for name, (file, at) in zip("12", places, strict=True):
+            store = ContentStore(tmp_path / name)
+            assert put(store, scanned, "m") == content
+            rot(Path(store.find(content).sources[file].path), at)
+            assert store.verify(content)
+        agents = [
+            running.enter_context(running_agent(tmp_path / name, trackers, directory / name))
+            for name in "12"
+        ]
+        wait_until(lambda: all(one.store.contents() for one in agents), "both are whole")
+        assert [one.store.verify(content) for one in agents] == [[], []]
 
 
 def test_conditions_keep_versions_apart(host, tmp_path):

@@ -1,5 +1,6 @@
 """If a test here fails, one wrong byte costs a whole file, or two damaged copies cost a version."""
 
+import errno
 import os
 from pathlib import Path
 
@@ -10,6 +11,7 @@ from store_driver import PIECE, fill, store_for
 from peer.files.scan import scan
 from peer.store import ContentStore
 from peer.store.room import Stays
+from tracker_raft.errors import LocalError
 
 
 def source_of(tmp_path, *, tree):
@@ -85,3 +87,33 @@ def test_a_removed_content_takes_its_damaged_files_along(tmp_path):
     store.verify(content)
     assert store.gc(1) >= 4 * PIECE
     assert (store.unfinished(), list((store.directory / "damaged").iterdir())) == ([], [])
+
+
+def test_a_repair_on_a_full_disk_keeps_its_good_pieces(tmp_path, monkeypatch):
+    scanned = source_of(tmp_path, tree=False)
+    content = put(ContentStore(tmp_path / "store"), scanned)
+    store = ContentStore(tmp_path / "store", free=lambda _: PIECE)
+    rot(Path(store.find(content).sources[0].path))
+    store.verify(content)
+    repair = repair_of(store, content, scanned)
+
+    def full(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with monkeypatch.context() as patch, pytest.raises(LocalError, match="No space"):
+        patch.setattr("peer.files.store.write_all", full)
+        fill(repair, scanned)
+    repair.close()
+    store.give_up(content)
+    repair = repair_of(store, content, scanned)
+    assert repair.verified.count == 3
+    repair.close()
+    store.give_up(content)
+
+
+def test_gc_removes_what_has_lost_its_manifest(tmp_path):
+    store = ContentStore(tmp_path / "store")
+    waiting, lost = store.incoming(bytes(32)), store.incoming(b"x" * 32)
+    lost.write_bytes(b"x" * PIECE)
+    assert store.gc() >= PIECE
+    assert (waiting.parent.exists(), lost.parent.exists()) == (True, False)
