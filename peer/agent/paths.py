@@ -26,7 +26,14 @@ from peer.store.local.bindings import Bindings
 from peer.store.local.directory import Readers, prepare
 from peer.store.local.links import Links, link_of
 from peer.store.local.versions import VersionPaths
-from tracker_raft.errors import BadRequest, NotFound, OutcomeUnknown, P2PError, Unavailable
+from tracker_raft.errors import (
+    BadRequest,
+    LocalError,
+    NotFound,
+    OutcomeUnknown,
+    P2PError,
+    Unavailable,
+)
 from tracker_raft.protocol.commands import FileRecord
 
 T = TypeVar("T")
@@ -99,6 +106,8 @@ class PlacedPaths:
         """The content of each link."""
         self._placed: dict[str, str] = {}
         """The link of each reference that the trackers place here."""
+        self._turns: dict[str, object] = {}
+        """The last call of :meth:`switch` for each link."""
         self._surplus = set[str]()
         """Links that are to go."""
         self._unplaced = set[str]()
@@ -124,23 +133,32 @@ class PlacedPaths:
 
     def switch(self, reference: str, record: FileRecord) -> None:
         """Let jobs get this version, newer or older: by its link and by its name, also without
-        trackers and after a power cut. Raises as :meth:`prepare`, which it includes."""
+        trackers and after a power cut. Raises as :meth:`prepare`, which it includes.
+
+        It also raises if a later call overtakes it: one that switches the name or takes it away.
+        """
+        link, turn = link_of(reference), object()
+        with self._lock:
+            self._turns[link] = turn
         self.prepare(reference, record)
-        self._bindings.secure(reference, record, self._cluster())
-        link, content = link_of(reference), record.content
         with self._lock, explained(f"switch the path of {reference}"):
-            self._surplus.discard(link)
-            try:
-                self._links.set(link, content)
-            except OSError:
-                with suppress(OSError):  # the first error says more
-                    if self._links.get(link) == content:  # only a later step has failed
-                        self._show(link, content)
-                    elif link not in self._shown:
-                        self._links.remove(link)  # the directories that were made for it
-                raise
-            self._show(link, content)
+            if self._turns.get(link) is not turn:
+                raise LocalError(f"{reference} has changed while v{record.version} was prepared")
+            self._bindings.secure(reference, record, self._cluster())
+            self._set(link, record.content)
             self._problems.pop(link, None)
+
+    def _set(self, link: str, content: bytes) -> None:
+        try:
+            self._links.set(link, content)
+        except OSError:
+            with suppress(OSError):  # the first error says more
+                if self._links.get(link) == content:  # only a later step has failed
+                    self._show(link, content)
+                elif link not in self._shown:
+                    self._links.remove(link)  # the directories that were made for it
+            raise
+        self._show(link, content)
 
     def current(self, reference: str) -> bytes | None:
         """The content that its link leads to."""
@@ -151,6 +169,7 @@ class PlacedPaths:
         return self._problems.get(link_of(reference)) if self._problems else None
 
     def _show(self, link: str, content: bytes) -> None:
+        self._surplus.discard(link)
         before, self._shown[link] = self._shown.get(link), content
         if before not in (None, content):
             self._versions.touch(before)  # jobs may still read it, so it is evicted last
@@ -169,7 +188,9 @@ class PlacedPaths:
                 with suppress(BadRequest):  # switching it gives the reason
                     self._placed[reference] = before.get(reference) or link_of(reference)
             self._unplaced.update(before.keys() - self._placed.keys())
-            self._surplus = self._shown.keys() - self._placed.values()
+            links = set(self._placed.values())
+            self._turns = {link: turn for link, turn in self._turns.items() if link in links}
+            self._surplus = self._shown.keys() - links
             self._remove_surplus()
 
     def _remove_surplus(self) -> None:

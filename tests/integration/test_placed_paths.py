@@ -14,9 +14,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from agent_world import FakeAgentTrackers, running_agent, socket_directory
+from agent_world import running_agent, socket_directory
 from content_store_driver import put, rot, stored_files
 from faulty_disk import FaultyDisk, PowerCut
+from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
 from store_driver import PIECE
@@ -322,6 +323,22 @@ def test_a_name_switches_back(host: Host) -> None:
     assert host.bound("m@stable") == host.paths.current("m@stable") == one.content
 
 
+@pytest.mark.parametrize("is_placed", [True, False])
+def test_a_slow_switch_does_not_undo_a_later_call(host: Host, is_placed) -> None:
+    one, two = host.stored("one"), replace(host.stored("two"), version=2)
+
+    def overtaken(*arguments) -> None:
+        del host.paths.prepare
+        host.paths.prepare(*arguments)
+        host.place({"m@stable": two} if is_placed else {})
+
+    host.paths.prepare = overtaken
+    with pytest.raises(LocalError, match="has changed"):
+        host.paths.switch("m@stable", one)
+    expected = two.content if is_placed else None
+    assert host.bound("m@stable") == host.paths.current("m@stable") == expected
+
+
 def test_one_name_costs_the_same_among_many(host: Host) -> None:
     def calls(reference: str) -> int:
         before = len(host.disk.calls)
@@ -405,7 +422,7 @@ def test_other_users_read_the_paths_and_nothing_else() -> None:
 
 
 def test_an_agent_keeps_the_path_of_what_is_placed(tmp_path: Path) -> None:
-    trackers, link = FakeAgentTrackers(), tmp_path / "store" / "paths" / "m"
+    trackers, link = MachineClient(), tmp_path / "store" / "paths" / "m"
     with (
         small_pieces(),
         socket_directory() as directory,

@@ -8,18 +8,22 @@ import socket as sockets
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from agent_world import FakeAgentTrackers, running_agent, socket_directory
+from agent_world import running_agent, socket_directory
 from authorities import NOW, Authorities
 from content_store_driver import put, random_file, rot, stored_files
+from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer, following
+from peer.agent.client import location as agent_location
+from peer.agent.client.connection import AgentFailed, LocalAgent
 from peer.files import local_copy
 from peer.store import ContentStore
 from peer.store.checked_file import PublishedFile
@@ -41,13 +45,14 @@ from tracker_raft.errors import (
 from tracker_raft.identity.credentials import DIRECTORY
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.system.cancel import Cancel
 
 
 class World:
     """A store whose agent has ended, with the directory ``m`` in it, and a job."""
 
     def __init__(self, directory: Path, socket: Path, ends: ExitStack) -> None:
-        self.directory, self.socket, self.trackers = directory, socket, FakeAgentTrackers()
+        self.directory, self.socket, self.trackers = directory, socket, MachineClient()
         self.giver = ends.enter_context(self.peer(agent=False))
         self.job = ends.enter_context(self.peer())
         self.content = self.publish("one")
@@ -125,7 +130,7 @@ def test_the_warning_gives_the_age(world: World, caplog, monkeypatch) -> None:
 
 def test_an_id_and_offline_ask_no_tracker(world: World, monkeypatch) -> None:
     world.publish("two")
-    monkeypatch.setattr(world.trackers, "_here", lambda: pytest.fail("a tracker was asked"))
+    monkeypatch.setattr(world.trackers, "call", lambda *_, **__: pytest.fail("a tracker was asked"))
     assert world.get(world.content) == world.get(offline=True) == "one"
     for missing in ("other", "m@v2", "0" * 64, "0" * 16):
         with pytest.raises(Unavailable, match="store of this host"):
@@ -192,6 +197,19 @@ def test_damage_is_never_delivered(world: World) -> None:
     with pytest.raises(Damaged, match="without a tracker"):
         world.get()
     assert not (world.directory / "job").exists()
+
+
+def test_cancelling_ends_the_wait_for_a_silent_agent(socket: Path, monkeypatch) -> None:
+    monkeypatch.setattr(agent_location, "ANSWER_S", None)
+    cancel = Cancel()
+    with sockets.socket(sockets.AF_UNIX) as listener, ThreadPoolExecutor(1) as pool:
+        listener.bind(str(socket))
+        listener.listen()
+        waiting = pool.submit(LocalAgent(socket).fetch(b"x" * 32, cancel=cancel).__enter__)
+        with listener.accept()[0] as connection:
+            assert connection.recv(3) == b"GET"
+            cancel.set()
+            assert isinstance(waiting.exception(), AgentFailed)
 
 
 def test_a_damaged_binding_is_none_and_is_replaced(world: World) -> None:

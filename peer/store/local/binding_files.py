@@ -88,7 +88,10 @@ class BindingFiles:
             self._disk.sync(self._directory)
         for place in self._spares(key):
             if self._read_own(place):
-                self._disk.unlink(place, missing_ok=True)
+                try:
+                    self._disk.unlink(place, missing_ok=True)
+                except OSError as error:  # it has ended with the write
+                    _log.info("%s is not removed: %s", place, error)
 
     def sync(self) -> None:
         """Another process may have been killed before it synced the directories."""
@@ -126,4 +129,7 @@ class BindingFiles:
             is_own = self._disk.stat(place).st_uid == os.geteuid()
             return (self._disk.read(place) or b"") if is_own else b""
         except (FileNotFoundError, NotADirectoryError, PermissionError):
+            return b""
+        except OSError as error:  # a failing home directory must not take the store with it
+            _log.warning("%s may have a newer binding, and cannot be read: %s", place, error)
             return b""

@@ -95,11 +95,10 @@ class VersionPaths:
         many entries a look at it examines. Raises :class:`NotFound`."""
         place, entry = self._place(content), self._layout.stored(content)
         with explained(f"make the path {place}"):
+            self._store.sync(content)
             stamp = self._durable.get(content)
-            if stamp is None or not self._holds(stamp, entry, place) or not entry.is_synced():
+            if stamp is None or not self._holds(stamp, entry, place):
                 self._durable.pop(content, None)
-                if not self._store.make_durable(content):
-                    raise NotFound(f"the store does not have all of content {content.hex()}")
                 stamp = self._provide(content, place)
                 self._disk.sync_all(place.parent)
                 self._durable[content] = stamp
