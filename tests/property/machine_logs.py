@@ -221,6 +221,7 @@ placement_words = st.one_of(
     body("unplace", name=references, on=selectors),
     body("register_agent", peer=peers, host=st.just("h"), lease_ms=lease_ms, run=st.integers(1, 2)),
     body("report_copies", peer=peers, revision=st.sampled_from([1, 2]), held=st.tuples(contents)),
+    body("report_failures", peer=peers, failures=st.tuples(st.tuples(contents, st.just("full")))),
     body("release_copies", peer=peers, contents=st.tuples(contents)),
     body("keep", name=references, copies=st.integers(0, 2), on=selectors, or_fewer=st.booleans()),
     body("drain", host=peers | st.just("h"), undo=st.booleans()),
@@ -309,7 +310,7 @@ ANN, BOB = (
     for name, key in zip(("ann", "bob"), CONTENTS, strict=False)
 )
 RISE, RISE_3, RISE_4 = (
-    Logged(0, ((0, 0, 0, {"op": "raise_version", "version": n}),)) for n in (2, 3, 4)
+    Logged(0, ((0, 0, 0, {"op": "raise_version", "version": n}),)) for n in (2, 3, 4, 5)
 )
 
 

@@ -39,6 +39,7 @@ LEAVES_NO_TRACE = (
     *(commands.BeginRollover, commands.AdvanceRollover, commands.SetIdentity),
     *(commands.ClaimPart, commands.DescribeOrigin, commands.ReportPart, commands.ReleasePart),
     *(commands.BindHash, commands.RegisterAgent, commands.ReportCopies, commands.ReleaseCopies),
+    commands.ReportFailures,
 )
 """Operations that the audit trail does not list."""
 

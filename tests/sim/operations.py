@@ -201,6 +201,7 @@ NOT_DRAWN: dict[type[Operation], str] = {
     commands.ObtainIdentity: "it makes files and TLS connections, which are not simulated",
     commands.Drain: _OF_STORES,
     commands.ReportCopies: _OF_STORES,
+    commands.ReportFailures: _OF_STORES,
     commands.ReadHeldCopies: _OF_STORES,
     commands.ReadNeededCopies: _OF_STORES,
     commands.ReadAuthority: _BY_ITSELF,

@@ -64,6 +64,7 @@ from tracker_raft.protocol.entries import ROWS_SINCE, LoggedOperation, operation
 from tracker_raft.protocol.operation import Kind, names_written
 from tracker_raft.protocol.quotas import UNLIMITED
 from tracker_raft.versions import (
+    CONVERGES_SINCE,
     COPIES_SINCE,
     KEYS_RENEWABLE_SINCE,
     NEWEST,
@@ -263,7 +264,10 @@ class TrackerMachine:
 
     def _raise_version(self, body: dict[str, Any]) -> dict[str, Any]:
         asked = check_int("version", body.get("version"), OLDEST, NEWEST)
-        self._is_at(max(self.version, asked))
+        before = self.version
+        self._is_at(max(before, asked))
+        if before < CONVERGES_SINCE <= asked:
+            self.placements.copies.reconsider(self.time_ms)
         return {"version": self.version}
 
     def _is_at(self, version: int) -> None:
@@ -273,6 +277,8 @@ class TrackerMachine:
         self._tables.swarm.bounded = version >= SWARMS_BOUNDED
         if version >= COPIES_SINCE:
             self.placements.count_copies()
+        if version >= CONVERGES_SINCE:
+            self.placements.copies.converge()
         self._tables.access.keeps_long = version >= KEYS_RENEWABLE_SINCE
 
     def on_changes(self, changed: Callable[[], None] | None) -> None:

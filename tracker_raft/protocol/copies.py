@@ -12,7 +12,7 @@ from typing import Final
 import msgpack
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.agents import ReportAgent, check_labels
+from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, ReportAgent, check_labels
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
@@ -36,6 +36,8 @@ CONTENTS_MAX: Final = 250
 READY_MARK_BYTES: Final = 8
 READY_MAX: Final = 1_000
 """More than there can be placements."""
+FAILURES_MAX: Final = 1_000
+"""More than an agent has assignments."""
 
 
 def ready_mark(reference: str, record: FileRecord | None) -> bytes:
@@ -100,6 +102,29 @@ class ReportCopies(Operation):
         size = len(self.ready) if isinstance(self.ready, bytes) else -1
         if not 0 <= size <= READY_MAX * READY_MARK_BYTES or size % READY_MARK_BYTES:
             raise BadRequest(f"ready is {brief(self.ready)}, expected {READY_MAX} marks at most")
+
+
+@write("report_failures", since=5, role=READER, names=None, phrase=None)
+class ReportFailures(Operation):
+    """Replace the list of the contents that an agent cannot get: ``report_agent`` has room for few.
+
+    Reply: ``{}``. The list ends with the lease or the ``run``. ``not_found`` unless the agent is
+    registered.
+    """
+
+    peer: str
+    failures: tuple[tuple[bytes, str], ...] = ()
+    """Each content with the reason."""
+
+    def __post_init__(self) -> None:
+        check_peer(self.peer)
+        if not isinstance(self.failures, tuple) or len(self.failures) > FAILURES_MAX:
+            raise BadRequest(f"failures are {brief(self.failures)}, expected up to {FAILURES_MAX}")
+        for failure in self.failures:
+            if not isinstance(failure, tuple) or len(failure) != 2:
+                raise BadRequest(f"a failure is {brief(failure)}, expected content and message")
+            check_content("content", failure[0])
+            check_text("message", failure[1], MESSAGE_BYTES_MAX)
 
 
 @write("release_copies", since=4, role=READER, names=None, phrase=None)

@@ -49,6 +49,11 @@ def report_copies(op: ops.ReportCopies, tables: Tables, call: Call) -> Reply:
 
 
 @handler
+def report_failures(op: ops.ReportFailures, tables: Tables, call: Call) -> Reply:
+    return tables.placements.copies.report_failures(op, call.time_ms)
+
+
+@handler
 def release_copies(op: ops.ReleaseCopies, tables: Tables, call: Call) -> Reply:
     return tables.placements.copies.release(op, call.time_ms)
 

@@ -30,6 +30,7 @@ from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.protocol.access import Actor, check_actor
 from tracker_raft.protocol.agents import (
     HOST_LABEL,
+    ZONE_LABEL,
     AgentReport,
     AgentState,
     FetchState,
@@ -97,6 +98,20 @@ class AgentRow:
     def number(self) -> int:
         return number_of(self.peer)
 
+    @property
+    def zone(self) -> str:
+        return self.labels.get(ZONE_LABEL, "")
+
+    @cached_property
+    def reports(self) -> dict[bytes, AgentReport]:
+        """The first one for each content."""
+        return {one.content: one for one in reversed(self.about.reports)}
+
+    @property
+    def alive_until_ms(self) -> int:
+        """When its next heartbeat is due. If none comes, it has ended before."""
+        return self.expires_ms - self.ttl_ms + self.ttl_ms // 3
+
     def has_failed(self, content: bytes) -> bool:
         return any(one[:2] == (content, FetchState.FAILED) for one in self.about.reports)
 
@@ -137,6 +152,8 @@ class AgentTable:
         self._agents: SortedDict[str, AgentRow] = SortedDict()
         self._per_key: dict[str, int] = {}
         """Number of agents of each key."""
+        self._per_zone: dict[str, int] = {}
+        """Number of live agents in each zone."""
         self._ends: SortedList[tuple[int, str]] = SortedList()
         """(time, peer): when a live one is gone, and one that went is forgotten."""
         self._gone: SortedList[tuple[int, str]] = SortedList()
@@ -233,11 +250,16 @@ class AgentTable:
 
     def _count(self, agent: AgentRow, change: int) -> None:
         if (actor := agent.about.actor) is not None:
-            self._per_key[actor.key] = self._per_key.get(actor.key, 0) + change
-            if not self._per_key[actor.key]:
-                del self._per_key[actor.key]
+            _tally(self._per_key, actor.key, change)
+        if not agent.gone:
+            _tally(self._per_zone, agent.zone, change)
 
     # -- reads ------------------------------------------------------------------------------------
+
+    @property
+    def zones(self) -> int:
+        """The number of zones with a live agent."""
+        return len(self._per_zone)
 
     def get(self, peer: str) -> AgentRow | None:
         agent: AgentRow | None = self._agents.get(peer)
@@ -297,6 +319,12 @@ class AgentTable:
         for agent in loaded:
             self._put(agent)
         return [agent for agent in loaded if not agent.gone]
+
+
+def _tally(counts: dict[str, int], key: str, change: int) -> None:
+    counts[key] = counts.get(key, 0) + change
+    if not counts[key]:
+        del counts[key]
 
 
 def shown(agent: AgentRow, now_ms: int, *, is_draining: bool) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 Rules
 -----
+* From cluster version 5 on, a copy counts only while the swarm lists its agent as having all of it.
 * An agent may evict a copy unless it is *needed*: the agent is chosen for it, or too few others
   hold it. A demand needs its number of copies, any other placed or tagged version one.
 * A release ends the copy in the same step. So of two agents that ask at once, the second one in the
@@ -20,10 +21,14 @@ from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents import AgentRow, AgentTable
-from tracker_raft.machine.placement.demands import KEPT, Demand, DemandTable
+from tracker_raft.machine.placement.choice import Choice
+from tracker_raft.machine.placement.conditions import Absences, Failures
+from tracker_raft.machine.placement.demands import KEPT, Demand, DemandTable, Mark
 from tracker_raft.machine.placement.holders import Holder, HolderTable
+from tracker_raft.machine.placement.passes import ALL, SLICE_AGENTS, Passes
+from tracker_raft.machine.placement.pressure import Pressure
 from tracker_raft.machine.placement.progress import progress_of
-from tracker_raft.machine.placement.repair import ALL, SLICE_AGENTS, Repair
+from tracker_raft.machine.placement.repair import Repair
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
@@ -35,7 +40,11 @@ KEPT_MAX: Final = 100_000
 """Kept versions of a cluster."""
 TO_FETCH_MAX: Final = 32
 """Kept versions in the assignments of an agent. The next follow when it holds these."""
+FAILING_MAX: Final = 400
+"""Kept versions beyond those, which the agent has failed to get and tries again."""
 PEERS_SHOWN: Final = 100
+HOSTS_SHOWN: Final = 500
+"""Of those that are chosen for a kept version."""
 NAMES_MAX: Final = 16
 """Names of a content that are searched for tags. With more, it counts as tagged."""
 
@@ -51,8 +60,8 @@ class Need(NamedTuple):
 class CopyTable:
     """A method that raises has changed nothing.
 
-    ``placed`` returns the placed references of a name. ``wake`` is called with each agent whose
-    assignments may have changed.
+    ``placed`` returns the placed references of a name, ``placed_on`` those on an agent. ``wake`` is
+    called with each agent whose assignments may have changed.
     """
 
     def __init__(
@@ -63,11 +72,26 @@ class CopyTable:
         namespaces: NamespaceTable,
         agents: AgentTable,
         placed: Callable[[str], Iterable[str]],
+        placed_on: Callable[[str], Iterable[str]],
         wake: Callable[[str], None],
     ) -> None:
         self.holders = HolderTable(digest)
-        self.demands = DemandTable(digest, registry, self.holders, wake)
-        self.repair = Repair(digest, agents, self.holders, self.demands, swarm, namespaces)
+        self.demands = DemandTable(digest, registry, self.holders, swarm, wake)
+        self.failures = Failures(digest)
+        self._away = Absences(digest)
+        self._pressure = Pressure(digest, self.holders, self.demands, self.failures, placed_on)
+        sources = agents, self.holders, self.demands, swarm
+        self._rules = Repair(*sources, namespaces)
+        self._choice = Choice(self._rules, *sources, self._away, self.failures, self._pressure)
+        self._repairs = Passes("repair", digest, self.demands, self.repair)
+        self._reviews = Passes("review", digest, self.demands, self._choice.review)
+        """Look for copies that should move. They are apart, so that they delay no repair."""
+        self._converges = False
+        """Whether the cluster is at version 5."""
+        self._has_other_seeders = False
+        """Whether this entry has changed who serves the content of a demand."""
+        self._withdrawn: dict[str, None] = {}
+        """Agents that have ceased to serve such a copy in this entry, as one does that stops."""
         self._registry = registry
         self._swarm = swarm
         self._agents = agents
@@ -77,52 +101,132 @@ class CopyTable:
         """Names that this entry has changed."""
 
     def tables(self) -> tuple[Table, ...]:
-        return *self.holders.tables(), *self.demands.tables(), self.repair.table()
+        parts = self._repairs, self._reviews, self._away, self.failures, self._pressure
+        return *self.holders.tables(), *self.demands.tables(), *(one.table() for one in parts)
+
+    # -- choosing ---------------------------------------------------------------------------------
+
+    def converge(self) -> None:
+        """The cluster is at version 5."""
+        if not self._converges:
+            self._converges = True
+            self.demands.count_only_served()
+            self._swarm.on_seeder = self._seeder_changed
+
+    def _seeder_changed(self, peer: str, content: bytes) -> None:
+        if self.demands.recount(peer, content):
+            self._has_other_seeders = True
+            if peer in self.holders.of(content) and not self.demands.counts(peer, content):
+                self._withdrawn[peer] = None
+
+    def repair(self, demand: Demand) -> int:
+        """Choose again. Returns the work, counted in agents."""
+        return (self._choice if self._converges else self._rules).repair(demand)
+
+    def reconsider(self, now_ms: int) -> None:
+        """A host may take copies that it could not take before, or must give some away."""
+        self._repairs.begin(now_ms)
+        if self._converges and (self._agents.zones > 1 or self._pressure):
+            self._reviews.begin(now_ms, ALL)
+
+    @property
+    def due_ms(self) -> int | None:
+        times = self._repairs.due_ms, self._reviews.due_ms, self._away.due_ms
+        return min((time_ms for time_ms in times if time_ms is not None), default=None)
+
+    def end_entry(self, now_ms: int) -> None:
+        for peer in self._withdrawn:
+            self._away.begin(peer, now_ms)
+        self._withdrawn.clear()
+        if self._away.expire(now_ms) or self._has_other_seeders:
+            self._has_other_seeders = False
+            self._repairs.begin(now_ms)
+        self._repairs.run(now_ms)
+        self._reviews.run(now_ms)
 
     # -- agents -----------------------------------------------------------------------------------
 
     def register(self, peer: str, run: int, now_ms: int) -> None:
         holder = self.holders.get(peer)
         if holder is None or holder.run != run:
-            self._forget_copies(peer)
+            if holder is not None and self._converges:
+                self._away.begin(peer, now_ms)
+            self._forget_process(peer)
             self.holders.revise(Holder(peer, run, holder.revision if holder else 0), now_ms)
             self._wake(peer)
-            self.repair.begin(now_ms)
+            self._repairs.begin(now_ms)
 
     def agent_reported(self, before: AgentRow | None, agent: AgentRow, now_ms: int) -> None:
         if before is None or before.gone or not before.is_like(agent):
             self._dismiss_unfit(agent)
-            self.repair.begin(now_ms)
+            self.reconsider(now_ms)
+            self._measure_pressure(agent.peer, now_ms)
             return
         self.follow_names(now_ms)
+        if self._converges:
+            self._failures_changed(agent, self.failures.of(before), now_ms)
+            return
+        contents = (one.content for one in agent.about.reports)
+        failed = [one for one in contents if agent.has_failed(one) and not before.has_failed(one)]
+        self._try_others(agent.peer, failed, now_ms)
+
+    def report_failures(self, said: ops.ReportFailures, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound` or :class:`LimitReached`."""
+        self.holders.require(said.peer)
+        agent = self._agents.get(said.peer)
+        assert agent is not None  # a holder ends with the lease of its agent
+        before = self.failures.of(agent)
+        self.failures.replace(said.peer, said.failures)
+        self.follow_names(now_ms)
+        self._failures_changed(agent, before, now_ms)
+        return {}
+
+    def _failures_changed(self, agent: AgentRow, before: list[bytes], now_ms: int) -> None:
+        if (failed := self.failures.of(agent)) != before:
+            self._measure_pressure(agent.peer, now_ms)
+            self._try_others(agent.peer, sorted({*failed}.difference(before)), now_ms)
+            self._repairs.begin(now_ms)
+            self._wake(agent.peer)
+
+    def _try_others(self, peer: str, failed: Iterable[bytes], now_ms: int) -> None:
+        """At once: nobody is to see that all have failed while another agent could try."""
         work = 0
-        for report in agent.about.reports:
-            if agent.has_failed(report.content) and not before.has_failed(report.content):
-                # At once: nobody is to see that all have failed while another agent could try.
-                for demand in self.demands.of_content(report.content):
-                    if agent.peer in demand.chosen and work < SLICE_AGENTS:
-                        work += self.repair.repair(demand)
-                self.repair.begin(now_ms)
+        for content in failed:
+            for demand in self.demands.of_content(content):
+                if peer in demand.chosen and work < SLICE_AGENTS:
+                    work += self.repair(demand)
+            self._repairs.begin(now_ms)
+
+    def _measure_pressure(self, peer: str, now_ms: int) -> None:
+        agent = self._agents.live(peer)
+        if self._converges and agent is not None and self._pressure.update(agent):
+            self.reconsider(now_ms)
 
     def agent_gone(self, peer: str, now_ms: int) -> None:
-        chosen = self.demands.of_peer(peer)
+        chosen, agent = self.demands.of_peer(peer), self._agents.get(peer)
+        self._forget_process(peer)
+        self._withdrawn.pop(peer, None)
         for demand in chosen:
-            self.demands.dismiss(demand, peer)
-        self._forget_copies(peer)
+            if demand.marks.get(peer) not in (Mark.LOST, Mark.MISSED):
+                self.demands.dismiss(demand, peer)
+        if chosen and self._converges:  # a gone agent may be forgotten in the same entry
+            self._away.begin(peer, 0 if agent is None else agent.alive_until_ms)
         self.holders.drop(peer)
         if chosen:
-            self.repair.begin(now_ms)
+            self._repairs.begin(now_ms)
 
     def rights_changed(self, now_ms: int) -> None:
-        self.repair.begin(now_ms, ALL)
+        self._repairs.begin(now_ms, ALL)
 
-    def _forget_copies(self, peer: str) -> None:
+    def _forget_process(self, peer: str) -> None:
+        self.failures.replace(peer, ())
+        self._pressure.end(peer)
         for content in [*self.holders.contents(peer)]:
             self.demands.set_held(peer, content, held=False)
 
     def _dismiss_unfit(self, agent: AgentRow) -> None:
         for demand in self.demands.of_peer(agent.peer):
-            if not self.repair.eligibility(demand)(agent):
+            if not self._rules.eligibility(demand)(agent):
                 self.demands.dismiss(demand, agent.peer)
 
     def drain(self, wanted: ops.Drain, now_ms: int) -> dict[str, Any]:
@@ -130,7 +234,7 @@ class CopyTable:
         meant = self._agents.drain(wanted.host, undo=wanted.undo)
         for agent in meant:
             self._dismiss_unfit(agent)
-        self.repair.begin(now_ms)
+        self.reconsider(now_ms)
         return {"agents": [agent.peer for agent in meant[:PEERS_SHOWN]]}
 
     # -- their copies -----------------------------------------------------------------------------
@@ -153,9 +257,13 @@ class CopyTable:
                 self.demands.set_held(peer, content, held=True)
             else:
                 refused.append(content)
-        self.repair.begin(now_ms)
+        self._repairs.begin(now_ms)
+        if not holder.has_reported or said.room_bytes > holder.room_bytes:
+            self.reconsider(now_ms)
         holder = holder._replace(has_reported=True, room_bytes=said.room_bytes, ready=said.ready)
-        return {"revision": self.holders.revise(holder, now_ms), "refused": refused}
+        revision = self.holders.revise(holder, now_ms)
+        self._measure_pressure(peer, now_ms)
+        return {"revision": revision, "refused": refused}
 
     def release(self, wanted: ops.ReleaseCopies, now_ms: int) -> dict[str, Any]:
         self.follow_names(now_ms)
@@ -182,9 +290,13 @@ class CopyTable:
         return Need(name, is_planned=False) if name else None
 
     def _count_others(self, peer: str, content: bytes, enough: int) -> int:
-        others = (self._agents.live(one) for one in self.holders.of(content) if one != peer)
+        others = (self._agents.live(one) for one in self._counted(content) if one != peer)
         staying = (one for one in others if one is not None and not self._agents.is_draining(one))
         return len([*islice(staying, enough)])
+
+    def _counted(self, content: bytes) -> Iterator[str]:
+        """The agents whose copy counts, in no order."""
+        return (peer for peer in self.holders.of(content) if self.demands.counts(peer, content))
 
     def _tagged_or_placed(self, content: bytes) -> str:
         """Such a version with this content, as ``NAME@vN``; empty: there is none."""
@@ -230,6 +342,8 @@ class CopyTable:
         key = _versioned(self._registry.by_name(wanted.name)), KEPT
         if not wanted.copies:
             self.demands.drop(key)
+            if self._converges:
+                self.reconsider(now_ms)
             return self.copies_of(wanted.name)
         if key not in self.demands.all and self.kept >= KEPT_MAX:
             raise LimitReached(
@@ -238,8 +352,8 @@ class CopyTable:
             )
         on, copies, apart = wanted.on, wanted.copies, wanted.apart
         demand = self.demands.put(Demand(key, on, copies, copies, apart))
-        self.repair.repair(demand)
-        others = sum(peer != apart for peer in demand.chosen)
+        self.repair(demand)
+        others = sum(peer != apart and bool(self._agents.live(peer)) for peer in demand.chosen)
         if wanted.or_fewer and others < copies:
             self.demands.put(Demand(key, on, copies, max(others, 1), apart))
         return self.copies_of(wanted.name)
@@ -261,7 +375,7 @@ class CopyTable:
                     self.demands.drop(one.key)
                 else:
                     self.demands.put(Demand(one.key, one.on, one.copies, one.least))
-                self.repair.begin(now_ms)
+                self.reconsider(now_ms)
 
     @property
     def kept(self) -> int:
@@ -274,33 +388,47 @@ class CopyTable:
         return len(self.demands.missing)
 
     def chosen(self, demand: Demand) -> list[str]:
-        """The agents of a demand in order, without those that the next pass dismisses."""
-        peers = sorted(demand.chosen)
+        """The agents of a demand in order, without those that the next pass dismisses. Of those
+        that are gone, only the ones that are waited for."""
+        peers = sorted(one for one in demand.chosen if self._is_shown(demand, one))
         if len(peers) <= demand.copies:
             return peers
-        holding = [peer for peer in peers if self.repair.holds(peer, demand.content)]
+        holding = [peer for peer in peers if self._rules.holds(peer, demand.content)]
         return holding if sum(peer != demand.apart for peer in holding) >= demand.copies else peers
 
-    def to_fetch(self, peer: str) -> list[str]:
-        """Kept versions that an agent lacks; those that nobody serves come last."""
-        lacking = (one for one in self.demands.of_peer(peer) if peer not in one.holding)
-        order = ((not self._swarm.has(one.content), one.name) for one in lacking if one.is_kept)
-        return sorted(name for _, name in nsmallest(TO_FETCH_MAX, order))
+    def _is_shown(self, demand: Demand, peer: str) -> bool:
+        agent = self._agents.get(peer)
+        return agent is not None and (not agent.gone or demand.marks.get(peer) is Mark.MISSED)
+
+    def to_fetch(self, agent: AgentRow) -> tuple[list[str], list[str]]:
+        """Kept versions that an agent lacks: those to try, and those that have failed. So failures
+        keep no version from its turn. Beyond the limits, those that nobody serves are left out."""
+        fresh, failed = list[tuple[bool, bool, str]](), list[tuple[bool, bool, str]]()
+        for one in self.demands.lacked_by(agent.peer):
+            order = not self._swarm.is_seeded(one.content), one.content not in agent.reports
+            (failed if self.failures.has(agent, one.content) else fresh).append((*order, one.name))
+        return (
+            sorted(name for *_, name in nsmallest(TO_FETCH_MAX, fresh)),
+            [name for *_, name in nsmallest(FAILING_MAX, failed)],
+        )
 
     def copies_of(self, name: str) -> dict[str, Any]:
         """The reply to ``copies``. Raises :class:`NotFound`."""
         record = self._registry.by_name(name)
         key, content = (_versioned(record), KEPT), record.content
         demand = self.demands.all.get(key) or Demand(key, "", 0, 0)
-        agents = filter(None, map(self._agents.get, self.chosen(demand)))
+        agents = [*filter(None, map(self._agents.live, self.chosen(demand)))]
+        if len(agents) > HOSTS_SHOWN:
+            agents.sort(key=lambda one: self.failures.has(one, content))
         return {
             "file": record.to_wire(),
             "wanted": demand.least,
             "held": len(demand.holding),
             "hosts": [
-                progress_of(one, content, one.peer in demand.holding, self._swarm) for one in agents
+                progress_of(one, content, one.peer in demand.holding, self._swarm, self.failures)
+                for one in agents[:HOSTS_SHOWN]
             ],
-            "holders": nsmallest(PEERS_SHOWN, self.holders.of(content)),
+            "holders": nsmallest(PEERS_SHOWN, self._counted(content)),
             "apart": demand.apart,
         }
 

@@ -1,7 +1,7 @@
 """Demands for a number of copies, and the agents that are chosen for them. Pure.
 
 A demand is a placement with a number of copies, or a kept version. This module stores them and
-keeps their indexes exact. :mod:`~machine.placement.repair` decides who is chosen.
+keeps their indexes exact. :mod:`~machine.placement.choice` decides who is chosen.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
+from enum import IntEnum
 from operator import itemgetter
 from typing import Any, Final
 
@@ -17,15 +18,28 @@ from sortedcontainers import SortedDict, SortedList, SortedSet
 from tracker_raft.errors import NotFound
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.holders import HolderTable
+from tracker_raft.machine.placement.keyed import KeyedRows
 from tracker_raft.machine.placement.rendezvous import PlacementKey, number_of
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
+from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.copies import KeepVersion
 from tracker_raft.protocol.fields import check_int, split_reference
 
 KEPT: Final = "*"
 """The key of a kept version is ``NAME@vN`` and this, which is no selector."""
+
+
+class Mark(IntEnum):
+    """What is special about a chosen agent, from cluster version 5 on."""
+
+    LOST = 1
+    """Its copy has counted, and does not now: it is damaged, not served, or the agent is away."""
+    MISSED = 2
+    """The same, and the demand had all its copies until then."""
+    LEAVING = 3
+    """Its copy is moving to another host."""
 
 
 @dataclass(slots=True, eq=False)
@@ -43,6 +57,9 @@ class Demand:
     chosen: dict[str, None] = field(default_factory=dict)
     holding: dict[str, None] = field(default_factory=dict)
     """Those of the chosen agents whose copy counts."""
+    marks: dict[str, Mark] = field(default_factory=dict)
+    missed: int = 0
+    """How many marks are :attr:`Mark.MISSED`."""
 
     @property
     def name(self) -> str:
@@ -74,8 +91,15 @@ class DemandTable:
     """All demands. ``wake`` is called with each agent whose assignments may have changed."""
 
     def __init__(
-        self, digest: Digest, registry: Registry, holders: HolderTable, wake: Callable[[str], None]
+        self,
+        digest: Digest,
+        registry: Registry,
+        holders: HolderTable,
+        swarm: SwarmTable,
+        wake: Callable[[str], None],
     ) -> None:
+        self.must_be_served = False
+        """Whether a copy counts only while the swarm lists it, and lost ones are marked."""
         self.all: SortedDict[PlacementKey, Demand] = SortedDict()
         self.unmet: SortedSet[PlacementKey] = SortedSet()
         self.missing: SortedSet[str] = SortedSet()
@@ -83,13 +107,21 @@ class DemandTable:
         self.kept = 0
         self.kept_bytes: Counter[str] = Counter()
         """Of the kept versions that each agent is chosen for."""
+        self.leaving_bytes: Counter[str] = Counter()
+        """Of those that are moving away."""
         self._digest = digest
+        self._swarm = swarm
+        self._marks = KeyedRows[int]("choice_marks", digest)
         self._registry = registry
         self._holders = holders
         self._wake = wake
         self._choices: SortedList[tuple[str, str, str]] = SortedList()
         """The key of a demand, and a peer."""
         self._by_peer: dict[str, dict[PlacementKey, None]] = {}
+        self._placed: dict[str, dict[PlacementKey, None]] = {}
+        """Placements by peer."""
+        self._lacking: dict[str, dict[PlacementKey, None]] = {}
+        """Kept versions by the peers that are chosen for them, and whose copy does not count."""
         self._by_content: dict[bytes, dict[PlacementKey, None]] = {}
         self._by_name: dict[str, dict[PlacementKey, None]] = {}
         """By the name without its version or tag."""
@@ -108,15 +140,25 @@ class DemandTable:
 
     def placed_on(self, peer: str) -> Iterator[PlacementKey]:
         """The placements that an agent is chosen for, in no order."""
-        return (key for key in self._by_peer.get(peer, ()) if key[1] != KEPT)
+        return iter(self._placed.get(peer, ()))
+
+    def lacked_by(self, peer: str) -> Iterator[Demand]:
+        """The kept versions that an agent is chosen for and does not hold, in no order."""
+        return map(self.all.__getitem__, self._lacking.get(peer, ()))
+
+    def counts(self, peer: str, content: bytes) -> bool:
+        """Whether an agent has a copy that counts."""
+        is_held = peer in self._holders.of(content)
+        return is_held and (not self.must_be_served or bool(self._swarm.has_all(peer, content)))
 
     def _found(self, keys: Iterable[PlacementKey]) -> list[Demand]:
         return [self.all[key] for key in sorted(keys)]
 
     def put(self, demand: Demand) -> Demand:
-        """Replaces the one with its key, whose agents stay chosen."""
+        """Replaces the one with its key, whose agents stay chosen. None is waited for."""
         before = self.all.get(demand.key)
         chosen = [] if before is None else [*before.chosen]
+        marks = {} if before is None else {**before.marks}
         self.drop(demand.key)
         self.all[demand.key] = demand
         self._by_name.setdefault(split_reference(demand.name)[0], {})[demand.key] = None
@@ -126,6 +168,9 @@ class DemandTable:
         demand.content, demand.size = self.resolve(demand.name)
         self._by_content.setdefault(demand.content, {})[demand.key] = None
         self.choose(demand, chosen)
+        if before is not None and before.content == demand.content:
+            for peer, mark in marks.items():
+                self.mark(demand, peer, Mark.LOST if mark is Mark.MISSED else mark)
         return demand
 
     def resolve(self, reference: str) -> tuple[bytes, int]:
@@ -162,8 +207,12 @@ class DemandTable:
         if peer in demand.chosen:
             return
         demand.chosen[peer] = None
-        if peer in self._holders.of(demand.content):
+        if self.counts(peer, demand.content):
             demand.holding[peer] = None
+        elif demand.is_kept:
+            self._lacking.setdefault(peer, {})[demand.key] = None
+        if not demand.is_kept:
+            self._placed.setdefault(peer, {})[demand.key] = None
         self._choices.add((*demand.key, peer))
         self._by_peer.setdefault(peer, {})[demand.key] = None
         self.kept_bytes[peer] += demand.is_kept * demand.size
@@ -171,6 +220,11 @@ class DemandTable:
         self._wake(peer)
 
     def dismiss(self, demand: Demand, peer: str) -> None:
+        self.mark(demand, peer, None)
+        if not demand.is_kept:
+            _discard(self._placed, peer, demand.key)
+        elif peer not in demand.holding:
+            _discard(self._lacking, peer, demand.key)
         del demand.chosen[peer]
         demand.holding.pop(peer, None)
         self._choices.remove((*demand.key, peer))
@@ -182,18 +236,61 @@ class DemandTable:
         self._wake(peer)
         self._index(demand)
 
+    def mark(self, demand: Demand, peer: str, mark: Mark | None) -> None:
+        """Of a chosen agent; None removes it."""
+        before = demand.marks.pop(peer, None)
+        if mark is not None:
+            demand.marks[peer] = mark
+        if mark is before:
+            return
+        demand.missed += (mark is Mark.MISSED) - (before is Mark.MISSED)
+        self.leaving_bytes[peer] += demand.size * (
+            (mark is Mark.LEAVING) - (before is Mark.LEAVING)
+        )
+        if not self.leaving_bytes[peer]:
+            del self.leaving_bytes[peer]
+        self._marks.put((*demand.key, peer), None if mark is None else mark.value)
+
     def set_held(self, peer: str, content: bytes, *, held: bool) -> None:
-        """The copy of an agent counts from now on, or no longer."""
+        """An agent holds a content from now on, or no longer."""
         (self._holders.add if held else self._holders.remove)(peer, content)
+        self.recount(peer, content)
+
+    def recount(self, peer: str, content: bytes) -> bool:
+        """Call it when :meth:`counts` may have changed. Returns whether it is in demand."""
+        if content not in self._by_content:
+            return False
+        counts = self.counts(peer, content)
         for demand in self.of_content(content):
-            if peer in demand.chosen:
-                if held:
-                    demand.holding[peer] = None
-                else:
-                    demand.holding.pop(peer, None)
+            if peer in demand.chosen and counts != (peer in demand.holding):
+                (self._gain if counts else self._lose)(demand, peer)
                 self._index(demand)
                 if demand.is_kept:
                     self._wake(peer)
+        return True
+
+    def _gain(self, demand: Demand, peer: str) -> None:
+        demand.holding[peer] = None
+        if demand.marks.get(peer) is not Mark.LEAVING:
+            self.mark(demand, peer, None)
+        if demand.is_kept:
+            _discard(self._lacking, peer, demand.key)
+
+    def _lose(self, demand: Demand, peer: str) -> None:
+        if self.must_be_served:
+            had_all = len(demand.holding) + demand.missed >= demand.copies
+            self.mark(demand, peer, Mark.MISSED if had_all else Mark.LOST)
+        del demand.holding[peer]
+        if demand.is_kept:
+            self._lacking.setdefault(peer, {})[demand.key] = None
+
+    def count_only_served(self) -> None:
+        """The cluster is at version 5."""
+        self.must_be_served = True
+        for demand in self.all.values():
+            for peer in sorted(demand.holding):
+                if not self._swarm.has_all(peer, demand.content):
+                    self.recount(peer, demand.content)
 
     def _index(self, demand: Demand) -> None:
         (self.unmet.discard if demand.is_met else self.unmet.add)(demand.key)
@@ -204,12 +301,14 @@ class DemandTable:
     # -- snapshot ---------------------------------------------------------------------------------
 
     def tables(self) -> tuple[Table, ...]:
-        """``kept``: (NAME@vN, on, copies, least, apart). ``chosen``: a demand's key, and a peer."""
+        """``kept``: (NAME@vN, on, copies, least, apart). ``chosen``: a demand's key, and a peer.
+        ``choice_marks``: those, and a :class:`Mark`."""
         kept = self._kept_after, row_checks.each(_check_kept), self._load_kept
         chosen = self._chosen_after, row_checks.each(_check_chosen), self._load_chosen
         return (
             Table("kept", "kept", lambda item: (item[1], KEPT), *kept, all_rows),
             Table("chosen", "chosen", itemgetter(1, 2, 3), *chosen, None),
+            self._marks.table(_check_mark, self._load_mark),
         )
 
     def _kept_after(self, key: PlacementKey | None) -> Iterator[tuple[PlacementKey, Row]]:
@@ -232,6 +331,12 @@ class DemandTable:
             self._add(demand, peer)
             self._index(demand)
 
+    def _load_mark(self, name: str, on: str, peer: str, mark: int) -> None:
+        demand = self.all.get((name, on))
+        if demand is None or peer not in demand.chosen:
+            raise ValueError("a mark of an agent that is not chosen")
+        self.mark(demand, peer, Mark(mark))
+
 
 def _discard(index: dict[Any, dict[PlacementKey, None]], under: object, key: PlacementKey) -> None:
     del index[under][key]
@@ -244,6 +349,11 @@ def _check_kept(name: str, on: str, copies: int, least: int, apart: str) -> None
     check_int("least", least, 1, copies)
     if type(split_reference(name)[1]) is not int:
         raise ValueError("a kept version without a number")
+
+
+def _check_mark(name: str, on: str, peer: str, mark: int) -> None:
+    _check_chosen(name, on, peer)
+    check_int("mark", mark, min(Mark), max(Mark))
 
 
 def _check_chosen(name: str, on: str, peer: str) -> None:

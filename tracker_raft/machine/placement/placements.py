@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from hashlib import blake2b
-from itertools import islice
+from itertools import accumulate, islice
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -57,6 +57,8 @@ from tracker_raft.protocol.placements import (
 )
 
 REVISION_BYTES: Final = 8
+ASSIGNMENTS_BYTES_MAX: Final = 900_000
+"""Kept versions that have failed are assigned as far as the reply stays below this."""
 
 
 class PlacementRow(NamedTuple):
@@ -98,8 +100,10 @@ class PlacementTable(TimedPart):
         self._show = show
         self._agents = AgentTable(limits, digest)
         sources = registry, swarm, namespaces, self._agents
-        self.copies = CopyTable(digest, *sources, self._placed, self._wake)
-        self.progress = AgentProgress(self._agents, swarm, self.copies.holders)
+        self.copies = CopyTable(digest, *sources, self._placed, self._placed_on, self._wake)
+        self.progress = AgentProgress(
+            self._agents, swarm, self.copies.holders, self.copies.failures
+        )
         self._counts_copies = False
         self._entry_rights = namespaces.generation
         """As the present entry began."""
@@ -112,6 +116,8 @@ class PlacementTable(TimedPart):
         self._rights = namespaces.generation
         self._files: dict[str, dict[str, Any] | None] = {}
         """Records by reference, until their names change."""
+        self._assignments: dict[str, dict[str, Any]] = {}
+        """The same, as agents get them."""
         self._touched: dict[PlacementKey, None] = {}
         """Placements whose names have changed."""
         self._moved: dict[PlacementKey, None] = {}
@@ -152,7 +158,7 @@ class PlacementTable(TimedPart):
                     self._drop(key)
 
     def next_expiry_ms(self, time_ms: int) -> int | None:
-        times = self._agents.next_expiry_ms(), self._next_end_ms, self.copies.repair.due_ms
+        times = self._agents.next_expiry_ms(), self._next_end_ms, self.copies.due_ms
         return min((time_ms for time_ms in times if time_ms is not None), default=None)
 
     # -- copies -----------------------------------------------------------------------------------
@@ -180,10 +186,15 @@ class PlacementTable(TimedPart):
             self.copies.follow_names(now_ms)
             if self._entry_rights != self._namespaces.generation:
                 self.copies.rights_changed(now_ms)
-            self.copies.repair.run(now_ms)
+            self.copies.end_entry(now_ms)
 
     def _placed(self, name: str) -> list[str]:
         return [reference for reference, _ in self._by_name.get(name, ())]
+
+    def _placed_on(self, peer: str) -> list[str]:
+        """The references that are placed on an agent, in order."""
+        placed = [*self._chosen.placed_on(peer), *self.copies.demands.placed_on(peer)]
+        return sorted({name for name, _ in placed})
 
     def _wake(self, peer: str) -> None:
         self._chosen.affected[peer] = None
@@ -211,13 +222,16 @@ class PlacementTable(TimedPart):
         owner = "" if actor is None else actor.key
         row = PlacementRow(*key, wanted.copies, ends_ms, owner)
         before = self.copies.demands.all.get(key)
-        peers = [] if before is None else [*before.chosen]
+        peers, marks = ([], {}) if before is None else ([*before.chosen], {**before.marks})
         if present is not None:
             self._drop(key)
         self._put(row)
         if (demand := self.copies.demands.all.get(key)) is not None:
             self.copies.demands.choose(demand, peers)
-            self.copies.repair.repair(demand)
+            if before is not None and before.content == demand.content:
+                for peer, mark in marks.items():
+                    self.copies.demands.mark(demand, peer, mark)
+            self.copies.repair(demand)
         hosts = self._chosen.count(key) if demand is None else min(len(demand.chosen), row.copies)
         return {"placement": _shown(row, now_ms), "hosts": hosts}
 
@@ -243,7 +257,8 @@ class PlacementTable(TimedPart):
 
     def _of(self, name: str) -> list[PlacementRow]:
         """The placements of exactly this reference."""
-        return [row for row in self.rows() if row.name == name]
+        keys = sorted(self._by_name.get(split_reference(name)[0], ()))
+        return [self._rows[key] for key in keys if key[0] == name]
 
     def _not_placed(self, name: str, on: str = "") -> str:
         others = sorted(self._by_name.get(split_reference(name)[0], ()))
@@ -256,7 +271,8 @@ class PlacementTable(TimedPart):
         key = row.name, row.on
         self._rows[key] = row
         self._by_name.setdefault(split_reference(row.name)[0], {})[key] = None
-        self._note_ends()
+        if row.ends_ms:
+            self._note_ends()
         if row.copies and self._counts_copies:
             self._demand(row)
         else:
@@ -270,12 +286,14 @@ class PlacementTable(TimedPart):
         del self._by_name[name][key]
         if not self._by_name[name]:
             del self._by_name[name]
-        self._note_ends()
+        if row.ends_ms:
+            self._note_ends()
         self._chosen.unplace(key)
         self.copies.demands.drop(key)
         self._touched.pop(key, None)
         self._moved.pop(key, None)
         self._files.pop(row.name, None)
+        self._assignments.pop(row.name, None)
         self._digest.remove("placement", *row)
         if not self._rows and not self._counts_copies:
             self._changes.named = None
@@ -328,6 +346,7 @@ class PlacementTable(TimedPart):
         names = dict.fromkeys(name for name, _ in touched)
         before = {name: self._files.pop(name, None) for name in names}
         for key in touched:
+            self._assignments.pop(key[0], None)
             if _signed(before[key[0]]) != _signed(self._file(key[0])):
                 self._moved[key] = None
 
@@ -349,23 +368,37 @@ class PlacementTable(TimedPart):
             raise NotFound(f"agent {peer!r} has no lease here; report it again")
         self._update()
         found = list[dict[str, Any]]()
-        placed = [*self._chosen.placed_on(peer), *self.copies.demands.placed_on(peer)]
-        for name in sorted(dict.fromkeys(name for name, _ in placed if self._sees(agent, name))):
-            file = self._file(name)
-            if file is not None:
-                found.append({"name": name, "file": _signed(file)})
+        for name in self._placed_on(peer):
+            if not self._sees(agent, name):
+                continue
+            if (assignment := self._assignment(name)) is not None:
+                found.append(assignment)
             elif self.is_bound(name):
                 found.append({"name": name})
         if (holder := self.copies.holders.get(peer)) is None:
             versions = [(one["name"], *_version_of(one.get("file"))) for one in found]
             return {"revision": _revision(versions), "assignments": found}
-        kept = [
-            {"name": name, "file": _signed(self._show(self._registry.by_name(name)))}
-            for name in self.copies.to_fetch(peer)
-            if self._sees(agent, name)
-        ]
+        kept, failed = (self._kept(agent, names) for names in self.copies.to_fetch(agent))
+        if failed:
+            left = ASSIGNMENTS_BYTES_MAX - len(msgpack.packb([found, kept]))
+            sizes = accumulate(len(msgpack.packb(one)) for one in failed)
+            kept += failed[: sum(size <= left for size in sizes)]
+            kept.sort(key=itemgetter("name"))
         reply = {"assignments": found, "kept": kept, "run": holder.run}
         return {"revision": _revision(reply), **reply, "copies": holder.revision}
+
+    def _assignment(self, name: str) -> dict[str, Any] | None:
+        """None: no version has the name."""
+        if name not in self._assignments and (file := self._file(name)) is not None:
+            self._assignments[name] = {"name": name, "file": _signed(file)}
+        return self._assignments.get(name)
+
+    def _kept(self, agent: agents.AgentRow, names: Iterable[str]) -> list[dict[str, Any]]:
+        return [
+            {"name": name, "file": _signed(self._show(self._registry.by_name(name)))}
+            for name in names
+            if self._sees(agent, name)
+        ]
 
     def _sees(self, agent: agents.AgentRow, reference: str) -> bool:
         """An agent that has lost a right stays chosen until the next pass."""
@@ -443,8 +476,8 @@ class PlacementTable(TimedPart):
             peers.update(dict.fromkeys(self.progress.gone_from(row.on)))
         file, unassigned = self._file(row.name), max(0, row.copies - len(chosen))
         record = None if file is None else FileRecord.from_wire(file)
-        content = mark_of(row.name) if is_repo(row.name) else _version_of(file)[1]
         is_bound, mark = file is None and self.is_bound(row.name), ready_mark(row.name, record)
+        content = mark_of(row.name) if is_bound or is_repo(row.name) else _version_of(file)[1]
         return DueVersion(file, is_bound, peers, unassigned, content, mark)
 
     # -- snapshot ---------------------------------------------------------------------------------

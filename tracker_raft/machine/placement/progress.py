@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from tracker_raft.machine.placement.agents import AgentRow, AgentTable
+from tracker_raft.machine.placement.conditions import Failures
 from tracker_raft.machine.placement.holders import HolderTable
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.agents import parse_labels
@@ -32,7 +33,10 @@ class DueVersion(NamedTuple):
 class AgentProgress:
     """Compares what agents should have with what they have."""
 
-    def __init__(self, agents: AgentTable, swarm: SwarmTable, holders: HolderTable) -> None:
+    def __init__(
+        self, agents: AgentTable, swarm: SwarmTable, holders: HolderTable, failures: Failures
+    ) -> None:
+        self._failures = failures
         self._holders = holders
         self._agents = agents
         self._swarm = swarm
@@ -58,7 +62,8 @@ class AgentProgress:
         """How far a known agent is, as in the reply to ``rollout``."""
         agent = self._agents.get(peer)
         assert agent is not None  # the caller took it from this table
-        return progress_of(agent, due.content, self._has(agent, due), self._swarm)
+        has = self._has(agent, due)
+        return progress_of(agent, due.content, has, self._swarm, self._failures)
 
     def _has(self, agent: AgentRow, due: DueVersion) -> bool:
         if (holder := self._holders.get(agent.peer)) is not None:
@@ -70,8 +75,10 @@ class AgentProgress:
         return bool(has_all) and not agent.has_failed(due.content)
 
 
-def progress_of(agent: AgentRow, content: bytes, has: bool, swarm: SwarmTable) -> dict[str, Any]:
-    said = next((one for one in agent.about.reports if one.content == content), None)
+def progress_of(
+    agent: AgentRow, content: bytes, has: bool, swarm: SwarmTable, failures: Failures
+) -> dict[str, Any]:
+    said = failures.report_of(agent, content)
     percent = rate_bytes_s = 0
     state, message = RolloutState.FETCHING.value, ""
     if agent.gone:

@@ -16,7 +16,9 @@ class Outlook(IntEnum):
     FAILED = 0
     FULL = 1
     """By an estimate, which ignores the files that versions share."""
-    ABLE = 2
+    LEAVING = 2
+    """It is chosen, and needs the room for a placed version."""
+    ABLE = 3
 
 
 class Candidate(NamedTuple):

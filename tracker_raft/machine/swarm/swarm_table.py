@@ -21,7 +21,7 @@ contents of a peer are in a dict on its lease.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
@@ -95,6 +95,8 @@ class SwarmTable(TimedPart):
         self.memberships = 0
         self.bounded = False
         """Whether :data:`ENDED_MAX` and ``memberships_max`` apply."""
+        self.on_seeder: Callable[[str, bytes], None] | None = None
+        """Called with a peer and a content when it begins or ceases to serve all of it."""
         self._may_end = ENDED_MAX
         """Leases and memberships that the current entry may still end."""
         self._limits = limits
@@ -239,6 +241,8 @@ class SwarmTable(TimedPart):
         self.memberships += 1
         self._swarms.add(_key(content, complete, lease.peer))
         self._digest.add("member", lease.peer, content, complete)
+        if complete and self.on_seeder:
+            self.on_seeder(lease.peer, content)
 
     def _remove(self, lease: Lease, content: bytes) -> None:
         complete = lease.contents.pop(content)
@@ -248,6 +252,8 @@ class SwarmTable(TimedPart):
         self._sizes[content] -= 1
         if not self._sizes[content]:
             del self._sizes[content]
+        if complete and self.on_seeder:
+            self.on_seeder(lease.peer, content)
 
     def _promote(self, lease: Lease, content: bytes) -> None:
         self._remove(lease, content)

@@ -224,6 +224,7 @@ EXAMPLES: list[Operation] = [
     ReportAgent("p1", "worker-1", "gpu=h200", 5, 9, 2_000, (AgentReport(CONTENT, "failed"),)),
     commands.RegisterAgent("p1", "worker-1", run=7),
     commands.ReportCopies("p1", 5, (CONTENT,), (), 9, bytes(8)),
+    commands.ReportFailures("p1", ((CONTENT, "no room"),)),
     commands.ReleaseCopies("p1", (CONTENT,)),
     commands.ReadHeldCopies("p1", CONTENT),
     commands.ReadNeededCopies("p1", CONTENT),

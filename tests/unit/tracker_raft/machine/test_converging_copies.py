@@ -1,0 +1,371 @@
+"""The rules for copies from cluster version 5 on: once faults end, the fleet converges."""
+
+import pytest
+from copy_logs import PEERS, random_log
+from machine_driver import Driver, content, join, publish
+
+from tracker_raft.config import MachineLimits
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.placement import conditions, copies, repair
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.tables import Tables
+from tracker_raft.protocol import commands as ops
+
+HOUR_MS = 3_600_000
+
+
+class Fleet(Driver):
+    """Each version has 100 bytes. ``m@v1`` is the content ``one``, which its publisher serves."""
+
+    def __init__(self, version=5):
+        super().__init__()
+        self.zones, self.rooms = {}, {}
+        self.raw(0, 0, 0, {"op": "raise_version", "version": version})
+        self.add("m", "one")
+
+    def do(self, operation):
+        return self.ok(operation.to_wire())
+
+    def add(self, name, label):
+        self.ok(publish(name, label, size=100, replace=True))
+        self.serve("publisher", label)
+
+    def serve(self, peer, label):
+        self.ok(join(peer, label, complete=True, lease_ms=HOUR_MS))
+
+    def say(self, peer, make=ops.ReportAgent, lease_ms=HOUR_MS, **more):
+        self.do(make(peer, peer, f"zone={self.zones[peer]}", lease_ms=lease_ms, **more))
+
+    def enter(self, peer, *held, zone="a", room=10_000, **more):
+        self.zones[peer], self.rooms[peer] = zone, room
+        self.say(peer, ops.RegisterAgent, **more)
+        self.hold(peer, *held)
+
+    def report(self, peer, held=(), lost=()):
+        revision = self.query(ops.ReadHeldCopies(peer))["revision"]
+        lists = tuple(map(content, held)), tuple(map(content, lost))
+        self.do(ops.ReportCopies(peer, revision, *lists, self.rooms[peer]))
+
+    def hold(self, peer, *labels):
+        for label in labels:
+            self.serve(peer, label)
+        self.report(peer, labels)
+
+    def fail(self, peer, *labels):
+        self.do(ops.ReportFailures(peer, tuple((content(one), f"no {one}") for one in labels)))
+
+    def stop(self, peer):
+        self.do(ops.Leave(peer))
+        self.say(peer, lease_ms=1000)
+        self.wait(1000)
+
+    def wait(self, ms=500):
+        """The leader logs an entry whenever one is due."""
+        until_ms = self.machine.time_ms + ms
+        while (due_ms := self.machine.next_expiry_ms()) <= until_ms:
+            self.tick(due_ms)
+        self.tick(until_ms)
+
+    def copies(self, name="m@v1"):
+        return self.query(ops.ReadCopies(name))
+
+    def chosen(self, name="m@v1"):
+        self.wait()
+        return [one["peer"] for one in self.copies(name)["hosts"]]
+
+    def assigned(self, peer):
+        self.wait()
+        found = self.machine.placements.assignments(peer)
+        return [one["name"] for one in found["assignments"] + found["kept"]]
+
+    def may_evict(self, peer, label="one"):
+        return not self.do(ops.ReleaseCopies(peer, (content(label),)))["needed"]
+
+
+@pytest.fixture
+def fleet():
+    return Fleet()
+
+
+def fail_in_turn(fleet, good=()):
+    """Returns those that have failed."""
+    tried = set()
+    while fresh := sorted({*fleet.chosen()} - tried - {*good}):
+        tried.add(fresh[0])
+        fleet.fail(fresh[0], "one")
+    return tried
+
+
+@pytest.mark.parametrize("room", [9, 10_000])
+def test_new_hosts_get_their_copies_however_many_have_failed(fleet, room):
+    for number in range(30):
+        fleet.enter(f"bad{number}", room=room)
+    fleet.do(ops.KeepVersion("m", 2))
+    assert len(fail_in_turn(fleet)) == (30 if room > 100 else 2 + repair.EXTRA_MAX)
+    for peer in "xy":
+        fleet.enter(peer)
+        assert fleet.assigned(peer) == ["m@v1"]
+        fleet.hold(peer, "one")
+    assert fleet.chosen() == ["x", "y"]
+
+
+def test_a_version_goes_round_the_fleet_only_while_it_has_a_source(fleet):
+    for number in range(30):
+        fleet.enter(f"a{number}")
+    fleet.do(ops.Leave("publisher"))
+    fleet.do(ops.KeepVersion("m", 2))
+    tried = fail_in_turn(fleet)
+    assert len(tried) == 2 + repair.EXTRA_MAX
+    fleet.serve("publisher", "one")
+    assert len({*fleet.chosen()} - tried) == 2
+
+
+def test_a_small_zone_is_found_among_many_hosts(fleet):
+    for number in range(300):
+        fleet.enter(f"a{number}")
+    fleet.enter("b", zone="b")
+    for name in "uvwxyz":
+        fleet.add(name, name)
+        assert "b" in [one["peer"] for one in fleet.do(ops.KeepVersion(name, 2))["hosts"]]
+
+
+@pytest.fixture(
+    params=[ops.KeepVersion("m", 2), ops.AddPlacement("m", copies=2)], ids=["kept", "placed"]
+)
+def spread(request, fleet):
+    """``a1`` and ``b`` have the copies, and ``a2`` is spare."""
+    fleet.enter("a1", "one")
+    fleet.enter("b", "one", zone="b")
+    fleet.do(request.param)
+    fleet.enter("a2")
+    return fleet
+
+
+def test_a_restart_within_a_minute_moves_nothing(spread):
+    spread.stop("b")
+    assert spread.copies()["holders"] == ["a1"]
+    assert not spread.may_evict("a1")
+    spread.wait(58_000)
+    assert spread.assigned("a2") == []
+    spread.enter("b", "one", zone="b", run=2)
+    spread.wait(120_000)
+    assert (spread.assigned("a2"), spread.may_evict("b")) == ([], False)
+
+
+def test_a_host_that_is_killed_has_its_minute_too(spread):
+    spread.say("b", lease_ms=60_000)
+    spread.wait(19_000 + 59_000)
+    assert spread.assigned("a2") == []
+    spread.wait(2_000)
+    assert spread.assigned("a2") != []
+
+
+def test_a_restart_does_not_hand_the_copy_to_a_bystander(spread):
+    spread.enter("b2", "one", zone="b")
+    spread.do(ops.Leave("b"))
+    spread.wait()
+    spread.stop("b")
+    spread.enter("b", zone="b", run=2)
+    spread.wait()
+    spread.hold("b", "one")
+    spread.wait()
+    assert (spread.may_evict("b"), spread.may_evict("b2")) == (False, True)
+
+
+def test_copies_spread_again_when_a_zone_returns(spread):
+    spread.stop("b")
+    spread.wait(60_000)
+    assert spread.assigned("a2") != []
+    spread.hold("a2", "one")
+    spread.enter("b", zone="b", run=2)
+    assert spread.assigned("b") != []
+    assert (spread.may_evict("a1"), spread.may_evict("a2")) == (False, False)
+    spread.fail("b", "one")
+    assert spread.assigned("b") != []  # it tries again
+    spread.hold("b", "one")
+    spread.wait()
+    assert [spread.may_evict(peer) for peer in ("b", "a1", "a2")].count(True) == 1
+    assert "b" in spread.copies()["holders"]
+
+
+def test_a_host_of_a_known_zone_moves_no_copy(spread):
+    for zone in "abc":
+        spread.enter(f"new-{zone}", zone=zone)
+        assert spread.assigned(f"new-{zone}") == []
+
+
+@pytest.mark.parametrize("has_its_copy", [False, True])
+def test_a_stopped_agent_holds_up_no_push(fleet, has_its_copy):
+    fleet.enter("a", *["one"] * has_its_copy)
+    fleet.enter("b")
+    fleet.do(ops.KeepVersion("m", 2))
+    fleet.enter("c")
+    fleet.stop("a")
+    fleet.hold("b", "one")
+    assert fleet.chosen() == ["b", "c"]
+
+
+def test_a_repeated_push_waits_for_no_restart(fleet):
+    fleet.enter("a", "one")
+    fleet.do(ops.KeepVersion("m", 1))
+    fleet.enter("b")
+    fleet.stop("a")
+    assert [one["peer"] for one in fleet.do(ops.KeepVersion("m", 1))["hosts"]] == ["b"]
+
+
+def test_a_copy_counts_only_while_it_is_served(fleet):
+    fleet.enter("a", "one")
+    fleet.enter("b", "one")
+    fleet.do(ops.Tag("m", "stable", 1))
+    fleet.do(ops.KeepVersion("m", 2))
+    fleet.do(ops.Leave("a"))
+    assert (fleet.copies()["held"], fleet.copies()["holders"]) == (1, ["b"])
+    fleet.serve("a", "one")
+    assert fleet.copies()["held"] == 2
+    fleet.do(ops.KeepVersion("m", 0))
+    fleet.do(ops.Leave("a"))
+    assert not fleet.may_evict("b")
+
+
+def test_a_copy_that_stays_unserved_is_replaced(spread):
+    spread.do(ops.Leave("b"))
+    assert spread.assigned("a2") == []
+    spread.wait(60_000)
+    assert spread.assigned("a2") != []
+
+
+def test_an_upgrade_ends_unserved_copies_and_spreads_the_others():
+    fleet = Fleet(version=4)
+    fleet.enter("a1", "one")
+    fleet.enter("a2", "one")
+    fleet.do(ops.KeepVersion("m", 2))
+    fleet.enter("b", zone="b")
+    fleet.do(ops.Leave("a2"))
+    assert (fleet.copies()["held"], fleet.assigned("b")) == (2, [])
+    fleet.raw(0, 0, 0, {"op": "raise_version", "version": 5})
+    assert (fleet.copies()["held"], fleet.assigned("b")) == (1, ["m@v1"])
+
+
+def test_damaged_holders_stay_assigned_also_over_a_restart(fleet):
+    fleet.do(ops.Leave("publisher"))
+    fleet.enter("x", "one")
+    fleet.enter("y", "one")
+    fleet.do(ops.KeepVersion("m", 2))
+    for number in range(20):
+        fleet.enter(f"a{number}")
+    for peer in "xy":
+        fleet.do(ops.Leave(peer))
+        fleet.report(peer, lost=["one"])
+    fail_in_turn(fleet)
+    fleet.stop("x")
+    fail_in_turn(fleet)
+    fleet.enter("x", run=2)
+    assert fleet.assigned("x") == fleet.assigned("y") == ["m@v1"]
+    assert not fleet.may_evict("x")
+
+
+@pytest.fixture
+def crowded(fleet):
+    """``gpu`` is full of four kept versions, and fails to get ``new``, which is placed there."""
+    fleet.enter("gpu", zone="gpu", room=450)
+    for name in "wxyz":
+        fleet.add(name, name)
+        fleet.hold("gpu", name)
+        fleet.do(ops.KeepVersion(name, 1))
+    fleet.add("new", "new")
+    fleet.do(ops.AddPlacement("new", "zone=gpu"))
+    fleet.fail("gpu", "new")
+    return fleet
+
+
+def test_kept_copies_make_way_for_a_placed_version(crowded):
+    crowded.wait()
+    assert not any(crowded.may_evict("gpu", name) for name in "wxyz")
+    crowded.enter("disk")
+    assert crowded.assigned("disk") == ["w@v1"]  # no more than is needed
+    crowded.fail("gpu")  # it tries again
+    assert not crowded.may_evict("gpu", "w")
+    crowded.hold("disk", "w")
+    crowded.wait()
+    assert [crowded.may_evict("gpu", name) for name in "wxyz"] == [True, False, False, False]
+    crowded.hold("gpu", "new")
+    assert (crowded.assigned("gpu"), crowded.assigned("disk")) == (["new"], [])
+
+
+def test_copies_that_must_be_on_the_host_stay(crowded):
+    crowded.do(ops.KeepVersion("w", 1, "zone=gpu"))
+    crowded.do(ops.AddPlacement("x", "zone=gpu"))
+    crowded.rooms["gpu"] -= 100
+    crowded.report("gpu")
+    crowded.enter("disk")
+    assert crowded.assigned("disk") == ["y@v1"]
+
+
+def test_every_failure_reaches_those_who_wait(fleet):
+    fleet.enter("a")
+    names = [f"n{number}" for number in range(3 * copies.TO_FETCH_MAX)]
+    for name in names:
+        fleet.add(name, name)
+        fleet.do(ops.KeepVersion(name, 1))
+    fleet.do(ops.AddPlacement("m"))
+    for _ in range(3):
+        fleet.fail("a", "one", *(one.partition("@")[0] for one in fleet.assigned("a")))
+    for name in names:
+        (host,) = fleet.copies(name)["hosts"]
+        assert (host["state"], host["message"]) == ("failed", f"no {name}")
+    assert fleet.query(ops.ReadRollout("m"))["hosts"][0]["message"] == "no one"
+    fleet.say("a", reports=((content("one"), "fetching", 5, 0, ""),))
+    assert fleet.query(ops.ReadRollout("m"))["hosts"][0]["state"] == "fetching"
+    fleet.enter("a", run=2)
+    assert fleet.copies("n0")["hosts"][0]["state"] == "waiting"
+
+
+def test_failures_need_a_registered_agent_and_have_a_limit(fleet, monkeypatch):
+    monkeypatch.setattr(conditions, "FAILURES_TOTAL_MAX", 1)
+    two = ops.ReportFailures("a", ((content("x"), ""), (content("y"), ""))).to_wire()
+    assert fleet.refused(two)[0] == "not_found"
+    fleet.enter("a")
+    assert fleet.refused(two)[0] == "limit_reached"
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_replica_from_a_snapshot_goes_on_alike(seed):
+    steady, restarted = Driver(), Driver()
+    logs = (random_log(one, seed, version=5, entries=500) for one in (steady, restarted))
+    for count, (one, other) in enumerate(zip(*logs, strict=True)):
+        assert (one, steady.machine.state_hash) == (other, restarted.machine.state_hash)
+        if count % 20 == 0:
+            restarted.machine = TrackerMachine.restore(restarted.machine.snapshot())
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_after_any_history_the_fleet_converges_and_rests(seed):
+    fleet = Fleet()
+    for _ in random_log(fleet, seed, version=5, entries=500):
+        pass
+    placements = fleet.machine.placements
+    labels = {content(label): label for label in ("one", "c0", "c1", "c2", "c3", "c4")}
+    for number, peer in enumerate(PEERS):
+        fleet.run(ops.Drain(peer, undo=True).to_wire())
+        fleet.enter(peer, zone="abc"[number % 3], run=3)
+    for _ in range(4):
+        fleet.wait(30_000)
+        for peer in PEERS:
+            found = placements.assignments(peer)
+            files = (one["file"] for one in found["assignments"] + found["kept"])
+            fleet.hold(peer, *(labels[one["content"]] for one in files))
+    fleet.wait()
+    demands = [one for one in placements.copies.demands.all.values() if one.content]
+    assert demands
+    for demand in demands:
+        assert demand.is_met
+        assert len({fleet.zones[peer] for peer in demand.holding}) == (
+            1 if demand.on else demand.copies
+        )
+    assert placements.copies.due_ms is None
+
+
+def test_each_table_has_a_kind_of_its_own():
+    parts = Tables(MachineLimits(), Digest()).parts
+    tables = [table for part in parts for table in part.tables()]
+    assert len({one.kind for one in tables}) == len({one.item for one in tables}) == len(tables)

@@ -1,0 +1,114 @@
+"""What keeps agents from their copies: they are away, fail, or need the room. Pure.
+
+These tables are empty before cluster version 5.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import takewhile
+from typing import Final
+
+from sortedcontainers import SortedList
+
+from tracker_raft.errors import LimitReached
+from tracker_raft.machine.placement.agents import ENDED_MAX, AgentRow
+from tracker_raft.machine.placement.keyed import KeyedRows
+from tracker_raft.machine.snapshot import row_checks
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Table
+from tracker_raft.protocol.agents import AgentReport, FetchState
+from tracker_raft.protocol.copies import ReportFailures
+from tracker_raft.protocol.fields import check_peer
+
+AWAY_MS: Final = 60_000
+"""An agent that restarts within this time keeps the copies that it was chosen for."""
+FAILURES_TOTAL_MAX: Final = 200_000
+"""In the lists of all agents."""
+
+
+class Absences:
+    """The agents that may be restarting, each until a time."""
+
+    def __init__(self, digest: Digest) -> None:
+        self._rows = KeyedRows[int]("away", digest)
+        self._ends: SortedList[tuple[int, str]] = SortedList()
+
+    def __contains__(self, peer: str) -> bool:
+        return self._rows.get(peer) is not None
+
+    def begin(self, peer: str, since_ms: int) -> None:
+        self._put(peer, since_ms + AWAY_MS)
+
+    def _put(self, peer: str, until_ms: int) -> None:
+        self._ends.discard((self._rows.get(peer) or 0, peer))
+        self._rows.put((peer,), until_ms)
+        self._ends.add((until_ms, peer))
+
+    @property
+    def due_ms(self) -> int | None:
+        return self._ends[0][0] if self._ends else None
+
+    def expire(self, now_ms: int) -> bool:
+        """Whether any has ended."""
+        ended = 0
+        while self._ends and self._ends[0][0] <= now_ms and ended < ENDED_MAX:
+            self._rows.put((self._ends.pop(0)[1],), None)
+            ended += 1
+        return bool(ended)
+
+    def table(self) -> Table:
+        """``away``: (peer, until_ms)."""
+        return self._rows.table(check_peer_and_number, self._put)
+
+
+class Failures:
+    """What agents cannot get, by their reports and their lists of failures."""
+
+    def __init__(self, digest: Digest) -> None:
+        self._rows = KeyedRows[str]("failures", digest)
+
+    def report_of(self, agent: AgentRow, content: bytes) -> AgentReport | None:
+        """What an agent says of a content. Its report overrides its list."""
+        if (said := agent.reports.get(content)) is not None:
+            return said
+        message = self._rows.get(agent.peer, content)
+        return None if message is None else AgentReport(content, FetchState.FAILED, 0, 0, message)
+
+    def has(self, agent: AgentRow, content: bytes) -> bool:
+        said = self.report_of(agent, content)
+        return said is not None and said.state == FetchState.FAILED
+
+    def of(self, agent: AgentRow) -> list[bytes]:
+        """All that it fails to get, in order."""
+        named = {*agent.reports, *self._listed(agent.peer)}
+        return sorted(content for content in named if self.has(agent, content))
+
+    def _listed(self, peer: str) -> list[bytes]:
+        keys = (key for key, _ in self._rows.after((peer,)))
+        return [content for _, content in takewhile(lambda key: key[0] == peer, keys)]
+
+    def replace(self, peer: str, failures: Iterable[tuple[bytes, str]]) -> None:
+        """Raises :class:`LimitReached`."""
+        before, after = self._listed(peer), dict(failures)
+        total = len(self._rows) - len(before) + len(after)
+        if len(after) > len(before) and total > FAILURES_TOTAL_MAX:
+            raise LimitReached(
+                f"agents would list {total} failures, limit {FAILURES_TOTAL_MAX}; the list of "
+                f"{peer!r} was not changed"
+            )
+        for content in {**dict.fromkeys(before), **after}:
+            self._rows.put((peer, content), after.get(content))
+
+    def table(self) -> Table:
+        """``failures``: (peer, content, message)."""
+        return self._rows.table(_check_failure)
+
+
+def check_peer_and_number(peer: str, number: int) -> None:
+    check_peer(peer)
+    row_checks.numbers(number)
+
+
+def _check_failure(peer: str, content: bytes, message: str) -> None:
+    ReportFailures(peer, ((content, message),))
