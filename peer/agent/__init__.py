@@ -1,28 +1,24 @@
 """The agent of a host: one long-lived peer that owns the store of its user.
 
 It serves what is in the store, fetches for the other programs of the host, each content once, and
-has what the trackers place on it.
+has what the trackers assign to it. It is a reconciler: it observes, plans, acts and reports.
 
 In the order to read it:
 
-* :mod:`agent`: the composition root
+* :mod:`core`: wires the loops below to a store and to the :mod:`interfaces` of its surroundings
+* :mod:`plan`: the next task for each name, and what must stay. Pure
+* :mod:`reconciler`: observes, carries the plan out, and hands over the reports
+* :mod:`assignments`: waits for the assignments, and verifies them
+* :mod:`fetches`: one fetch for each content, however many ask; :mod:`previous` chooses its base
+* :mod:`paths`: makes a placed name usable, and keeps it so
 * :mod:`serving`: serves what is in the store
-* :mod:`fetches`: one fetch for each content, however many ask
-* :mod:`placed`: what must stay and what comes next. Pure
-* :mod:`placements`: follows the placements, with what :mod:`trackers` lists
-* :mod:`heartbeat`: keeps the lease; :mod:`holding`: reports the copies that are here
+* :mod:`heartbeat`: keeps the lease, and reports failures; :mod:`copies`: reports what counts as a
+  copy; :mod:`reports`: fits both into their limits. Pure
 * :mod:`guard`: asks the trackers before a copy is evicted
+* :mod:`bound`: reads what is still at its origin; :mod:`placed_jobs` repeats and reports that
+* :mod:`agent`: the core on a real host, with the :mod:`transfers` of a peer
 * :mod:`watchdog`: ends an agent that has lost its store, socket or threads
-* :mod:`bound`: reads what is still at its origin
-* :mod:`opening`: opens a file for a response: one that is stored or on its way (:mod:`files`),
-  fetched alone (:mod:`single_files`), or at its origin (:mod:`bound_file`)
-* :mod:`pieces`: hashes what is read, in limited memory
-* :mod:`grace`: keeps a fetch going between two requests
-* :mod:`lookups`: resolves the names of requests, a few at a time
-* :mod:`responses`: runs handlers in threads, and streams files with ranges and conditions
-* :mod:`interface`: what other programs of the host can ask, over HTTP; :mod:`references` decodes
-  their paths
 * :mod:`ownership`: one agent for each store, and one socket
 
-Other programs find it by :mod:`peer.agent.client`.
+Programs reach it through :mod:`peer.gateways`, and find it by :mod:`peer.agent.client`.
 """

@@ -78,7 +78,7 @@ class Agent:
                 on_event=on_event,
             )
             ends.callback(self.core.close)
-            Upkeep(store, self.scope)
+            ends.callback(Upkeep(store, self.scope).close)
             self._ends = ends.pop_all()
 
     def start(self, bound: Origins | None = None, repos: Origins | None = None) -> None:

@@ -29,6 +29,9 @@ ROOM_S: Final = 10.0
 """Between two looks at the room, while nothing else changes."""
 GAP_S: Final = 0.05
 """Until a change is reported, so that several share a report."""
+UNLISTED_S: Final = 30.0
+"""A content that its swarm does not list for so long has failed."""
+UNLISTED: Final = "it is here, and the trackers do not list this host in its swarm"
 TOO_MANY: Final = "the trackers count no more copies of this agent; remove some with 'store gc'"
 
 _log = logging.getLogger(__name__)
@@ -52,7 +55,7 @@ class CopyReports:
         transfers: Transfers,
         serving: StoreServing,
     ) -> None:
-        self.on_refused: Callable[[], object] = lambda: None
+        self.on_obstacle: Callable[[], object] = lambda: None
         """Called when :meth:`obstacles` has another result."""
         self._peer, self._store, self._trackers = peer, store, trackers
         self._transfers, self._serving = transfers, serving
@@ -66,6 +69,9 @@ class CopyReports:
         self._said: tuple[int, bytes] | None = None
         """Room and marks of the last report."""
         self._refused: frozenset[bytes] = frozenset()
+        self._unlisted_s: dict[bytes, float] = {}
+        """Since when."""
+        self._long_unlisted: frozenset[bytes] = frozenset()
         self._measure_at_s = 0.0
         self._loop = scope.every("agent-copies", self._step, first_s=None)
 
@@ -87,8 +93,8 @@ class CopyReports:
         self.changed()
 
     def obstacles(self) -> dict[bytes, str]:
-        """Why contents do not count although they were reported."""
-        return dict.fromkeys(self._refused, TOO_MANY)
+        """Why contents do not count although they are durable and served."""
+        return dict.fromkeys(self._refused, TOO_MANY) | dict.fromkeys(self._long_unlisted, UNLISTED)
 
     def _step(self, now_s: float) -> float | None:
         if not (seen := self._seen):
@@ -111,7 +117,7 @@ class CopyReports:
         if self._revision is None:
             known = self._trackers.held_copies(self._peer, deadline_s=CALL_S)
             self._revision, self._counted, self._said = known.revision, known.contents, None
-        offer, held, said = self._offer, self._held(), self._said
+        offer, held, said = self._offer, self._held(now_s), self._said
         if measures := now_s >= self._measure_at_s:
             self._measure_at_s = now_s + ROOM_S
         again = self._refused & offer.awaited if measures else frozenset()
@@ -132,17 +138,22 @@ class CopyReports:
         refused_now = refused if lost else refused | (self._refused & held).difference(added)
         if refused_now != self._refused:
             self._refused = refused_now
-            self.on_refused()
+            self.on_obstacle()
         before, self._counted = self._counted, self._counted.union(added).difference(lost, refused)
         return self._counted != before
 
-    def _held(self) -> Set[bytes]:
+    def _held(self, now_s: float) -> Set[bytes]:
         """A store that cannot be read has no copy."""
         try:
             durable = self._store.snapshot().durable
         except LocalError:
             return frozenset()
-        return self._serving.served_of(durable).difference(self._transfers.unlisted())
+        unlisted = {one: self._unlisted_s.get(one, now_s) for one in self._transfers.unlisted()}
+        long = frozenset(one for one, since_s in unlisted.items() if now_s - since_s >= UNLISTED_S)
+        before, self._unlisted_s, self._long_unlisted = self._long_unlisted, unlisted, long
+        if long != before:
+            self.on_obstacle()
+        return self._serving.served_of(durable).difference(unlisted)
 
     def _room_bytes(self) -> int:
         try:

@@ -87,7 +87,7 @@ class AgentCore:
 
         store.on_removed = removed
         serving.on_served = copies.changed
-        serving.on_obstacle = copies.on_refused = paths.on_change = reconciler.changed
+        serving.on_obstacle = copies.on_obstacle = paths.on_change = reconciler.changed
         for origins in filter(None, (bound, repos)):
             origins.on_change = reconciler.changed
         with suppress(LocalError):  # the reconciler reports a store that cannot be read

@@ -24,8 +24,7 @@ from tracker_raft.errors import (
     UnknownOperation,
     Unsupported,
 )
-from tracker_raft.protocol.commands import READY_MAX as FAILURES_MAX
-from tracker_raft.protocol.commands import REPORTS_MAX, AgentReport
+from tracker_raft.protocol.commands import FAILURES_MAX, REPORTS_MAX, AgentReport
 from tracker_raft.system.this_machine import host_name
 
 LEASE_S: Final = 60.0

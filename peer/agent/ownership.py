@@ -13,6 +13,7 @@ from typing import Final
 
 from peer.agent.client.location import connect, sockets_of
 from peer.files.destination import explained
+from peer.store.disk import DISK
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import check_peer
 from tracker_raft.settings import NO_AGENT
@@ -51,30 +52,33 @@ def owned(store: Path) -> Iterator[str]:
                 f"another agent has the store {store}; nothing was started. Stop it first, or name "
                 f"another directory with --store"
             ) from None
-        yield _peer_id(fd)
+        with explained(f"keep the peer id in {place}"):
+            peer = _peer_id(place)
+        yield peer
     finally:
         os.close(fd)
 
 
-def _peer_id(fd: int) -> str:
+def _peer_id(place: Path) -> str:
     """The one in the file. A new one if there is none, or if the store was copied from another
     host: two peers with one id would end each other's lease. Clones with one host name learn of
     each other from the trackers (:class:`~peer.agent.heartbeat.Cloned`)."""
-    text = os.pread(fd, PEER_BYTES_MAX, 0).decode("ascii", "replace")
+    text = (DISK.read(place) or b"")[:PEER_BYTES_MAX].decode("ascii", "replace")
     kept, peer = text.partition("\n")[0].strip(), f"{host_name()}-{secrets.token_hex(4)}"
     with suppress(BadRequest):
         if kept.startswith(f"{host_name()}-"):
             peer = check_peer(kept)
     if text != (wanted := f"{peer}\n{_REGISTERS}\n"):
-        os.ftruncate(fd, 0)
-        os.pwrite(fd, wanted.encode(), 0)
+        DISK.overwrite(place, wanted.encode())
+        DISK.sync(place)
+        DISK.sync(place.parent)
     return peer
 
 
 def forget_peer_id(store: Path) -> None:
     """The next agent of this store takes a new id. Raises :class:`LocalError`."""
     with explained(f"write {store / OWNER_NAME}"):
-        os.truncate(store / OWNER_NAME, 0)
+        DISK.overwrite(store / OWNER_NAME, b"")
 
 
 @contextmanager

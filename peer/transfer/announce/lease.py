@@ -28,7 +28,7 @@ RETRY_S: Final = 1.0
 CALL_DEADLINE_S: Final = 5.0
 LEAVE_DEADLINE_S: Final = 1.0
 JOINS_MAX: Final = 100
-"""Swarms that are joined again between two renewals."""
+"""Swarms that are joined again, or left, between two renewals."""
 
 _log = logging.getLogger(__name__)
 
@@ -58,6 +58,8 @@ class PeerLease:
         self._contents: dict[bytes, bool] = {}
         self._unlisted: dict[bytes, None] = {}
         """Those of them that went with a lease, and are to be joined again."""
+        self._stale: set[bytes] = set()
+        """Swarms that may still list this peer, although it has left them."""
         self._loop: Loop | None = None
         self._problem = ""
 
@@ -74,19 +76,31 @@ class PeerLease:
         with self._lock:
             self._contents[content] = complete
             self._unlisted.pop(content, None)
+            if complete:  # else the swarm must first forget that it was
+                self._stale.discard(content)
             if self._loop is None:
                 self._loop = self._scope.every("peer-lease", self._step, first_s=self._pause_s)
             elif self._unlisted:
                 self._loop.wake()
 
     def leave(self, content: bytes) -> None:
-        """Stop announcing ``content``, within a second. Unavailable trackers forget it when the
-        lease expires."""
+        """Stop announcing ``content``, within a second. Unavailable trackers are notified
+        later."""
         with self._lock:
             self._contents.pop(content, None)
             self._unlisted.pop(content, None)
+            self._stale.add(content)
         with contextlib.suppress(P2PError):
+            self._leave(content)
+
+    def _leave(self, content: bytes) -> None:
+        with contextlib.suppress(NotFound):
             self._trackers.leave(self._peer, content, deadline_s=LEAVE_DEADLINE_S)
+        with self._lock:
+            self._stale.discard(content)
+            if content in self._contents and self._loop is not None:  # it has joined meanwhile
+                self._unlisted[content] = None
+                self._loop.wake()
 
     def unlisted(self) -> frozenset[bytes]:
         """The contents whose swarms have lost this peer. If the lease may have ended, this asks
@@ -184,13 +198,15 @@ class PeerLease:
             self._renew()
             self._problem = ""
             self._join_again()
+            for content in sorted(self._stale.copy())[:JOINS_MAX]:
+                self._leave(content)
         except P2PError as error:
             self._problem = type(error).__name__
             is_news = before != self._problem and not self._scope.cancel.is_set()
             level = logging.WARNING if is_news else logging.INFO
             _log.log(level, "the lease of %s was not renewed: %s", self._peer, error)
             return min(RETRY_S, self._pause_s)
-        return 0.0 if self._unlisted else self._pause_s
+        return 0.0 if self._unlisted or self._stale else self._pause_s
 
     def _join_again(self) -> None:
         with self._lock:

@@ -2,94 +2,148 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
-from peer.agent.placed import (
+from peer.agent.plan import (
     AT_ONCE_MAX,
+    GIVE_WAY_S,
     RETRY_MAX_S,
     RETRY_MIN_S,
     SLOW_AFTER_S,
     SLOW_BYTES_S,
     SLOW_MAX,
-    Attempts,
-    is_slow,
+    Action,
+    Duty,
+    Observed,
+    Running,
+    Task,
+    failure_after,
+    plan,
     to_keep,
 )
+from peer.agent.reports import failure_report, in_turn, progress_report
 from peer.gateways.http.references import divisions
 from peer.progress import Progress
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, REPORTS_MAX, check_report
 
 OLD, NEW, OTHER = b"1" * 32, b"2" * 32, b"3" * 32
+MANY = [bytes([one]) * 32 for one in range(100)]
+FAST, SILENT = Progress(5, 10, 1, SLOW_BYTES_S), Progress(0, 0, 0, 0.0)
 
 
 @dataclass(frozen=True)
-class Stored:
+class Record:
     content: bytes
     names: tuple[str, ...] = ()
-    placed: bool = False
+
+
+def duty(content, name="", *, is_placed=True, refusal=""):
+    name = name or content.hex()[:4]
+    return Duty(name, Record(content), is_placed, name.encode() + content, refusal)
+
+
+def fetch(content):
+    return Task(Action.FETCH, content)
+
+
+def begun(contents, **observed):
+    return [one.content for one in plan(Observed(duties=[*map(duty, contents)], **observed)).begin]
+
+
+def test_a_name_is_fetched_then_switched_then_ready() -> None:
+    """Broken: a rollout ends while jobs get the old version, or a pushed copy is not synced."""
+    placed, kept = duty(OLD, "a"), duty(NEW, is_placed=False)
+    seen = Observed(duties=[placed, kept])
+    assert plan(seen).begin == [fetch(OLD), fetch(NEW)]
+    seen = replace(seen, stored={OLD, NEW})
+    assert plan(seen).begin == [Task(Action.SWITCH, OLD, "a", placed.mark), Task(Action.SYNC, NEW)]
+    seen = replace(seen, durable={OLD, NEW})
+    assert plan(seen).ready == {}
+    done = plan(replace(seen, switched={placed.mark}))
+    assert (done.needed, done.ready, done.reports) == ({}, {placed.mark: OLD}, [])
+
+
+def test_a_name_switches_once_at_a_time() -> None:
+    """Broken: the switch to the version before ends last, and jobs get that one."""
+    running = {Task(Action.SWITCH, OLD, "a", b"before"): Running(1.0)}
+    seen = Observed(duties=[duty(NEW, "a"), duty(NEW, "b")], stored={NEW}, running=running)
+    assert [one.reference for one in plan(seen).begin] == ["b"]
+
+
+def test_a_refused_name_fails_unless_its_content_is_on_its_way() -> None:
+    refused = duty(OLD, "a", refusal="signed by somebody else")
+    alone = plan(Observed(duties=[refused]))
+    assert (alone.begin, alone.reports) == ([], [failure_report(OLD, refused.refusal)])
+    assert plan(Observed(duties=[refused, duty(OLD, "b")])).reports == []
 
 
 def test_an_old_version_stays_until_the_new_one_is_here() -> None:
     """Broken: a host is without any version during a rollout, or keeps all of them for ever."""
-    old = Stored(OLD, ("a@stable",), placed=True)
-    assert to_keep({"a@stable": NEW}, [old]) == {OLD, NEW}
-    assert to_keep({"a@stable": NEW}, [old, Stored(NEW)]) == {NEW}
-    assert to_keep({"b": NEW}, [old]) == {NEW}  # a is no longer placed here
-    assert to_keep({"a@stable": NEW}, [Stored(OLD, ("a@stable",))]) == {NEW}  # it never was
+    old = {OLD: Record(OLD, ("a@stable",))}
+    assert to_keep({"a@stable": NEW}, old, {OLD}) == {OLD, NEW}
+    assert to_keep({"a@stable": NEW}, {**old, NEW: Record(NEW)}, {OLD}) == {NEW}
+    assert to_keep({"b": NEW}, old, {OLD}) == {NEW}  # a is no longer placed here
+    assert to_keep({"a@stable": NEW}, old, ()) == {NEW}  # it never was
 
 
 def test_what_fails_is_tried_again_after_a_growing_pause() -> None:
     """Broken: one content that nobody has keeps others from being fetched, or is forgotten."""
-    attempts = Attempts()
-    assert attempts.next([OLD, NEW], {}, 0.0) == [OLD, NEW]
-    assert attempts.failed(OLD, "nobody has it", 0.0) == RETRY_MIN_S
-    assert attempts.next([OLD, NEW], {}, 1.0) == [NEW]
-    assert attempts.next([OLD, NEW], {}, RETRY_MIN_S) == [NEW, OLD]
-    assert attempts.failed(OLD, "nobody has it", 9.0) == 2 * RETRY_MIN_S
-    assert max(attempts.failed(OLD, "", 0.0) for _ in range(20)) == RETRY_MAX_S
-    attempts.forget([NEW])
-    assert attempts.next([OLD], {}, 0.0) == [OLD]
-    many = [bytes([one]) * 32 for one in range(40)]
-    assert len(attempts.next(many, {}, 0.0)) == AT_ONCE_MAX
-    assert attempts.next(many, dict.fromkeys(many[:AT_ONCE_MAX]), 0.0) == []
+    failure = failure_after(None, "nobody has it", 0.0)
+    failures = {fetch(OLD): failure}
+    assert begun([OLD, NEW], now_s=1.0, failures=failures) == [NEW]
+    assert begun([OLD, NEW], now_s=RETRY_MIN_S, failures=failures) == [NEW, OLD]
+    assert failure_after(failure, "", 9.0).retry_at_s == 9.0 + 2 * RETRY_MIN_S
+    for _ in range(20):
+        failure = failure_after(failure, "", 0.0)
+    assert failure.retry_at_s == RETRY_MAX_S
+    assert len(begun(MANY)) == AT_ONCE_MAX
+    assert begun(MANY, running={fetch(one): Running(9.0, FAST) for one in MANY[:AT_ONCE_MAX]}) == []
+
+
+def test_a_failure_is_reported_until_the_next_attempt_receives_data() -> None:
+    seen = Observed(duties=[duty(OLD)], failures={fetch(OLD): failure_after(None, "why", 0.0)})
+    for moment, state in ((SILENT, "failed"), (FAST, "fetching")):
+        (report,) = plan(replace(seen, running={fetch(OLD): Running(1.0, moment)})).reports
+        assert report.state == state
 
 
 def test_slow_sources_keep_no_other_content_waiting() -> None:
     """Broken: somebody places four data sets that a laptop serves, and no release gets anywhere."""
-    attempts, many = Attempts(), [bytes([one]) * 32 for one in range(100)]
-    running = many[:AT_ONCE_MAX]
-    assert len(attempts.next(many, running, 0.0, slow=3)) == 3
-    assert attempts.next(many, many[: AT_ONCE_MAX + SLOW_MAX], 0.0, slow=50) == []
-    slow, fast = Progress(5, 10, 1, SLOW_BYTES_S - 1), Progress(5, 10, 1, SLOW_BYTES_S)
-    assert is_slow(slow, SLOW_AFTER_S + 1)
-    assert not is_slow(slow, SLOW_AFTER_S)
-    assert not is_slow(fast, SLOW_AFTER_S + 1)
+    slow = Running(SLOW_AFTER_S + 1, replace(FAST, rate_bytes_s=SLOW_BYTES_S - 1))
+    running = {fetch(one): slow for one in MANY[:3]} | {fetch(MANY[3]): slow._replace(moment=FAST)}
+    assert len(begun(MANY, running=running)) == 3
+    assert begun(MANY, running={fetch(one): slow for one in MANY[: AT_ONCE_MAX + SLOW_MAX]}) == []
+    assert not slow._replace(age_s=SLOW_AFTER_S).is_idle
+
+
+def test_fetches_without_a_source_give_way_only_to_untried_ones() -> None:
+    full = MANY[: AT_ONCE_MAX + SLOW_MAX]
+    running = {fetch(one): Running(GIVE_WAY_S, SILENT) for one in full}
+    seen = Observed(99.0, [*map(duty, [*full, NEW])], running=running)
+    assert (plan(seen).give_way, plan(seen).begin) == ([fetch(full[0])], [fetch(NEW)])
+    tried = plan(replace(seen, failures={fetch(NEW): failure_after(None, "", 0.0)}))
+    assert tried.give_way == tried.begin == []
 
 
 def test_reports_are_those_that_trackers_take() -> None:
-    """Broken: a long reason, or many failures, keep an agent from being listed at all."""
-    attempts = Attempts()
-    for one in range(40):
-        attempts.failed(bytes([one]) * 32, "ü" * 500, 0.0)
-    running = {NEW: Progress(5, 10, 1, 7.6), OTHER: Progress(0, 0, 0, 0.0)}
-    reports = attempts.reports(running, {OLD: "signed by somebody else"})
-    assert [check_report(tuple(one)) for one in reports] == reports
-    assert len(reports) == REPORTS_MAX
-    assert (reports[0].percent, reports[0].rate_bytes_s, reports[1].percent) == (50, 8, 0)
-    assert reports[2].message == "signed by somebody else"
-    assert len(reports[-1].message.encode()) == MESSAGE_BYTES_MAX
+    """Broken: a long or odd reason, or many failures, keep an agent from being listed at all."""
+    failures = [failure_report(one, "a\n\udcff" + "ü" * 500, 3) for one in MANY[:20]]
+    progress = progress_report(NEW, Progress(5, 10, 1, 7.6))
+    assert (progress.percent, progress.rate_bytes_s) == (50, 8)
+    assert progress_report(OTHER, SILENT).percent == 0
+    first = in_turn([progress, *failures], {}, REPORTS_MAX)
+    assert [check_report(tuple(one)) for one in first] == failures[:REPORTS_MAX]
+    second = in_turn(failures, {one.content: 1.0 for one in first}, REPORTS_MAX)
+    assert {*first, *second} == set(failures)
 
 
 def test_a_long_reason_ends_with_a_sentence() -> None:
     """Broken: who reads why a host failed gets half a key to accept, and nothing tells so."""
-    attempts = Attempts()
-    attempts.failed(OLD, f"No room. It is 2.5 GB. Do this: {'x' * MESSAGE_BYTES_MAX}", 0.0)
-    attempts.failed(NEW, "ü" * MESSAGE_BYTES_MAX, 0.0)
-    messages = [one.message for one in attempts.reports({}, {})]
-    assert messages[0] == "No room. It is 2.5 GB."
-    assert messages[1].endswith("ü ...")
+    long = f"No room. It is 2.5 GB. Do this: {'x' * MESSAGE_BYTES_MAX}"
+    assert failure_report(OLD, long).message == "No room. It is 2.5 GB."
+    assert failure_report(NEW, "ü" * MESSAGE_BYTES_MAX).message.endswith("ü ...")
 
 
 @pytest.mark.parametrize(

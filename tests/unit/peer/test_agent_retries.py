@@ -1,20 +1,15 @@
 """When an agent tries a failed content again, and what it tells the trackers. Pure."""
 
-from peer.agent.placed import Attempts, has_grown, to_report, with_zone
+from peer.agent.plan import failure_after
+from peer.agent.reports import has_grown, to_report, with_zone
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, join_labels
 from tracker_raft.protocol.copies import CONTENTS_MAX
 
 ONE = bytes(32)
 
 
-def test_a_failure_is_retried_once_its_cause_may_have_gone_and_the_report_shows_it():
-    attempts = Attempts()
-    attempts.failed(ONE, "x" * 500, 0.0)
-    assert attempts.next([ONE], (), 1.0) == []
-    attempts.retry_now()
-    assert attempts.next([ONE], (), 1.0) == [ONE]
-    attempts.failed(ONE, "x" * 500, 1.0)
-    (report,) = attempts.reports({}, {})
+def test_the_report_shows_that_another_attempt_was_made():
+    report = failure_after(failure_after(None, "x" * 500, 0.0), "x" * 500, 1.0).report(ONE)
     assert report.message.endswith(" (attempt 2)")
     assert len(report.message) <= MESSAGE_BYTES_MAX
     assert (has_grown(1000, 1010), has_grown(1000, 1100)) == (False, True)

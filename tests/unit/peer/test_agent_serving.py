@@ -1,41 +1,35 @@
 """The part of an agent that serves its store."""
 
-from __future__ import annotations
-
 import threading
-from pathlib import Path
-from typing import Any, cast
 
 from content_store_driver import put, random_file
 
-from peer import Peer
 from peer.agent.serving import StoreServing
 from peer.store import ContentStore
+from peer.tasks import Scope
 from tracker_raft.errors import NoTracker
+from tracker_raft.system.cancel import interrupting
 
 PATIENCE_S = 30.0
 
 
 class SilentTrackers:
-    """A peer that waits for trackers, which do not answer."""
+    """Transfers that wait for trackers, which do not answer."""
 
-    def __init__(self) -> None:
-        self.waiting, self.answered, self.ended = (threading.Event() for _ in range(3))
+    def __init__(self):
+        self.waiting, self.was_interrupted = threading.Event(), False
 
-    def serve(self, *_: Any) -> None:
+    def serve(self, *_):
         self.waiting.set()
-        self.answered.wait(PATIENCE_S)
-        self.ended.set()
+        self.was_interrupted = interrupting().wait(PATIENCE_S)
         raise NoTracker("no tracker answered")
 
 
-def test_it_ends_while_no_tracker_answers(tmp_path: Path) -> None:
+def test_it_ends_while_no_tracker_answers(tmp_path):
     """Broken: Ctrl-C ends an agent only after ten seconds, or a service manager kills it."""
-    store = ContentStore(tmp_path / "store")
+    store, transfers = ContentStore(tmp_path / "store"), SilentTrackers()
     put(store, random_file(tmp_path / "a"), "a")
-    peer = SilentTrackers()
-    serving = StoreServing(store, cast("Peer", peer))
-    assert peer.waiting.wait(PATIENCE_S)
-    serving.close()
-    assert not peer.ended.is_set()
-    peer.answered.set()
+    with Scope() as scope:
+        StoreServing(scope, store, transfers).look()
+        assert transfers.waiting.wait(PATIENCE_S)
+    assert transfers.was_interrupted

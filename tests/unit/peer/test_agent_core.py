@@ -1,0 +1,181 @@
+"""The core of an agent on a virtual clock, against the real state machine."""
+
+import errno
+
+import pytest
+from content_store_driver import random_file
+from faulty_disk import FaultyDisk
+from machine_client import MachineClient
+from store_driver import fill, store_for
+from virtual_runner import VirtualRunner
+
+from peer.agent.core import AgentCore
+from peer.agent.paths import PlacedPaths
+from peer.content.manifest import content_id
+from peer.progress import Fetched
+from peer.store import ContentStore
+from peer.tasks import Scope
+from peer.transfer.announce.lease import PeerLease
+from peer.transfer.download.downloader import NoSource
+from tracker_raft.errors import LimitReached, NoTracker
+from tracker_raft.protocol.commands import REPORTS_MAX
+from tracker_raft.versions import NEWEST
+
+
+class Trackers(MachineClient):
+    def assignments(self, peer, seen=None, wait_s=0.0):
+        return super().assignments(peer, None, 0.001)
+
+
+class Host:
+    """An agent, and its transfers."""
+
+    def __init__(self, top, version=NEWEST):
+        self.top, self.runner, self.trackers = top, VirtualRunner(), Trackers(version=version)
+        self.trackers.stop_clock()
+        self.sources, self.verified = {}, []
+        (top / "disk").mkdir()
+        self.disk, scope = FaultyDisk(top / "disk"), Scope(self.runner)
+        self.store = ContentStore(top / "disk" / "store", disk=self.disk)
+        self.paths = PlacedPaths(self.store, lambda: ["here"])
+        self.lease = PeerLease(self.trackers, "p", "127.0.0.1:1", scope=scope)
+        self.unlisted, self.withdraw = self.lease.unlisted, self.lease.leave
+        self.core = AgentCore(scope, self.store, self.trackers, self, self.paths, peer_id="p")
+        self.core.start()
+        self.wait(1)
+
+    def fetch(self, fetch, into, on_manifest):
+        if (scanned := self.sources.get(fetch.content)) is None:
+            raise NoSource("nobody has it")
+        on_manifest(scanned.manifest)
+        arriving = store_for(scanned, into, local=self.store.pieces)
+        fill(arriving, scanned)
+        arriving.finish()
+        arriving.close()
+        return Fetched(into, fetch.content, 0, 0.0, 0)
+
+    def serve(self, scanned, on_withdrawn):
+        self.lease.join(content_id(scanned.manifest.encode()), complete=True)
+
+    def verify(self, record, reference):
+        self.verified.append(reference)
+
+    def wait(self, seconds):
+        for _ in range(seconds):
+            self.trackers.skip(1)
+            self.runner.advance(1)
+
+    def place(self, name, file, *, has_source=True):
+        scanned = random_file(self.top / file, 100)
+        encoded = scanned.manifest.encode()
+        content = content_id(encoded)
+        sizes = {"manifest_bytes": len(encoded), "piece_bytes": scanned.manifest.piece_bytes}
+        self.trackers.publish(name, content=content, size=100, replace=True, **sizes)
+        self.trackers.place(name)
+        if has_source:
+            self.sources[content] = scanned
+        return content
+
+    def state(self, name):
+        (row,) = self.trackers.rollout(name).hosts
+        return row.state.value, row.message
+
+
+@pytest.fixture
+def host(tmp_path):
+    return Host(tmp_path)
+
+
+@pytest.mark.parametrize("number", [errno.ENOSPC, errno.EROFS, errno.EIO])
+def test_a_failing_disk_is_reported_and_the_old_version_stays(host, number):
+    old = host.place("a", "v1")
+    host.wait(2)
+    host.disk.fail(number, only=lambda call: call.writes)
+    new = host.place("a", "v2")
+    host.wait(2)
+    state, message = host.state("a")
+    assert (state, host.paths.current("a")) == ("failed", old)
+    assert message
+    host.disk.heal()
+    host.wait(12)
+    assert (host.state("a")[0], host.paths.current("a")) == ("has", new)
+
+
+def test_a_name_is_not_ready_without_its_binding(host):
+    host.disk.fail(errno.ENOSPC, only=lambda call: call.writes and "bindings" in str(call.path))
+    host.place("a", "v1")
+    host.wait(2)
+    assert host.store.contents()
+    assert host.state("a")[0] == "failed"
+
+
+@pytest.mark.parametrize("version", [4, NEWEST])
+def test_every_failure_reaches_the_trackers_and_delays_no_other_name(tmp_path, version):
+    host, names = Host(tmp_path, version), [f"a{one}" for one in range(REPORTS_MAX + 4)]
+    for name in names:
+        host.place(name, name, has_source=False)
+    host.place("z", "z")
+    host.wait(2)
+    assert host.state("z")[0] == "has"
+    rounds = []
+    for _ in range(6):
+        rounds.append({name for name in names if "nobody has it" in host.state(name)[1]})
+        host.wait(1)
+    assert set().union(*rounds) == set(names)
+    assert version == 4 or all(one == set(names) for one in rounds)
+
+
+def test_a_content_that_cannot_be_announced_fails(host):
+    host.trackers.refused["join"] = LimitReached("too many swarms")
+    content = host.place("a", "v1")
+    host.wait(2)
+    assert "too many swarms" in host.state("a")[1]
+    assert content not in host.trackers.held_copies("p").contents
+    del host.trackers.refused["join"]
+    host.wait(3)
+    assert host.state("a")[0] == "has"
+
+
+def test_after_a_lost_lease_only_listed_contents_count(host):
+    contents = {host.place(name, name) for name in "abc"}
+    host.wait(2)
+    join = host.trackers.join
+
+    def join_once(*args, **options):
+        host.trackers.refused.pop("join", None)
+        granted_s = join(*args, **options)
+        host.trackers.join, host.trackers.refused["join"] = join, NoTracker("none answered")
+        return granted_s
+
+    host.trackers.away, host.trackers.join = True, join_once
+    host.wait(62)
+    host.trackers.away = False
+    host.wait(5)
+    listed = {one for one in contents if host.trackers.peers(one).peers}
+    assert len(listed) == 1
+    assert host.trackers.held_copies("p").contents == listed
+    host.wait(32)
+    assert sorted(host.state(name)[0] for name in "abc") == ["failed", "failed", "has"]
+    del host.trackers.refused["join"]
+    host.wait(4)
+    assert host.trackers.held_copies("p").contents == contents
+
+
+def test_a_swarm_is_left_once_the_trackers_answer(host):
+    host.lease.join(bytes(32), complete=True)
+    host.trackers.away = True
+    host.lease.leave(bytes(32))
+    host.trackers.away = False
+    host.wait(21)
+    assert not host.trackers.peers(bytes(32)).peers
+
+
+def test_another_placement_verifies_and_writes_nothing_for_the_others(host):
+    writes = []
+    for name in "abcdef":
+        before = sum(call.writes for call in host.disk.calls)
+        host.place(name, name)
+        host.wait(1)
+        writes.append(sum(call.writes for call in host.disk.calls) - before)
+    assert host.verified == list("abcdef")
+    assert writes[-1] <= max(writes[:2])
