@@ -11,7 +11,7 @@ import re
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
 from pathlib import Path
 
@@ -308,9 +308,123 @@ def test_no_deadline_is_on_the_wall_clock() -> None:
     )
 
 
+STARTS_THREADS = re.compile(
+    r"threading\.(Thread|Timer)|concurrent\.futures\.(thread\.)?\w+PoolExecutor"
+    r"|multiprocessing\.(pool|dummy).*|asyncio\.to_thread"
+)
+OWN_THREADS = {
+    "peer/tasks/runner.py": "the task model",
+    "peer/transfer/download/connections.py": "piece connections",
+    "peer/transfer/upload/seeder.py": "piece connections",
+}
+
+
+def test_only_the_task_model_and_piece_connections_start_threads() -> None:
+    """Broken: a thread that no ``close`` ends, and that the simulation cannot run."""
+    found = {
+        f"{shown(path)}:{line} uses {used}": shown(path)
+        for path in sources("peer")
+        for used, line in outside(path)
+        if STARTS_THREADS.fullmatch(used)
+    }
+    offenders(
+        [place for place, name in found.items() if name not in OWN_THREADS],
+        "threads belong to a peer.tasks.Scope",
+    )
+    offenders(sorted(OWN_THREADS.keys() - found.values()), "in OWN_THREADS without a thread")
+
+
+NAMES_TRACKERS = re.compile(r"(^|\.)_?(trackers|client)$")
+TRACKER_TYPES = re.compile(r"\b(TrackerClient|ForeignClient|\w*Trackers)\b")
+
+
+def probes(nodes: Iterable[ast.AST]) -> Iterator[ast.Call]:
+    """The calls that ask what a client of the trackers is, or what it has."""
+    for node in nodes:
+        match node:
+            case ast.Call(
+                func=ast.Name(id="getattr" | "hasattr" | "isinstance"), args=[one, what, *_]
+            ):
+                asked = one.value if isinstance(one, ast.NamedExpr) else one
+                is_named = NAMES_TRACKERS.search(ast.unparse(asked))
+                if is_named or TRACKER_TYPES.search(ast.unparse(what)):
+                    yield node
+
+
+def test_only_one_module_asks_what_the_trackers_can_do() -> None:
+    """Broken: a part that takes another way with a fake than with the real client."""
+    found = [
+        f"{shown(path)}:{call.lineno} {ast.unparse(call)}"
+        for path in sources("peer")
+        if shown(path) != "peer/trackers.py"
+        for call in probes(syntax(path))
+    ]
+    offenders(found, "peer.trackers adapts a foreign client once")
+
+
+WRITES_OF_OS = re.compile(
+    r"os\.(p?writev?|f?truncate|f(data)?sync|sync|renames?|replace|(sym)?link|unlink|remove(dirs)?"
+    r"|(mk|rm)dir|makedirs|mkfifo|[fl]?ch(mod|own)|utime|setxattr|posix_fallocate|copy_file_range"
+    r"|O_(WRONLY|RDWR|CREAT|TRUNC|APPEND))|shutil\.(copy\w*|move|rmtree|chown)|tempfile\.\w+"
+)
+WRITES_OF_PATHS = {
+    *("write_text", "write_bytes", "touch", "mkdir", "rmdir", "unlink", "rename"),
+    *("symlink_to", "hardlink_to", "chmod", "lchmod"),
+}
+PAST_THE_SEAM = {
+    "peer/store/disk.py": "the seam",
+    "peer/store/copying.py": "writes to the destination of a user, never into the store",
+}
+
+
+def disk_writes(nodes: Iterable[ast.AST]) -> Iterator[ast.Call]:
+    """The calls that write through a path or a file object."""
+    for node in nodes:
+        if not isinstance(node, ast.Call):
+            continue
+        receiver, _, name = ast.unparse(node.func).rpartition(".")
+        if receiver in ("os", "self") or receiver.lower().endswith("disk"):
+            continue
+        texts = [one.value for one in ast.walk(node) if isinstance(one, ast.Constant)]
+        opens = name == "open" and any(re.fullmatch(r"[rbt]*[wax+][bt+]*", str(x)) for x in texts)
+        replaces = name == "replace" and len(node.args) == 1 and not node.keywords  # not of a text
+        removes = name == "remove" and receiver in ("", "removal")  # of peer.files.removal
+        if opens or removes or (receiver and (replaces or name in WRITES_OF_PATHS)):
+            yield node
+
+
+def test_the_store_writes_through_its_seam() -> None:
+    """Broken: a write that the simulation can neither fail nor drop at a power cut."""
+    found = []
+    for path in sources("peer/store"):
+        if shown(path) not in PAST_THE_SEAM:
+            uses = [one for one in outside(path) if WRITES_OF_OS.fullmatch(one[0])]
+            uses += [(ast.unparse(call.func), call.lineno) for call in disk_writes(syntax(path))]
+            found += [f"{shown(path)}:{line} {used}" for used, line in uses]
+    offenders(found, "writes of the store go through peer.store.disk")
+
+
+@pytest.mark.parametrize(
+    ("rule", "broken", "kept"),
+    [
+        (probes, "getattr(self._trackers, 'seen', 0)", "getattr(error, 'errno', 0)"),
+        (probes, "isinstance(one, TrackerClient)", "isinstance(error, NoTracker)"),
+        (disk_writes, "place.unlink()", "self._disk.unlink(place)"),
+        (disk_writes, "remove(place)", "names.remove(name)"),
+        (disk_writes, "new.replace(place)", "name.replace('/', '-')"),
+        (disk_writes, "open(place, 'r+b')", "place.open('rb')"),
+    ],
+)
+def test_the_rules_tell_right_from_wrong(rule, broken, kept) -> None:
+    """Broken: a rule that finds nothing holds for ever."""
+    assert list(rule(ast.walk(ast.parse(broken))))
+    assert not list(rule(ast.walk(ast.parse(kept))))
+
+
 def test_the_tables_here_name_files_that_exist() -> None:
     """Broken: a renamed module would silently fall out of the rules above."""
-    found = [name for name in PURE_WITHOUT_LABEL | EDGES if not (ROOT / name).is_file()]
+    names = {*PURE_WITHOUT_LABEL, *EDGES, *WALL_CLOCK, *PRINTING_ROOMS, *PAST_THE_SEAM}
+    found = [name for name in sorted(names) if not (ROOT / name).is_file()]
     offenders(found, "named in tests/test_house_rules.py but not there")
 
 
