@@ -13,15 +13,12 @@ from machine_client import MachineClient
 from peer_world import QUICK
 
 from peer import Peer
-from peer.agent.agent import HostAgent
 from peer.agent.ownership import listening, owned
+from peer.gateways.host import HostAgent
 from peer.store import ContentStore
 from tracker_raft.protocol.commands import ReportAgent
 
 LABELS = {"gpu": "h200"}
-
-
-FakeAgentTrackers = MachineClient
 
 
 def said_by_agents(trackers: MachineClient) -> list[ReportAgent]:
