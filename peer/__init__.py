@@ -13,6 +13,7 @@ The packages, in the order to read them. The docstring of each one lists its mod
 
 * :mod:`peer.content`: manifests, pieces and ranges. Pure.
 * :mod:`peer.tasks`: scopes, loops and shared jobs, which own the threads.
+  :mod:`peer.http_thread` runs an HTTP port as such a task.
 * :mod:`peer.trackers`: the one interface to the trackers.
 * :mod:`peer.files`: the user's files, shared or being written by a download.
 * :mod:`peer.transfer`: moves pieces between peers, and from origins.

@@ -9,7 +9,6 @@ In the order to read it:
 * :mod:`documents`: a document that is made at most once a second, whoever asks
 * :mod:`streams`: server-sent events
 * :mod:`metrics`, :mod:`exposition`: a table of metrics, and its text for Prometheus
-* :mod:`thread`: the port of a process without an event loop
 
 By default only GET and HEAD are served, and a request has at most 4 KiB. A port for files has wider
 limits (:data:`port.DATA`). Nothing here knows what is served.
