@@ -10,7 +10,8 @@ from http.client import HTTPConnection, IncompleteRead
 from types import SimpleNamespace
 
 import pytest
-from agent_world import FakeAgentTrackers, running_agent, socket_directory
+from agent_world import running_agent, socket_directory
+from machine_client import MachineClient
 from origin_world import NAME, quick_world
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
@@ -50,7 +51,7 @@ def host(tmp_path):
     (tmp_path / "d").mkdir()
     (tmp_path / "d/large").write_bytes(DATA)
     (tmp_path / "d/empty").touch()
-    trackers = FakeAgentTrackers()
+    trackers = MachineClient()
     with (
         small_pieces(),
         socket_directory() as directory,

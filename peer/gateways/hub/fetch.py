@@ -187,10 +187,14 @@ class FileFetch(Job[None]):
                     read = self._alone(place, kept) if kept else None
                 read = read or self._alone(place, Ranges())
         content = content_id(read.encode())
-        if self.store.room_for(content, read, replaces=self.draft):
-            with explained(f"store {self.title}"):  # peers go on reading the other link
-                self.store.disk.link(place, self.store.incoming(content))
-        return self.store.adopt(content, name)
+        try:
+            if self.store.room_for(content, read, replaces=self.draft):
+                with explained(f"store {self.title}"):  # peers go on reading the other link
+                    self.store.disk.link(place, self.store.incoming(content))
+            return self.store.adopt(content, name)
+        except P2PError:
+            self.store.give_up(content)
+            raise
 
     def clear(self, *, resumable: bool) -> None:
         """``resumable``: what was read together stays until its space is needed."""

@@ -52,7 +52,7 @@ Key = tuple[str, bytes]
 
 
 class HubFiles:
-    """Until :meth:`close`. Any thread. ``sent``: the directory for
+    """Until ``scope`` closes. Any thread. ``sent``: the directory for
     :mod:`peer.gateways.hub.sent`."""
 
     def __init__(
@@ -73,7 +73,7 @@ class HubFiles:
         self._stored: dict[Key, bytes] = {}
         self._offered: dict[bytes, bytes] = {}
         """By content, the draft under which it is served."""
-        self._scope = scope.child()
+        self._scope = scope
         self._fetches = Jobs[Key, FileFetch](
             self._scope, "hub-fetch", limit=WAITING_MAX, what="fetches of files"
         )
@@ -85,10 +85,6 @@ class HubFiles:
                     repo = found[1] if store is private else ""
                     self._stored[repo, bytes.fromhex(found[2])] = one.content
         self._scope.every("hub-offer", self._keep_offering)
-
-    def close(self) -> None:
-        """Idempotent."""
-        self._scope.close()
 
     def store_of(self, revision: Revision) -> ContentStore:
         return self._private if revision.is_restricted else self._public

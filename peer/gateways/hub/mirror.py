@@ -71,11 +71,13 @@ class Mirror:
             if stat.S_IMODE(disk.stat(top, follow=True).st_mode) & 0o077:
                 disk.chmod(top, 0o700)  # also if the store is readable by others
         with ExitStack() as ends:
+            scope = ends.enter_context(scope.child())
             private = ContentStore(top / "private", limit_bytes=store.limit_bytes, disk=disk)
-            ends.callback(Upkeep(private, scope).close)
+            Upkeep(private, scope)
             answers = Answers(top / "answers", disk)
             hub = Hub(self.upstream, answers, peer.id, scope)
             ends.callback(hub.close)
+            ends.callback(scope.close)  # all parts at once: they wait for each other
             hub_files = HubFiles(
                 hub,
                 peer,
@@ -86,9 +88,7 @@ class Mirror:
                 sent=top / "sent",
                 on_event=on_event,
             )
-            ends.callback(hub_files.close)
             self.preheat = Preheat(hub, hub_files, peer, scope, on_event)
-            ends.callback(self.preheat.close)
             private.on_removed = self.preheat.removed
             api = HubApi(
                 hub,

@@ -38,8 +38,8 @@ PROGRESS_S: Final = 0.5
 
 
 class Preheat:
-    """The :class:`~peer.agent.interfaces.Origins` for repositories, until :meth:`close`. Any
-    thread."""
+    """The :class:`~peer.agent.interfaces.Origins` for repositories, until ``scope`` closes; what
+    is here then stays protected. Any thread."""
 
     def __init__(
         self, hub: Hub, files: HubFiles, peer: Peer, scope: Scope, on_event: Callable[[str], object]
@@ -50,9 +50,8 @@ class Preheat:
         self._lock = threading.Lock()
         self._contents: dict[str, set[bytes]] = {}
         """By placed name."""
-        self._scope = scope.child()
         self._placed = PlacedJobs(
-            self._scope,
+            scope,
             "hub-preheat",
             self._attempt,
             at_once=REPOS_MAX,
@@ -84,10 +83,6 @@ class Preheat:
             names = [name for name, contents in self._contents.items() if content in contents]
         for name in names:
             self._placed.lost(name)
-
-    def close(self) -> None:
-        """What is here stays protected. Idempotent."""
-        self._scope.close()
 
     def _attempt(self, name: str, cancel: Cancel, on_progress: OnProgress) -> None:
         try:

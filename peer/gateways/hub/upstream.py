@@ -80,7 +80,7 @@ class Hub:
         self._answers, self._own = answers, own
         self._session = Session(guarded=False)
         self._lock = threading.Lock()
-        self._scope = scope.child()
+        self._scope = scope
         self._questions = Jobs[tuple[str, str], _Question](
             self._scope, "hub-ask", limit=QUESTIONS_MAX, what="questions to the Hub"
         )
@@ -89,7 +89,7 @@ class Hub:
         self._is_failing = False
 
     def close(self) -> None:
-        self._scope.close()
+        """After the scope has closed."""
         self._session.close()
 
     def revision(self, repo: Repo, revision: str, authorization: str) -> Revision:
