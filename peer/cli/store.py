@@ -274,6 +274,9 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
     chosen = opened.contents()
     if contents:
         chosen = _chosen(chosen, _Versions(opened), contents, _all)
+    else:
+        for content in sorted(opened.snapshot().damaged):
+            echo(f"{content.hex()[:ID_CHARS]}: was damaged before, and awaits its repair", err=True)
     done, total = 0, sum(one.size for one in chosen)
     damaged, mended = dict[str, list[str]](), dict[str, list[str]]()
     paths, failures = VersionPaths(opened), list[str]()
@@ -299,7 +302,7 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
         emit_json({"contents": len(chosen), "bytes": total, **found_json})
     for content, files in damaged.items():
         for path in files:
-            echo(f"{content[:ID_CHARS]}: {path or 'its file'} was damaged and removed", err=True)
+            echo(f"{content[:ID_CHARS]}: {path or 'its file'} was damaged and set aside", err=True)
     for content, lines in mended.items():
         for line in lines:
             echo(f"{content[:ID_CHARS]}: in its path, {line}; that was mended", err=True)

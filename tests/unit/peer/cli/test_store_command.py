@@ -85,8 +85,9 @@ def test_damage_is_reported_and_removed(run: Run, store: ContentStore, tmp_path:
     path.write_bytes(bytes(path.stat().st_size))
     found = run("verify", "models/a")
     assert found.exit_code == 1
-    assert f"{content[:16]}: its file was damaged and removed" in found.stderr
-    assert "incomplete" in run("ls").stdout
+    assert f"{content[:16]}: its file was damaged and set aside" in found.stderr
+    assert "incomplete damaged" in run("ls").stdout
+    assert "awaits its repair" in run("verify").stderr
 
 
 def test_a_mistyped_directory_is_not_created(tmp_path: Path) -> None:
