@@ -275,8 +275,8 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
     if contents:
         chosen = _chosen(chosen, _Versions(opened), contents, _all)
     else:
-        for content in sorted(opened.snapshot().damaged):
-            echo(f"{content.hex()[:ID_CHARS]}: was damaged before, and awaits its repair", err=True)
+        for waiting in sorted(opened.snapshot().damaged):
+            echo(f"{waiting.hex()[:ID_CHARS]}: was damaged before, and awaits its repair", err=True)
     done, total = 0, sum(one.size for one in chosen)
     damaged, mended = dict[str, list[str]](), dict[str, list[str]]()
     paths, failures = VersionPaths(opened), list[str]()

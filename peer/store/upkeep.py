@@ -67,15 +67,23 @@ class Upkeep:
         """When each content was read last. A disk that cannot record it is not read for ever."""
         self._scope = Scope() if scope is None else scope.child()
         self._pass: _Pass | None = None
+        self._unsynced: list[bytes] = []
         self._look_at_s = 0.0
         self._read_again_s = self._scope.now_s() + READ_AGAIN_S
         self._scope.every("store-upkeep", self.step, first_s=look_s)
 
     def step(self, now_s: float) -> float:
-        """Sync what has arrived, and verify a little of a content that is due."""
-        if now_s >= self._look_at_s:
+        """Sync one content that has arrived, or verify a little of one that is due."""
+        if now_s >= self._look_at_s and not self._unsynced:
             self._look_at_s = now_s + self._look_s
             self._look(now_s)
+        if self._unsynced:
+            try:
+                self._store.make_durable(self._unsynced.pop())
+            except P2PError as error:
+                _log.warning("a content was not synced: %s", error)
+            if self._unsynced:
+                return 0.0
         if self._pass is not None:
             read = 0
             try:
@@ -91,10 +99,8 @@ class Upkeep:
         if now_s >= self._read_again_s:
             self._read_again_s = now_s + READ_AGAIN_S
             self._store.read_again()
-        try:
-            self._store.sync()
-        except P2PError as error:
-            _log.warning("the store was not synced: %s", error)
+        here = self._store.snapshot()
+        self._unsynced = sorted(here.stored.keys() - here.durable)
         if self._pass is None:
             pause_s = min(self._interval_s, AGAIN_S)
             self._tried_s = {one: at for one, at in self._tried_s.items() if now_s - at < pause_s}

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 from pathlib import Path
 
 from content_store_driver import put, random_file, rot, stored_files
+from faulty_disk import FaultyDisk
 from store_driver import PIECE
 from waiting import wait_until
 
@@ -51,3 +53,14 @@ def test_a_step_verifies_a_little_and_leaves_the_pause_to_its_loop(tmp_path, mon
             pause_s = one.step(0.0)
         assert pause_s == (3600.0 if store.unfinished() else 2.0)
     assert store.snapshot().damaged == {content}
+
+
+def test_a_step_syncs_one_content_and_a_failure_holds_up_no_other(tmp_path):
+    """Broken if stopping an agent waits for thousands of syncs."""
+    disk = FaultyDisk(tmp_path)
+    store = ContentStore(tmp_path / "store", disk=disk)
+    failing, *others = (put(store, random_file(tmp_path / name)) for name in "abc")
+    disk.fail(errno.EIO, only=lambda call: call.op == "sync" and failing.hex() in call.path)
+    with Upkeep(store, look_s=3600.0) as one:
+        assert [one.step(0.0) for _ in range(3)] == [0.0, 0.0, 3600.0]
+    assert store.snapshot().durable == set(others)
