@@ -21,7 +21,7 @@ from durable_tree import DurableTree
 
 from peer.store.disk import BESIDE, Disk
 
-TAKE_SPACE = frozenset({"create", "overwrite", "copy", "link", "symlink", "mkdir"})
+TAKE_SPACE = frozenset({"create", "overwrite", "append", "copy", "link", "symlink", "mkdir"})
 CHANGE = frozenset(
     {"rename", "unlink", "rmdir", "remove", "chmod", "set_group", "set_time", "open_to_write"}
 )
@@ -77,6 +77,8 @@ class FaultyDisk(Disk):
         self.calls: list[Call] = []
         self.free, self.total = 1 << 39, 1 << 40
         self.is_off = False
+        self.changes = 0
+        """Grows with all that may have changed the directory."""
         self._tree, self._now_ns = DurableTree(os.path.realpath(top)), now_ns
         self._faults: list[Fault] = []
         self._boots = 0
@@ -110,14 +112,17 @@ class FaultyDisk(Disk):
         with self._lock:
             self._tree.cut(keep)
             self._boots += 1
+            self.changes += 1
             self.heal()
 
     def rot(self, place, offset=0):
         """Flip a bit of a file, which keeps its time."""
         with self._lock:
             self._tree.rot(place, offset)
+            self.changes += 1
 
-    def _enter(self, op, place):
+    def enter(self, op, place):
+        """Count a call, and fail it if it is its turn."""
         with self._lock:
             if self.is_off:
                 raise PowerCut
@@ -128,35 +133,36 @@ class FaultyDisk(Disk):
                         self.is_off = True
                         raise PowerCut
                     raise OSError(fault.number, os.strerror(fault.number), call.path)
+            self.changes += call.writes
 
     # -- as a Disk --------------------------------------------------------------------------------
 
     def read(self, place):
-        self._enter("read", place)
+        self.enter("read", place)
         return super().read(place)
 
     def read_link(self, place):
-        self._enter("read_link", place)
+        self.enter("read_link", place)
         return super().read_link(place)
 
     def stat(self, place, *, follow=False):
-        self._enter("stat", place)
+        self.enter("stat", place)
         return super().stat(place, follow=follow)
 
     def names(self, directory):
-        self._enter("names", directory)
+        self.enter("names", directory)
         return sorted(super().names(directory))
 
     def entries(self, directory):
-        self._enter("entries", directory)
+        self.enter("entries", directory)
         return sorted(super().entries(directory), key=lambda entry: entry.name)
 
     def free_bytes(self, directory):
-        self._enter("free_bytes", directory)
+        self.enter("free_bytes", directory)
         return self.free
 
     def total_bytes(self, directory):
-        self._enter("total_bytes", directory)
+        self.enter("total_bytes", directory)
         return self.total
 
     def boot_id(self):
@@ -164,14 +170,14 @@ class FaultyDisk(Disk):
 
     def open(self, place, flags, mode=0o600):
         if flags & os.O_CREAT and not os.path.lexists(place):
-            self._enter("create", place)
+            self.enter("create", place)
         else:
-            self._enter("open_to_write" if flags & os.O_ACCMODE else "open", place)
+            self.enter("open_to_write" if flags & os.O_ACCMODE else "open", place)
         return super().open(place, flags, mode)
 
     def create(self, place, data=b"", mode=0o666):
         try:
-            self._enter("create", place)
+            self.enter("create", place)
         except OSError as error:
             if error.errno == errno.ENOSPC:  # the name usually fits, and the data does not
                 super().create(place, b"", mode)
@@ -181,62 +187,66 @@ class FaultyDisk(Disk):
             super().set_time(place, self._now_ns())
 
     def overwrite(self, place, data):
-        self._enter("overwrite", place)
+        self.enter("overwrite", place)
         super().overwrite(place, data)
 
+    def append(self, place, data):
+        self.enter("append", place)
+        super().append(place, data)
+
     def copy(self, source, target):
-        self._enter("copy", target)
+        self.enter("copy", target)
         super().copy(source, target)
 
     def link(self, source, target):
-        self._enter("link", target)
+        self.enter("link", target)
         super().link(source, target)
 
     def symlink(self, target, place):
-        self._enter("symlink", place)
+        self.enter("symlink", place)
         super().symlink(target, place)
 
     def mkdir(self, place, mode=0o777, *, exist_ok=False):
-        self._enter("stat" if os.path.lexists(place) else "mkdir", place)
+        self.enter("stat" if os.path.lexists(place) else "mkdir", place)
         super().mkdir(place, mode, exist_ok=exist_ok)
 
     def rename(self, source, target):
         with self._lock:
-            self._enter("rename", target)
+            self.enter("rename", target)
             super().rename(source, target)
             if not os.path.split(source)[1].startswith(BESIDE):  # that name is used again
                 self._tree.renamed(source, target)
 
     def unlink(self, place, *, missing_ok=False):
-        self._enter("stat" if missing_ok and not os.path.lexists(place) else "unlink", place)
+        self.enter("stat" if missing_ok and not os.path.lexists(place) else "unlink", place)
         super().unlink(place, missing_ok=missing_ok)
 
     def rmdir(self, place):
-        self._enter("rmdir", place)
+        self.enter("rmdir", place)
         super().rmdir(place)
 
     def remove(self, place):
-        self._enter("remove" if os.path.lexists(place) else "stat", place)
+        self.enter("remove" if os.path.lexists(place) else "stat", place)
         super().remove(place)
 
     def chmod(self, place, mode):
-        self._enter("chmod", place)
+        self.enter("chmod", place)
         super().chmod(place, mode)
 
     def set_group(self, place, group):
-        self._enter("set_group", place)
+        self.enter("set_group", place)
         super().set_group(place, group)
 
     def set_time(self, place, mtime_ns=None):
-        self._enter("set_time", place)
+        self.enter("set_time", place)
         super().set_time(place, self._now_ns() if mtime_ns is None and self._now_ns else mtime_ns)
 
     def sync(self, place):
         with self._lock:
-            self._enter("sync", place)
+            self.enter("sync", place)
             self._tree.sync(place)
 
     def sync_all(self, place):
         with self._lock:
-            self._enter("sync_all", place)
+            self.enter("sync_all", place)
             self._tree.sync_all()

@@ -1,112 +1,81 @@
-"""What was pushed stays, and ``has`` is true: a model of a fleet, and mutants of each promise."""
+"""The invariants of agents hold in the simulation, and it catches a mutant of each."""
 
-import dataclasses
-from pathlib import Path
+import logging
+from itertools import count
 
 import pytest
 
-from peer.agent import holding
-from peer.agent.guard import TrackerGuard
-from peer.store import eviction
-from tests.sim.fleet import Broken, Fleet
-from tracker_raft.errors import P2PError
-from tracker_raft.machine.placement.agents import AgentRow
-from tracker_raft.machine.placement.copies import CopyTable
-from tracker_raft.machine.placement.progress import AgentProgress
-from tracker_raft.machine.placement.repair import Repair
+from tests.sim.fleet import random_runs, sweep
+from tests.sim.fleet.mutants import MUTANTS
+from tests.sim.fleet.promises import Promise
+from tests.sim.fleet.stories import STORIES
+from tests.sim.fleet.world import Fleet
 
-STEPS = 150
+LONG_STORIES = {"many_versions_have_no_source", "empty_hosts_come_after_many_full_ones"}
+EVERY = {"ENOSPC": 1, "EROFS": 1, "cut-any": 1, "unanswered": 1, "EIO": 13, "lasting-EIO": 41}
+"""Of the calls, CI fails one in so many; one in five for the other faults."""
 
 
-def play(seed: int, directory: Path) -> Fleet:
-    print("seed", seed)
-    fleet = Fleet(seed, directory / str(seed))
-    fleet.play(STEPS)
-    return fleet
+@pytest.fixture(autouse=True)
+def _short_logs(caplog):
+    caplog.set_level(logging.ERROR)
+
+
+def full_if(is_long, *values):
+    return pytest.param(*values, marks=[pytest.mark.full] * is_long)
+
+
+@pytest.mark.parametrize("story", [full_if(one in LONG_STORIES, one) for one in STORIES])
+def test_a_story(story, tmp_path):
+    with Fleet(tmp_path / "fleet") as fleet:
+        STORIES[story](fleet)
+
+
+@pytest.mark.parametrize(
+    ("fault", "every"),
+    [
+        *(pytest.param(one, EVERY.get(one, 5), marks=pytest.mark.full) for one in sweep.FAULTS),
+        *(
+            pytest.param(one, 1, marks=pytest.mark.slow)
+            for one in sweep.FAULTS
+            if EVERY.get(one) != 1
+        ),
+    ],
+)
+def test_each_call_fails_in_turn(fault, every, tmp_path):
+    for at in count(0, every):
+        print(f"python -m tests.sim.fleet sweep {fault} --at {at}")
+        with Fleet(tmp_path / "fleet") as fleet:
+            if not sweep.play(fleet, fault, at):
+                break
+    assert at > 15
 
 
 @pytest.mark.parametrize(
     "seeds",
     [
-        range(2),
-        pytest.param(range(2, 12), marks=pytest.mark.full),
-        pytest.param(range(12, 1000), marks=pytest.mark.slow),
+        pytest.param(range(4), marks=pytest.mark.full),
+        pytest.param(range(4, 100), marks=pytest.mark.slow),
     ],
     ids=str,
 )
-def test_the_promises_hold(seeds, tmp_path):
-    assert sum(play(seed, tmp_path).evictions for seed in seeds) > len(seeds)
-
-
-def release_ends_no_copy(real, table, wanted, now_ms):
-    return {"needed": [one for one in wanted.contents if table.need(wanted.peer, one)]}
-
-
-def evict_without_trackers(real, guard, contents):
-    try:
-        return real(guard, contents)
-    except P2PError:
-        return ()
-
-
-def only_last_copies_are_needed(real, table, peer, content):
-    return None if table._count_others(peer, content, 1) else real(table, peer, content)
-
-
-def any_revision_fits(real, table, said, now_ms):
-    revision = table.holders.require(said.peer).revision
-    return real(table, dataclasses.replace(said, revision=revision), now_ms)
-
-
-def has_whatever_is_stored(real, progress, agent, due):
-    return agent.peer in progress._holders.of(due.content)
-
-
-def report_unsynced(real, reports, offer, held, measures):
-    return real(reports, offer, set(reports._found), measures=measures)
-
-
-def ignore_links(real, holdings, new, space, linked):
-    return real(holdings, new, space, {})
-
-
-LAST, COUNTED = "last copy|successor", "counted copy is on disk"
-MUTANTS = {
-    "two evict at once": (CopyTable, "release", release_ends_no_copy, f"{LAST}|{COUNTED}"),
-    "tags do not protect": (CopyTable, "_tagged_or_placed", lambda *_: "", "last copy"),
-    "eviction without trackers": (TrackerGuard, "release", evict_without_trackers, LAST),
-    "no successor": (CopyTable, "need", only_last_copies_are_needed, "successor"),
-    "a late report counts": (CopyTable, "report", any_revision_fits, COUNTED),
-    "unsynced copies count": (holding.CopyReports, "_report", report_unsynced, COUNTED),
-    "hard links are ignored": (eviction, "to_free", ignore_links, "frees space"),
-    "no repair": (Repair, "begin", lambda *_: None, "are replaced"),
-    "failed hosts are kept": (AgentRow, "has_failed", lambda *_: False, "are replaced"),
-    "a refused signer is ignored": (AgentProgress, "_has", has_whatever_is_stored, "a job gets"),
-}
-CAUGHT_AT = {
-    "tags do not protect": 11,
-    "eviction without trackers": 7,
-    "no successor": 10,
-    "a late report counts": 1,
-    "failed hosts are kept": 2,
-    "a refused signer is ignored": 12,
-}
-"""Where the search begins, to save time."""
+def test_mixed_faults(seeds, tmp_path):
+    evictions = 0
+    for seed in seeds:
+        print(f"python -m tests.sim.fleet -v random --first {seed} --seeds 1")
+        with Fleet(tmp_path / "fleet") as fleet:
+            random_runs.play(fleet, seed)
+            evictions += fleet.checks.evictions
+    assert evictions > len(seeds)
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("mutant", MUTANTS)
-def test_a_mutant_is_caught(mutant, tmp_path, monkeypatch):
-    owner, name, wrong, promise = MUTANTS[mutant]
-    real = getattr(owner, name)
-    monkeypatch.setattr(owner, name, lambda *given, **named: wrong(real, *given, **named))
-    broken = []
-    first = CAUGHT_AT.get(mutant, 0)
-    for seed in range(first, first + 60):
-        try:
-            play(seed, tmp_path)
-        except Broken as error:
-            broken.append(str(error))
-            if any(words in str(error) for words in promise.split("|")):
-                return
-    pytest.fail(f"not caught for {promise!r}; others: {broken}")
+def test_a_mutant_is_caught(mutant, tmp_path):
+    broken = MUTANTS[mutant].hunt(tmp_path / "fleet")
+    assert broken is not None
+    assert broken.promise is MUTANTS[mutant].breaks, broken
+
+
+def test_each_promise_has_a_mutant():
+    assert {one.breaks for one in MUTANTS.values()} == {*Promise} - {Promise.SOUND}

@@ -1,0 +1,16 @@
+"""Real agents, stores and paths around the real state machine, on a virtual clock.
+
+* :mod:`world`: the fleet and its operator; read it first. :mod:`host`: one host.
+* :mod:`trackers`, :mod:`turns`, :mod:`transfers`, :mod:`versions`: what stands in for sockets,
+  threads and pushed files.
+* :mod:`promises` and :mod:`checks`: what must hold.
+* :mod:`sweep`, :mod:`stories`, :mod:`random_runs`: what happens.
+* :mod:`mutants`: the code without its safeguards.
+
+``python -m tests.sim.fleet --help`` explores more, and replays a failure.
+"""
+
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "drivers"))

@@ -1,0 +1,95 @@
+"""``python -m tests.sim.fleet``: more seeds than the tests play, and the replay of a failure."""
+
+from __future__ import annotations
+
+import logging
+import tempfile
+import time
+from contextlib import nullcontext
+from itertools import count
+from pathlib import Path
+
+import click
+
+from tests.sim.fleet import random_runs, sweep
+from tests.sim.fleet.mutants import MUTANTS
+from tests.sim.fleet.promises import Broken
+from tests.sim.fleet.stories import STORIES
+from tests.sim.fleet.world import Fleet
+
+
+@click.group()
+@click.option("--mutant", type=click.Choice([*MUTANTS]), help="Run without this safeguard.")
+@click.option("--verbose", "-v", is_flag=True, help="Show the events, and the agents' logs.")
+@click.pass_context
+def main(context, mutant, verbose):
+    """Simulate a fleet of agents. Exit status 1: a promise was broken."""
+    logging.basicConfig(level=logging.INFO if verbose else logging.ERROR, format="%(message)s")
+    context.with_resource(MUTANTS[mutant].applied() if mutant else nullcontext())
+    directory = context.with_resource(tempfile.TemporaryDirectory())
+    context.obj = Runs(Path(directory) / "fleet")
+    context.call_on_close(context.obj.report)
+
+
+class Runs:
+    def __init__(self, directory):
+        self._directory, self._began_s = directory, time.monotonic()
+        self._played = self.failed = 0
+
+    def play(self, title, play, *arguments):
+        """The result of ``play``; True if it broke a promise."""
+        self._played += 1
+        with Fleet(self._directory) as fleet:
+            try:
+                return play(fleet, *arguments)
+            except Broken as broken:
+                self.failed += 1
+                print(f"{title}, at {fleet.now_s()} s: {broken}", flush=True)
+                return True
+
+    def report(self):
+        seconds = time.monotonic() - self._began_s
+        print(f"{self._played} runs in {seconds:.1f} s, {self.failed} failed")
+
+
+@main.result_callback()
+@click.pass_context
+def _exit(context, _, **__):
+    context.exit(1 if context.obj.failed else 0)
+
+
+@main.command()
+@click.option("--first", default=0, show_default=True, help="The first seed.")
+@click.option("--seeds", default=100, show_default=True, help="How many seeds.")
+@click.pass_obj
+def random(runs, first, seeds):
+    """Mix work and faults."""
+    for seed in range(first, first + seeds):
+        runs.play(f"seed {seed}", random_runs.play, seed)
+
+
+@main.command("sweep")
+@click.argument("faults", nargs=-1, type=click.Choice([*sweep.FAULTS]))
+@click.option("--at", type=int, help="Fail only the call with this number.")
+@click.option("--every", default=1, type=click.IntRange(1), help="Fail only every Nth call.")
+@click.pass_obj
+def sweep_command(runs, faults, at, every):
+    """Fail each call in turn, with these faults or with all."""
+    for fault in faults or sweep.FAULTS:
+        for number in count(0, every) if at is None else [at]:
+            if not runs.play(f"{fault} --at {number}", sweep.play, fault, number):
+                print(f"{fault}: there is no call {number}", flush=True)
+                break
+
+
+@main.command()
+@click.argument("names", nargs=-1, type=click.Choice([*STORIES]), metavar="[NAME...]")
+@click.pass_obj
+def stories(runs, names):
+    """Play these stories, or all."""
+    for name in names or STORIES:
+        runs.play(name, STORIES[name])
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,32 @@
+"""What the simulation checks. The numbered ones are the invariants of ``docs/safety.md``."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+
+class Promise(Enum):
+    HAS = "1: a job gets what its host has"
+    FETCHABLE = "2: a counted copy can be fetched"
+    ENDS = "3: an assignment ends as had or as failed"
+    CONVERGES = "4: the fleet converges"
+    HEALS = "5: damage costs pieces, and is mended"
+    KEEPS = "6: reading needs no write, and a failed write loses nothing"
+    COLLECTS = "7: gc frees all that may go, and the commands resolve tags as listed"
+    LAST_COPY = "the last copy stays"
+    SUCCESSOR = "a holder lets go only after its successor has it"
+    FREES = "eviction frees space"
+    SOUND = "replicas agree, and no task fails or spins"
+
+
+class Broken(BaseException):
+    """A promise does not hold. No boundary of the product catches it."""
+
+    def __init__(self, promise, detail):
+        super().__init__(f"{promise.value}: {detail}")
+        self.promise = promise
+
+
+def require(holds, promise, detail):
+    if not holds:
+        raise Broken(promise, detail)

@@ -1,0 +1,137 @@
+"""The trackers: one state machine, and a connection to it that fails as a test chooses.
+
+Consensus is left to the other simulation. Here a second replica, loaded from snapshots, must agree
+after every entry.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from faulty_disk import PowerCut
+from machine_driver import Driver
+
+from tests.sim.fleet.promises import Broken, Promise, require
+from tracker_raft.client import Reply, TrackerClient
+from tracker_raft.config import Address, ClientConfig
+from tracker_raft.errors import (
+    Damaged,
+    LocalError,
+    NotFound,
+    NoTracker,
+    OutcomeUnknown,
+    P2PError,
+    from_wire,
+)
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.system.cancel import interrupting
+from tracker_raft.versions import NEWEST
+
+HERE = Address("127.0.0.1", 1)
+FAILURES = "unsent", "unanswered", "late"
+"""The request is lost; its reply is lost; it arrives after the caller has given up."""
+
+
+class Trackers:
+    def __init__(self, now_s):
+        self._now_s, self._driver = now_s, Driver()
+        self._driver.entry((0, 0, 0, {"op": "raise_version", "version": NEWEST}))
+        self.machine = self._driver.machine
+        self.late = []
+        """Writes that are on their way."""
+        self.load_snapshot()
+
+    @property
+    def index(self):
+        return self._driver.index
+
+    def load_snapshot(self):
+        try:
+            self._replica = TrackerMachine.restore(self.machine.snapshot())
+        except Damaged as error:
+            raise Broken(Promise.SOUND, error) from error
+
+    def tick(self):
+        """End what has expired."""
+        if self.machine.is_due(self._now_ms()):
+            self._apply([])
+
+    def deliver(self):
+        while self.late:
+            with suppress(P2PError):
+                self.run(self.late.pop())
+
+    def run(self, operation):
+        driver = self._driver
+        if isinstance(operation, commands.AwaitAssignments):
+            while not self.machine.placements.is_settled:
+                self._apply([])
+            return self.machine.placements.assignments(operation.peer)
+        if isinstance(operation, commands.Renew):
+            self._apply([pack_operation(0, 0, 0, {"op": "renew", "peers": (operation.peer,)})])
+            if (left_ms := self.machine.lease_left_ms(operation.peer)) is None:
+                raise NotFound(f"{operation.peer} has no lease")
+            return {"lease_ms": left_ms}
+        if not isinstance(operation, commands.WRITES):
+            return self.machine.query(operation, None, self._now_ms())
+        driver.seq += 1
+        numbers = driver.session, driver.seq, driver.seq
+        (reply,) = self._apply([pack_operation(*numbers, operation.to_wire())])
+        if "error" in reply:
+            raise from_wire(reply)
+        return reply["ok"]
+
+    def _now_ms(self):
+        return round(self._now_s() * 1000)
+
+    def _apply(self, operations):
+        self._driver.index += 1
+        entry = self._driver.index, pack_entry(self._now_ms(), operations)
+        replies = self.machine.apply(*entry).replies
+        agree = self._replica.apply(*entry).replies == replies
+        agree = agree and self._replica.state_hash == self.machine.state_hash
+        require(agree, Promise.SOUND, f"the replicas differ at entry {entry[0]}")
+        return replies
+
+
+class Client(TrackerClient):
+    """The real calls, without a socket. A long poll returns at once."""
+
+    identity = tickets = None
+    configured = endpoints = (HERE,)
+
+    def __init__(self, trackers):
+        self.config, self._requester = ClientConfig(), self
+        self._signed = self._renewal = None
+        self._trackers = trackers
+        self.is_cut = self.is_off = False
+        self.calls, self.failures = [], 0
+        self.fails = lambda operation: None
+        """Returns one of :data:`FAILURES` for a call that is to fail."""
+
+    def call(self, operation, *, level=None, deadline_s=None):
+        if self.is_off:
+            raise PowerCut
+        if (cancel := interrupting()) is not None and cancel.is_set():
+            raise LocalError("cancelled")
+        self.calls.append(operation.op)
+        failure = self.fails(operation)
+        self.failures += bool(failure)
+        is_write = isinstance(operation, commands.WRITES)
+        if self.is_cut or failure == "unsent" or (failure and not is_write):
+            raise NoTracker("no tracker answers")
+        if failure:
+            self._trackers.late.append(operation)
+            if failure == "unanswered":
+                with suppress(P2PError):
+                    self._trackers.run(self._trackers.late.pop())
+            raise OutcomeUnknown("no reply")
+        return Reply(self._trackers.run(operation), self._trackers.index, 0, HERE, 1)
+
+    def wait(self, operation, *_, **__):
+        return self.call(operation)
+
+    def close(self):
+        """Nothing is open."""
