@@ -12,6 +12,7 @@ import click
 from bench.data.choice import choice
 from bench.data.delta import delta
 from bench.data.download import download
+from bench.data.growth import growth
 from bench.data.hashing import hashing
 from bench.data.mirror import mirror
 from bench.data.origin import origin
@@ -56,6 +57,7 @@ main.add_command(compare)
 main.add_command(failover)
 main.add_command(delta)
 main.add_command(download)
+main.add_command(growth)
 main.add_command(hashing)
 main.add_command(mirror)
 main.add_command(origin)

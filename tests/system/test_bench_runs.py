@@ -37,6 +37,7 @@ RUNS = [
     run("delta --model {model} --runs 1 --agents 2", "resharded"),
     run("download --mib 2 --runs 1 --trackers 1 --rival none --shape 1to1", "peer_to_copy 1to1"),
     run("failover --no-secure --faults 1 --kind kill --rival none", "tracker-raft kill"),
+    run("growth --contents 2 --placements 1 --runs 1 --seconds 0.5", "placing"),
     run("hashing --mib 8 --files 20 --runs 1", "scan tree"),
     run("mirror --hosts 2 --mb 1 --warm-mb 1 --no-direct", "agent_mib", needs_namespaces),
     run("one --runs 1 --rival none", "peer"),

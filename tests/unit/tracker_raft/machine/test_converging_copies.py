@@ -328,6 +328,7 @@ def test_failures_need_a_registered_agent_and_have_a_limit(fleet, monkeypatch):
     assert fleet.refused(two)[0] == "limit_reached"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", range(4))
 def test_a_replica_from_a_snapshot_goes_on_alike(seed):
     steady, restarted = Driver(), Driver()
