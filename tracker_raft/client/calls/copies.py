@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -212,6 +212,16 @@ class CopyCalls:
             self.call(operation, deadline_s=deadline_s),
             lambda body: (count_of(body, "revision"), _contents(body["refused"])),
         )
+
+    def report_failures(
+        self, peer: str, failures: Mapping[bytes, str], *, deadline_s: float | None = None
+    ) -> None:
+        """Replace the list of the contents that agent ``peer`` cannot get, each with the reason.
+
+        Needs cluster version 5. Raises :class:`NotFound` unless the agent is registered.
+        """
+        operation = commands.ReportFailures(peer, tuple(sorted(failures.items())))
+        self.call(operation, deadline_s=deadline_s)
 
     def release_copies(
         self, peer: str, contents: Collection[bytes], *, deadline_s: float | None = None
