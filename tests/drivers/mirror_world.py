@@ -11,8 +11,8 @@ from peer_world import QUICK
 
 from bench.harness.hub import FakeHub
 from peer import Peer
-from peer.gateways.host import HostAgent
 from peer.agent.ownership import listening, owned
+from peer.gateways.host import HostAgent
 from peer.gateways.hub import files as hub_files
 from peer.gateways.hub.options import MirrorOptions
 from peer.store import ContentStore
