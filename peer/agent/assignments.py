@@ -71,10 +71,9 @@ class AssignmentWatch:
         self._now_s = scope.now_s
         self.loop = scope.every("agent-assignments", self._step, first_s=None)
 
-    def _step(self, _now_s: float) -> float | None:
+    def _step(self, now_s: float) -> float | None:
         if not self._heartbeat.is_heard:
             return None  # it wakes this loop
-        self.loop.wake(GAP_S)
         is_open = any(one.duty.refusal for one in self._verdicts.values())
         try:
             wait_s = REFUSED_POLL_S if is_open else POLL_S
@@ -89,11 +88,12 @@ class AssignmentWatch:
             return RETRY_S
         before, self._seen = self._seen, None
         if not self._heartbeat.is_own(found.run):
-            return None
+            return None  # as above, or never again
+        answered_s = self._now_s()
         self._on_revision(found.copies_revision)
-        self._on_assigned(self._verified(found, self._now_s()))  # the answer has taken its time
+        self._on_assigned(self._verified(found, answered_s))
         self._seen = found.revision
-        return 0.0 if self._seen != before else None
+        return 0.0 if self._seen != before else max(0.0, now_s + GAP_S - answered_s)
 
     def _verified(self, found: Assignments, now_s: float) -> Assigned:
         placed = {one.name: one.record for one in found.assignments if not is_repo(one.name)}

@@ -89,8 +89,9 @@ class CopyReports:
     ) -> None:
         """``ready``: marks, which hold while their contents count. ``complete``: the ready names
         without a version. ``awaited``: contents to report first."""
-        self._offer = _Offer(ready, complete, awaited)
-        self.changed()
+        before, self._offer = self._offer, _Offer(ready, complete, awaited)
+        if self._offer != before:
+            self.changed()
 
     def obstacles(self) -> dict[bytes, str]:
         """Why contents do not count although they are durable and served."""

@@ -47,6 +47,8 @@ from tracker_raft.protocol.placed_repos import mark_of
 
 LOOK_S: Final = 2.0
 """Between two looks at the store, which other processes change too."""
+PROGRESS_S: Final = 1.0
+"""Between two looks at running tasks."""
 LOCAL_RETRY_S: Final = 10.0
 """At most between two attempts that this host itself lets fail."""
 NO_MIRROR: Final = "this agent has no mirror; start it with --hf"
@@ -116,7 +118,7 @@ class Reconciler:
         revision, self._revision = self._revision, None
         assigned, parts = self._assigned, self._parts
         duties = () if assigned is None else assigned.duties
-        self._collect(now_s)
+        succeeded = self._collect(now_s)
         self._follow(assigned)
         try:
             if not has_changed and revision == parts.store.revision():
@@ -133,16 +135,20 @@ class Reconciler:
         decided = plan(self._observe(assigned, snapshot, now_s))
         with self._trying("protect what is placed here"):
             self._protect(assigned, snapshot)
+        # Without a pause, a task that does not help would be repeated for ever.
+        decided.begin = [task for task in decided.begin if task not in succeeded]
         self._act(decided, {one.mark: one for one in duties}, now_s)
         self._report(assigned, decided)
         if not decided.needed and not self._problems:
             self._revision = snapshot.revision
-        return SILENT_AFTER_S if self._begun else LOOK_S
+        are_waiting = self._begun and len(decided.needed) > len(self._begun)
+        return SILENT_AFTER_S if are_waiting else PROGRESS_S if self._begun else LOOK_S
 
     # -- observe ----------------------------------------------------------------------------------
 
-    def _collect(self, now_s: float) -> None:
-        """Take note of the tasks that have ended."""
+    def _collect(self, now_s: float) -> set[Task]:
+        """Take note of the tasks that have ended. Returns those that have succeeded."""
+        succeeded = set[Task]()
         for task in [task for task, one in self._begun.items() if one.done.done()]:
             error = self._begun[task].done.exception()
             self._drop(task)
@@ -152,8 +158,12 @@ class Reconciler:
                 self._fail(task, error, now_s)
                 continue
             self._failures.pop(task, None)
+            succeeded.add(task)
             if task.action is Action.SWITCH:
                 self._switched[task.reference] = task.mark
+        if succeeded:
+            self._parts.copies.changed()
+        return succeeded
 
     def _fail(self, task: Task, error: BaseException, now_s: float) -> None:
         before = self._failures.get(task)
@@ -204,6 +214,7 @@ class Reconciler:
             for one in duties
             if self._switched.get(one.reference) == one.mark
             and one.record.content in snapshot.stored
+            and parts.paths.current(one.reference) == one.record.content
             and parts.paths.problem(one.reference) is None
         }
         running = {

@@ -16,6 +16,7 @@ from tracker_raft.protocol.agents import (
 )
 from tracker_raft.protocol.copies import CONTENTS_MAX
 
+_CAUSE_BYTES: Final = 70
 _NOT_PRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
@@ -33,14 +34,20 @@ def failure_report(content: bytes, reason: str, retries: int = 0) -> AgentReport
 
 
 def cut_message(message: str, bytes_max: int = MESSAGE_BYTES_MAX) -> str:
-    """Its first sentences, as far as there is room; of a longer one the beginning. The trackers
-    would refuse the whole report for one character that they do not take."""
+    """Its first sentences, as far as there is room. A longer one loses its middle, because it ends
+    with the cause. The trackers would refuse a whole report for one control character."""
     message = _NOT_PRINTABLE.sub(" ", message)
     if len(message.encode()) <= bytes_max:
         return message
     beginning = message.encode()[: bytes_max - 4].decode(errors="ignore")
     sentences, end, _ = beginning.rpartition(". ")
-    return f"{sentences}." if end else f"{beginning} ..."
+    if end:
+        return f"{sentences}."
+    first = message.partition(". ")[0].encode()
+    if len(first) <= bytes_max:
+        return first.decode()
+    ends = first[: bytes_max - _CAUSE_BYTES - len(" ... ")], first[-_CAUSE_BYTES:]
+    return " ... ".join(one.decode(errors="ignore") for one in ends)
 
 
 def failures_of(reports: Sequence[AgentReport]) -> list[AgentReport]:

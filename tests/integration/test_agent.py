@@ -278,6 +278,7 @@ def test_one_agent_for_a_store_and_a_user(
 # -- placements -----------------------------------------------------------------------------------
 
 
+@pytest.mark.full
 def test_a_host_has_what_is_placed_there(
     trackers: MachineClient, socket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -318,7 +319,9 @@ def failures(trackers: MachineClient) -> list[str]:
     return [report.message for report in found if report.state == "failed"]
 
 
-@pytest.mark.parametrize("finder", ["agent", "command", "monitor"])
+@pytest.mark.parametrize(
+    "finder", ["agent", pytest.param("command", marks=pytest.mark.full), "monitor"]
+)
 def test_a_damaged_file_is_fetched_again(
     trackers: MachineClient, socket: Path, tmp_path: Path, finder: str
 ) -> None:

@@ -146,10 +146,10 @@ class PeerLease:
 
     def _join(self, content: bytes, complete: bool) -> None:
         """A join opens a new lease without saying so, and that has no other content. So a lease
-        that may end before the join arrives is renewed first."""
-        is_old = self._scope.now_s() - self._renewed_s > 2 * self._pause_s
-        if self._contents and (is_old or self._problem):
-            self._renew()
+        is renewed first, unless a tracker has just confirmed it."""
+        is_old = self._scope.now_s() - self._renewed_s > min(RETRY_S, self._pause_s)
+        if self._contents and is_old:
+            self._renew(deadline_s=None)  # with the patience of the join
         asked_s = self._scope.now_s()
         granted_s = self._trackers.join(
             self._peer,
@@ -164,10 +164,10 @@ class PeerLease:
                 self._lose_all()
             self._granted(granted_s, asked_s)
 
-    def _renew(self) -> None:
+    def _renew(self, deadline_s: float | None = CALL_DEADLINE_S) -> None:
         asked_s = self._scope.now_s()
         try:
-            granted_s = self._trackers.renew(self._peer, deadline_s=CALL_DEADLINE_S)
+            granted_s = self._trackers.renew(self._peer, deadline_s=deadline_s)
         except NotFound:
             with self._lock:
                 self._lose_all()
@@ -193,19 +193,19 @@ class PeerLease:
         return min(self._granted_s / RENEWALS_PER_LEASE, RENEWAL_S_MAX)
 
     def _step(self, now_s: float) -> float:
-        self._tried_s, before = now_s, self._problem
+        self._tried_s = now_s
         try:
             self._renew()
-            self._problem = ""
             self._join_again()
             for content in sorted(self._stale.copy())[:JOINS_MAX]:
                 self._leave(content)
         except P2PError as error:
-            self._problem = type(error).__name__
+            before, self._problem = self._problem, type(error).__name__
             is_news = before != self._problem and not self._scope.cancel.is_set()
             level = logging.WARNING if is_news else logging.INFO
             _log.log(level, "the lease of %s was not renewed: %s", self._peer, error)
             return min(RETRY_S, self._pause_s)
+        self._problem = ""
         return 0.0 if self._unlisted or self._stale else self._pause_s
 
     def _join_again(self) -> None:

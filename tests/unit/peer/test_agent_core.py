@@ -161,6 +161,16 @@ def test_after_a_lost_lease_only_listed_contents_count(host):
     assert host.trackers.held_copies("p").contents == contents
 
 
+def test_a_join_does_not_hide_that_the_lease_was_lost(host):
+    """Broken: after a restore of the trackers, a host serves only what it has fetched since."""
+    host.lease.join(bytes(32), complete=True)
+    host.trackers.leave("p")
+    host.wait(2)
+    host.lease.join(b"1" * 32, complete=True)
+    host.wait(1)
+    assert host.trackers.peers(bytes(32)).peers
+
+
 def test_a_swarm_is_left_once_the_trackers_answer(host):
     host.lease.join(bytes(32), complete=True)
     host.trackers.away = True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, replace
 
 import pytest
@@ -143,7 +144,8 @@ def test_a_long_reason_ends_with_a_sentence() -> None:
     """Broken: who reads why a host failed gets half a key to accept, and nothing tells so."""
     long = f"No room. It is 2.5 GB. Do this: {'x' * MESSAGE_BYTES_MAX}"
     assert failure_report(OLD, long).message == "No room. It is 2.5 GB."
-    assert failure_report(NEW, "ü" * MESSAGE_BYTES_MAX).message.endswith("ü ...")
+    cut = failure_report(NEW, f"cannot write {'ü' * 200}: No space left. Do this").message
+    assert re.fullmatch(r"cannot write ü+ \.\.\. ü+: No space left", cut)
 
 
 @pytest.mark.parametrize(
