@@ -1,6 +1,6 @@
 """``growth``: what ten times the contents or placements cost, in CPU time.
 
-Each size has three trackers and one agent of its own. All contents are kept on that agent.
+Each size has three trackers and one agent of its own. All contents are kept as ``push`` does.
 
 * ``get``, ``push``: one such command for a small file, with what it costs agent and trackers.
 * ``gc``: ``store gc`` evicts all contents, without the cost of the command on an empty store.
@@ -143,7 +143,7 @@ def with_contents(count: int, runs: int, seconds: float) -> dict[str, dict[str, 
         with site.agent() as agent:
             wait_until(lambda: any(client.agents()), "the agent reports")
             for name in names:
-                client.keep(name, 1)
+                client.keep(name, or_fewer=True)
             wait_until(lambda: not any(client.missing_copies()), "all copies count")
             wanted = [site.shared() for _ in range(runs)]
 

@@ -1,7 +1,7 @@
 """``paths``: what ``peer.path`` costs without trackers, for a small content and for large ones.
 
 The first call makes a hard link for each file; the agent does that for what is placed. Later calls
-should take the same time whatever the size.
+check only the directories and the 256 largest files.
 """
 
 from __future__ import annotations

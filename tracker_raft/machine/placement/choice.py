@@ -45,6 +45,8 @@ class Choice:
         failures: Failures,
         pressure: Pressure,
     ) -> None:
+        self.has_dismissed = False
+        """Whether an agent was dismissed, which gives it room. Whoever wants to know clears it."""
         self._basics = basics
         self._agents = agents
         self._holders = holders
@@ -84,6 +86,7 @@ class Choice:
         peers = dict.fromkeys(one.peer for one in best)
         if sum(one.holds and one.peer != demand.apart for one in best) >= demand.copies:
             staying = self._still_trying(demand, best, candidates)
+        self.has_dismissed |= not demand.chosen.keys() <= {*peers, *staying}
         self._demands.choose(demand, [*peers, *staying])
         for peer in demand.chosen:
             if peer in leaving and peer not in peers:

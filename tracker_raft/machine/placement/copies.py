@@ -88,10 +88,10 @@ class CopyTable:
         """Look for copies that should move. They are apart, so that they delay no repair."""
         self._converges = False
         """Whether the cluster is at version 5."""
-        self._has_other_seeders = False
-        """Whether this entry has changed who serves the content of a demand."""
+        self._stirred: dict[bytes, None] = {}
+        """Contents for which this entry has changed who holds, serves or fails to get them."""
         self._withdrawn: dict[str, None] = {}
-        """Agents that have ceased to serve such a copy in this entry, as one does that stops."""
+        """Agents that have ceased to serve a copy in this entry, as one does that stops."""
         self._registry = registry
         self._swarm = swarm
         self._agents = agents
@@ -115,7 +115,7 @@ class CopyTable:
 
     def _seeder_changed(self, peer: str, content: bytes) -> None:
         if self.demands.recount(peer, content):
-            self._has_other_seeders = True
+            self._stirred[content] = None
             if peer in self.holders.of(content) and not self.demands.counts(peer, content):
                 self._withdrawn[peer] = None
 
@@ -138,11 +138,26 @@ class CopyTable:
         for peer in self._withdrawn:
             self._away.begin(peer, now_ms)
         self._withdrawn.clear()
-        if self._away.expire(now_ms) or self._has_other_seeders:
-            self._has_other_seeders = False
+        if self._away.expire(now_ms):
             self._repairs.begin(now_ms)
+        if self._stirred:
+            self._repair_stirred(now_ms)
         self._repairs.run(now_ms)
         self._reviews.run(now_ms)
+        if self._choice.has_dismissed:
+            self._choice.has_dismissed = False
+            self.reconsider(now_ms)
+
+    def _repair_stirred(self, now_ms: int) -> None:
+        """At once: nobody is to see that all have failed while another agent could try. Only what
+        exceeds a slice takes a pass, so one push costs the same beside any number of others."""
+        stirred, self._stirred, work = sorted(self._stirred), {}, 0
+        for content in stirred:
+            for demand in self.demands.of_content(content):
+                if work >= SLICE_AGENTS:
+                    self._repairs.begin(now_ms)
+                    return
+                work += 1 if demand.is_met else self.repair(demand)
 
     # -- agents -----------------------------------------------------------------------------------
 
@@ -184,12 +199,11 @@ class CopyTable:
     def _failures_changed(self, agent: AgentRow, before: list[bytes], now_ms: int) -> None:
         if (failed := self.failures.of(agent)) != before:
             self._measure_pressure(agent.peer, now_ms)
-            self._try_others(agent.peer, sorted({*failed}.difference(before)), now_ms)
-            self._repairs.begin(now_ms)
+            self._stirred.update(dict.fromkeys({*failed} ^ {*before}))
             self._wake(agent.peer)
 
     def _try_others(self, peer: str, failed: Iterable[bytes], now_ms: int) -> None:
-        """At once: nobody is to see that all have failed while another agent could try."""
+        """What cluster version 4 has in place of :meth:`_repair_stirred`."""
         work = 0
         for content in failed:
             for demand in self.demands.of_content(content):
@@ -257,8 +271,10 @@ class CopyTable:
                 self.demands.set_held(peer, content, held=True)
             else:
                 refused.append(content)
-        self._repairs.begin(now_ms)
-        if not holder.has_reported or said.room_bytes > holder.room_bytes:
+        if self._converges:
+            self._stirred.update(dict.fromkeys((*said.held, *said.lost)))
+        has_grown = _rounded(said.room_bytes) > _rounded(holder.room_bytes)
+        if not self._converges or not holder.has_reported or has_grown:
             self.reconsider(now_ms)
         holder = holder._replace(has_reported=True, room_bytes=said.room_bytes, ready=said.ready)
         revision = self.holders.revise(holder, now_ms)
@@ -442,6 +458,12 @@ class CopyTable:
         found = [self.demands.all[name, KEPT] for name in islice(names, wanted.limit + 1)]
         rows = [*map(_missing_row, found[: wanted.limit])]
         return {"versions": rows, "more": len(found) > wanted.limit}
+
+
+def _rounded(room_bytes: int) -> int:
+    """Its first 8 bits. The rest changes all the time on a disk that others use."""
+    rest = max(0, room_bytes.bit_length() - 8)
+    return room_bytes >> rest << rest
 
 
 def _versioned(record: FileRecord) -> str:

@@ -320,6 +320,27 @@ def test_every_failure_reaches_those_who_wait(fleet):
     assert fleet.copies("n0")["hosts"][0]["state"] == "waiting"
 
 
+def test_a_push_does_not_go_over_the_other_versions(fleet):
+    fleet.enter("a", "one")
+    fleet.do(ops.KeepVersion("m", 2, or_fewer=True))  # never met
+    fleet.wait()
+    fleet.add("n", "n")
+    fleet.do(ops.KeepVersion("n", 2, or_fewer=True))
+    fleet.hold("a", "n")
+    assert (fleet.copies("n")["held"], fleet.machine.placements.copies.due_ms) == (1, None)
+
+
+def test_a_host_that_gains_room_takes_the_copy_for_its_zone(fleet):
+    fleet.enter("a1", "one")
+    fleet.enter("a2", "one")
+    fleet.enter("b", zone="b", room=99)
+    fleet.do(ops.KeepVersion("m", 2))
+    assert fleet.assigned("b") == []
+    fleet.rooms["b"] = 100
+    fleet.report("b")
+    assert fleet.assigned("b") == ["m@v1"]
+
+
 def test_failures_need_a_registered_agent_and_have_a_limit(fleet, monkeypatch):
     monkeypatch.setattr(conditions, "FAILURES_TOTAL_MAX", 1)
     two = ops.ReportFailures("a", ((content("x"), ""), (content("y"), ""))).to_wire()
