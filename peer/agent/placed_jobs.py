@@ -13,10 +13,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from peer.agent.reports import cut_message
 from peer.tasks import Cancel, Job, Jobs, Scope
 from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, AgentReport, FetchState
+from tracker_raft.protocol.agents import AgentReport, FetchState
 from tracker_raft.protocol.placed_repos import mark_of
 
 RETRY_S: Final = 10.0
@@ -156,8 +157,7 @@ class PlacedJobs:
             return
         with self._lock:
             if isinstance(error := done.exception(), P2PError):
-                why = (error.message or error.code).encode(errors="replace")[:MESSAGE_BYTES_MAX]
-                placed.failure, placed.percent = why.decode(errors="ignore"), 0
+                placed.failure, placed.percent = cut_message(error.message or error.code), 0
                 pause_s = backoff_s(placed.retries, RETRY_S, RETRY_MAX_S)
                 placed.retries += 1
             elif placed.is_outdated:
