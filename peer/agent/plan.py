@@ -31,7 +31,7 @@ AT_ONCE_MAX: Final = 4
 SILENT_AFTER_S: Final = 0.25
 """A fetch that has no peer after this time leaves its place to another one."""
 GIVE_WAY_S: Final = 2.0
-"""After this time it fails, if too many are like it and others have not been tried yet."""
+"""After this time it fails, if all places are taken and others may not have been tried yet."""
 SLOW_AFTER_S: Final = 30.0
 SLOW_BYTES_S: Final = 1_000_000
 """A fetch that is slower after this time leaves the link to others."""
@@ -189,7 +189,10 @@ def _schedule(seen: Observed, into: Plan) -> None:
     left = max(AT_ONCE_MAX + SLOW_MAX - len(fetching), 0)
     untried = sum(task not in seen.failures for task in fetches[:free])
     silent = [t for t, one in fetching.items() if one.is_silent and one.age_s >= GIVE_WAY_S]
-    into.give_way = silent[: max(untried - left, 0)]
+    # The trackers assign more kept versions only once these are here or have failed.
+    into.give_way = [] if left else [task for task in silent if task not in seen.failures]
+    others = [task for task in silent if task not in into.give_way]
+    into.give_way += others[: max(untried - left - len(into.give_way), 0)]
     into.begin += fetches[: min(free, left + len(into.give_way))]
 
 

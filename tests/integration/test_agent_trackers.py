@@ -60,7 +60,8 @@ def test_an_agent_follows_a_placed_name_at_cluster_version_3(tmp_path, file):
         content = sharing.share(file, "m").record.content
         trackers.place("m")
         wait_until(lambda: states() == [RolloutState.HAS], "the agent has it")
-        assert agent.store.find(content) is not None
+        # At this version the swarm tells, and that knows before the store does.
+        wait_until(lambda: agent.store.find(content), "it is stored")
 
 
 def test_an_event_ends_a_fetch_whose_trackers_are_silent(tmp_path):

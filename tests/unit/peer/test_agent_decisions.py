@@ -123,8 +123,11 @@ def test_fetches_without_a_source_give_way_only_to_untried_ones() -> None:
     full = MANY[: AT_ONCE_MAX + SLOW_MAX]
     running = {fetch(one): Running(GIVE_WAY_S, SILENT) for one in full}
     seen = Observed(99.0, [*map(duty, [*full, NEW])], running=running)
+    assert plan(seen).give_way == [*running]  # the trackers may have more
+    assert plan(replace(seen, duties=seen.duties[1:-1])).give_way == []
+    seen = replace(seen, failures=dict.fromkeys(running, failure := failure_after(None, "", 0.0)))
     assert (plan(seen).give_way, plan(seen).begin) == ([fetch(full[0])], [fetch(NEW)])
-    tried = plan(replace(seen, failures={fetch(NEW): failure_after(None, "", 0.0)}))
+    tried = plan(replace(seen, failures={**seen.failures, fetch(NEW): failure}))
     assert tried.give_way == tried.begin == []
 
 
