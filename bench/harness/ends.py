@@ -180,8 +180,8 @@ def fetch(name: str, out: Path, trackers: str, *identity: str) -> None:
 
 def agent(store: str, trackers: str) -> None:
     from peer import Peer
-    from peer.agent.agent import HostAgent
     from peer.agent.ownership import listening, owned
+    from peer.gateways.host import HostAgent
     from peer.store import ContentStore
 
     contents = ContentStore(Path(store))

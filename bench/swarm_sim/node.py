@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from typing import Protocol
+from typing import Protocol, cast
 
 from bench.swarm_sim.links import Flow, Link
 from bench.swarm_sim.pipe import LOOK_AT_LEAST_S, LOOK_EARLY_S, LOOK_S, Line, Pipe, Sending
@@ -20,6 +20,7 @@ from bench.swarm_sim.tracker import Tracker
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.limits import PeerLimits
+from peer.trackers import Trackers
 from peer.transfer.announce.trackers import PeerFinder
 from peer.transfer.download.peer_search import ASK_INTERVAL_MIN_S
 from peer.transfer.protocol.messages import EXCHANGED_MAX
@@ -113,7 +114,8 @@ class Node:
         zone = world.zone_of(self)
         self.known_peers: KnownPeers[Pipe[Node]] = KnownPeers(self.name, zone, self.random)
         self.choice = NearFirst(choice)
-        self.finder = PeerFinder(world.tracker, world.content, random_source=self.random)
+        trackers = cast(Trackers, world.tracker)  # a finder calls only ``peers``
+        self.finder = PeerFinder(trackers, world.content, random_source=self.random)
         self.ask_interval_s = ASK_INTERVAL_MIN_S
         self.rechoose_at_s = world.now_s + world.limits.rechoose_s
         self.pipes: dict[Pipe[Node], None] = {}

@@ -43,7 +43,8 @@ class KeyedRows(Generic[V]):
 
     def after(self, key: Row | None) -> Iterator[tuple[Row, Row]]:
         """The keys after ``key`` in order, each with its row."""
-        for found in self._values.irange(key, inclusive=(False, True)):
+        keys: Iterable[Row] = self._values.irange(key, inclusive=(False, True))
+        for found in keys:
             yield found, (*found, self._values[found])
 
     def table(self, check: Callable[..., None], put: Callable[..., None] | None = None) -> Table:
