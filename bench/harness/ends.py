@@ -181,6 +181,7 @@ def fetch(name: str, out: Path, trackers: str, *identity: str) -> None:
 def agent(store: str, trackers: str) -> None:
     from peer import Peer
     from peer.agent.ownership import listening, owned
+    from peer.cli.agent import WATCH_S
     from peer.gateways.host import HostAgent
     from peer.store import ContentStore
 
@@ -188,7 +189,9 @@ def agent(store: str, trackers: str) -> None:
     with (
         owned(contents.directory) as peer_id,
         listening(f"{store}.socket") as (_, listener),
-        Peer(trackers.split(","), identity="none", peer_id=peer_id, agent=False) as peer,
+        Peer(
+            trackers.split(","), identity="none", peer_id=peer_id, agent=False, watch_s=WATCH_S
+        ) as peer,
         HostAgent(contents, peer, peer.client, listener),
     ):
         say(peer=peer.id)

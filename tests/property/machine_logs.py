@@ -309,7 +309,7 @@ ANN, BOB = (
     Logged(0, ((0, 0, 0, {"op": "open_session", "by": ("reader", name, key.hex(), "h")}),))
     for name, key in zip(("ann", "bob"), CONTENTS, strict=False)
 )
-RISE, RISE_3, RISE_4 = (
+RISE, RISE_3, RISE_4, RISE_5 = (
     Logged(0, ((0, 0, 0, {"op": "raise_version", "version": n}),)) for n in (2, 3, 4, 5)
 )
 
@@ -318,7 +318,7 @@ RISE, RISE_3, RISE_4 = (
 def logs(draw: st.DrawFn) -> list[Logged]:
     """A log as a cluster may make it: two sessions, mostly sane, time that stutters and jumps."""
     first = [[OPEN, OPEN], [OPEN, OPEN, RISE], [OPEN, OPEN, RISE_3], [RISE_3, ANN, BOB]]
-    first += [[OPEN, OPEN, RISE_4], [RISE_4, ANN, BOB]]
+    first += [[OPEN, OPEN, RISE_4], [RISE_4, ANN, BOB], [OPEN, OPEN, RISE_5], [RISE_5, ANN, BOB]]
     entries = [*draw(st.sampled_from(first))]
     seqs, time_ms = {1: 0, 2: 0}, 0
     for _ in range(draw(st.integers(1, 12))):
