@@ -147,6 +147,7 @@ class Arrivals:
         keys, arrived = self._inventory.keys(manifest), str(entry.arrived)
         # A file that another fetch adds meanwhile must not be replaced: it may be served already.
         absent = set[bytes]() if self._disk.exists(arrived) else self._layout.absent(keys)
+        set_aside = self._layout.all_damaged()
         for file, key in zip(manifest.files, keys, strict=True):
             if file.size and key in absent:
                 missing[key] = file.size
@@ -160,10 +161,18 @@ class Arrivals:
             elif self._inventory.look(source, file.size) is None:
                 missing[key] = file.size
                 continue
+            if key in set_aside:
+                # Zeros from a power cut would be set aside next, in place of the good pieces.
+                if not entry.is_trusted():
+                    missing[key] = file.size
+                    continue
+                self._disk.sync(source)
             self._layout.add_file(source, key, stored_mode(executable=file.executable, umask=umask))
             self._inventory.accept([key])
             failpoints.reach("store.file")
-        for key in sorted(self._layout.all_damaged().intersection(keys).difference(missing)):
+        for key in sorted(set_aside.intersection(keys).difference(missing)):
+            # The good pieces go only when the repaired file survives a power cut.
+            self._disk.sync(Path(self._layout.file(key)).parent)
             self._disk.unlink(self._layout.damaged_file(key), missing_ok=True)
         if self._disk.exists(arrived):
             self._disk.remove(arrived)
