@@ -59,7 +59,10 @@ class Choice:
     def review(self, demand: Demand) -> int:
         """As :meth:`repair`, but fast for a demand that is met and has no reason to move."""
         zones = {one.zone for one in map(self._agents.live, demand.chosen) if one is not None}
-        if self._is_spread(demand, zones) and not any(map(self._pressure.is_over, demand.chosen)):
+        troubles = (
+            self._pressure.is_over(one) or self.lets_down(demand, one) for one in demand.chosen
+        )
+        if self._is_spread(demand, zones) and not any(troubles):
             return DEMAND_COST + len(demand.chosen)
         return self.repair(demand)
 
@@ -103,6 +106,13 @@ class Choice:
             for peer, mark in demand.marks.items()
         )
         return held < demand.copies <= held + awaited
+
+    def lets_down(self, demand: Demand, peer: str) -> bool:
+        """Whether an agent fails this demand. A placed name can fail beside an intact copy: its
+        signer is refused, or its path cannot be switched."""
+        if not self._fails(peer, demand.content):
+            return False
+        return not demand.is_kept or not self._basics.holds(peer, demand.content)
 
     def _fails(self, peer: str, content: bytes) -> bool:
         agent = self._agents.live(peer)
@@ -166,8 +176,8 @@ class Choice:
     def _candidate(self, demand: Demand, agent: AgentRow, is_leaving: bool) -> Candidate:
         peer = agent.peer
         holds, is_chosen = self._basics.holds(peer, demand.content), peer in demand.chosen
-        if not holds and (self._failures.has(agent, demand.content) or self._hides(demand, peer)):
-            outlook = Outlook.FAILED
+        if self.lets_down(demand, peer) or (not holds and self._hides(demand, peer)):
+            outlook, holds = Outlook.FAILED, False
         elif is_chosen:  # its room may be less by what it has reserved for this
             outlook = Outlook.LEAVING if is_leaving else Outlook.ABLE
         else:

@@ -157,7 +157,7 @@ class CopyTable:
                 if work >= SLICE_AGENTS:
                     self._repairs.begin(now_ms)
                     return
-                work += 1 if demand.is_met else self.repair(demand)
+                work += 1 if demand.is_met and demand.is_kept else self.repair(demand)
 
     # -- agents -----------------------------------------------------------------------------------
 
@@ -276,6 +276,8 @@ class CopyTable:
         has_grown = _rounded(said.room_bytes) > _rounded(holder.room_bytes)
         if not self._converges or not holder.has_reported or has_grown:
             self.reconsider(now_ms)
+        if self._converges and not holder.has_reported:  # it may take over from one that fails
+            self._reviews.begin(now_ms, ALL)
         holder = holder._replace(has_reported=True, room_bytes=said.room_bytes, ready=said.ready)
         revision = self.holders.revise(holder, now_ms)
         self._measure_pressure(peer, now_ms)
@@ -410,6 +412,8 @@ class CopyTable:
         if len(peers) <= demand.copies:
             return peers
         holding = [peer for peer in peers if self._rules.holds(peer, demand.content)]
+        if self._converges:
+            holding = [peer for peer in holding if not self._choice.lets_down(demand, peer)]
         return holding if sum(peer != demand.apart for peer in holding) >= demand.copies else peers
 
     def _is_shown(self, demand: Demand, peer: str) -> bool:

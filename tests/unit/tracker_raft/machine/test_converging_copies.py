@@ -183,6 +183,7 @@ def test_copies_spread_again_when_a_zone_returns(spread):
     spread.fail("b", "one")
     assert spread.assigned("b") != []  # it tries again
     spread.hold("b", "one")
+    spread.fail("b")
     spread.wait()
     assert [spread.may_evict(peer) for peer in ("b", "a1", "a2")].count(True) == 1
     assert "b" in spread.copies()["holders"]
@@ -339,6 +340,19 @@ def test_a_host_that_gains_room_takes_the_copy_for_its_zone(fleet):
     fleet.rooms["b"] = 100
     fleet.report("b")
     assert fleet.assigned("b") == ["m@v1"]
+
+
+@pytest.mark.parametrize("comes_later", [False, True])
+def test_a_placed_name_that_fails_beside_its_content_goes_elsewhere(fleet, comes_later):
+    fleet.enter("a", "one")
+    fleet.do(ops.AddPlacement("m", copies=1))
+    steps = [lambda: fleet.enter("b"), lambda: fleet.fail("a", "one")]
+    for step in reversed(steps) if comes_later else steps:
+        step()
+        fleet.wait()
+    assert [one["peer"] for one in fleet.query(ops.ReadRollout("m"))["hosts"]] == ["a", "b"]
+    fleet.hold("b", "one")
+    assert (fleet.assigned("a"), fleet.assigned("b")) == ([], ["m"])
 
 
 def test_failures_need_a_registered_agent_and_have_a_limit(fleet, monkeypatch):
