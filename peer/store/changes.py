@@ -122,7 +122,8 @@ class Changes:
 
         If the disk refuses that, this process still uses none of them, and a warning says why.
         """
-        users = [one.entry.content for one in self._catalog.having(damaged)]
+        having = self._catalog.having(damaged)
+        users = [one.entry.content for one in having]
         stored = [content for content in users if self._layout.stored(content).exists()]
         if not stored and not unreadable and not any(damaged.values()):
             return
@@ -133,8 +134,10 @@ class Changes:
             _log.warning("damaged files are not used, but stay in the store: %s", error)
             self._inventory.refuse(damaged)
             self._catalog.note(stored)
-            for content in stored:
-                self.on_removed(content)
+            # Only once: whoever is told looks at the content, and so finds the damage again.
+            for one in having:
+                if one.whole:
+                    self.on_removed(one.entry.content)
 
     def _take_out(
         self, damaged: Mapping[bytes, StoredFile | None], unreadable: Iterable[bytes]

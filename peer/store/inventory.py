@@ -156,7 +156,8 @@ class Inventory:
 
     def refuse(self, damaged: Mapping[bytes, StoredFile | None]) -> None:
         """Do not use these files, although they stay on disk."""
-        self._refused.update((key, one.stamps if one else None) for key, one in damaged.items())
+        for key, one in damaged.items():  # one that is refused already looks missing
+            self._refused[key] = one.stamps if one else self._refused.get(key)
 
     def accept(self, keys: Iterable[bytes]) -> None:
         """The disk tells the truth about these files again."""

@@ -21,11 +21,17 @@ class StoredPieces(RepairablePieces):
         self._layout, self._inventory, self._catalog = layout, inventory, catalog
 
     def has_file(self, file: FileEntry, piece_bytes: int) -> bool:
-        return self._inventory.has(file_key(file, piece_bytes), file.size)
+        try:
+            return self._inventory.has(file_key(file, piece_bytes), file.size)
+        except OSError:  # it is fetched, and storing it says what fails
+            return False
 
     def find_file(self, file: FileEntry, piece_bytes: int) -> StoredFile | None:
         """This very file, if any content of the store has it."""
-        return self._inventory.file(file_key(file, piece_bytes), file.size)
+        try:
+            return self._inventory.file(file_key(file, piece_bytes), file.size)
+        except OSError:
+            return None
 
     def damaged_manifest(self, content: bytes) -> bytes | None:
         with explained(f"read the store {self._layout.top}"):

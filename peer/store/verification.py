@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass, field
@@ -26,7 +27,7 @@ def confirm(
     source: SourceFile, file: PublishedFile, progress: Callable[[int], object], disk: Disk
 ) -> bool:
     """Whether a file has the published bytes. Raises :class:`OSError` if this process can open no
-    more files."""
+    more files, or the disk fails to open it."""
     fd = _open(source, disk)
     if fd is None:
         return False
@@ -50,7 +51,7 @@ def _open(source: SourceFile, disk: Disk) -> int | None:
     try:
         return disk.open(source.path, source.flags)
     except OSError as error:
-        if error.errno in SHORT:
+        if error.errno in SHORT or error.errno == errno.EIO:  # that says nothing of its bytes
             raise
         return None
 

@@ -54,13 +54,27 @@ def test_damage_is_not_used_although_nothing_can_be_written(tmp_path, number):
     store.sync()
     rot(Path(store.find(content).sources[0].path))
     disk.fail(number)
+    removed = []
+    store.on_removed = removed.append
     assert store.verify(content) == [""]
     assert (store.find(content), store.make_durable(content)) == (None, False)
+    assert store.verify(content) == [""]
+    assert (store.find(content), removed) == (None, [content])
     assert (store.snapshot().damaged, store.contents()) == ({content}, [])
     disk.heal()
     put(store, scanned)
     assert (store.snapshot().damaged, len(store.contents())) == (set(), 1)
     check_store(store)
+
+
+def test_a_file_that_cannot_be_opened_for_a_moment_is_not_damaged(tmp_path):
+    disk, store = opened(tmp_path)
+    content = put(store, random_file(tmp_path / "file"))
+    disk.fail(errno.EIO, count=1, only=lambda call: call.op == "open" and "/files/" in call.path)
+    with pytest.raises(LocalError, match="Input/output error"):
+        store.verify(content)
+    check_store(store)
+    assert store.find(content) is not None
 
 
 def test_a_full_disk_can_be_emptied_and_keeps_what_is_placed(tmp_path):
