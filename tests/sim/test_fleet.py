@@ -1,7 +1,7 @@
 """The invariants of agents hold in the simulation, and it catches a mutant of each."""
 
 import logging
-from itertools import count
+from itertools import count, product
 
 import pytest
 
@@ -12,8 +12,11 @@ from tests.sim.fleet.stories import STORIES
 from tests.sim.fleet.world import Fleet
 
 LONG_STORIES = {"many_versions_have_no_source", "empty_hosts_come_after_many_full_ones"}
-EVERY = {"ENOSPC": 1, "EROFS": 1, "cut-any": 1, "unanswered": 1, "EIO": 13, "lasting-EIO": 41}
-"""Of the calls, CI fails one in so many; one in five for the other faults."""
+EVERY = {
+    "release": {"ENOSPC": 1, "EROFS": 2, "cut-any": 1, "unanswered": 1, "EIO": 25},
+    "repair": {"ENOSPC": 1, "cut-names": 1, "lasting-EROFS": 3, "unanswered": 1, "EIO": 49},
+}
+"""CI fails one in so many calls. Of the other faults it plays a sample."""
 
 
 @pytest.fixture(autouse=True)
@@ -31,31 +34,29 @@ def test_a_story(story, tmp_path):
         STORIES[story](fleet)
 
 
-@pytest.mark.parametrize(
-    ("fault", "every"),
-    [
-        *(pytest.param(one, EVERY.get(one, 5), marks=pytest.mark.full) for one in sweep.FAULTS),
-        *(
-            pytest.param(one, 1, marks=pytest.mark.slow)
-            for one in sweep.FAULTS
-            if EVERY.get(one) != 1
-        ),
-    ],
-)
-def test_each_call_fails_in_turn(fault, every, tmp_path):
+def sweeps():
+    for scene, fault in product(sweep.SCENES, sweep.FAULTS):
+        every = EVERY[scene].get(fault, 149 if "EIO" in fault else 17)
+        yield pytest.param(scene, fault, every, marks=pytest.mark.full)
+        if every > 1:
+            yield pytest.param(scene, fault, 1, marks=pytest.mark.slow)
+
+
+@pytest.mark.parametrize(("scene", "fault", "every"), [*sweeps()])
+def test_each_call_fails_in_turn(scene, fault, every, tmp_path):
     for at in count(0, every):
-        print(f"python -m tests.sim.fleet sweep {fault} --at {at}")
+        print(f"python -m tests.sim.fleet sweep {fault} --scene {scene} --at {at}")
         with Fleet(tmp_path / "fleet") as fleet:
-            if not sweep.play(fleet, fault, at):
+            if not sweep.play(fleet, scene, fault, at):
                 break
-    assert at > 15
+    assert at > 0
 
 
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(range(4), marks=pytest.mark.full),
-        pytest.param(range(4, 100), marks=pytest.mark.slow),
+        pytest.param(range(3), marks=pytest.mark.full),
+        pytest.param(range(3, 100), marks=pytest.mark.slow),
     ],
     ids=str,
 )

@@ -6,7 +6,7 @@ import logging
 import tempfile
 import time
 from contextlib import nullcontext
-from itertools import count
+from itertools import count, product
 from pathlib import Path
 
 import click
@@ -70,15 +70,17 @@ def random(runs, first, seeds):
 
 @main.command("sweep")
 @click.argument("faults", nargs=-1, type=click.Choice([*sweep.FAULTS]))
+@click.option("--scene", "scenes", multiple=True, type=click.Choice([*sweep.SCENES]))
 @click.option("--at", type=int, help="Fail only the call with this number.")
 @click.option("--every", default=1, type=click.IntRange(1), help="Fail only every Nth call.")
 @click.pass_obj
-def sweep_command(runs, faults, at, every):
+def sweep_command(runs, faults, scenes, at, every):
     """Fail each call in turn, with these faults or with all."""
-    for fault in faults or sweep.FAULTS:
+    for scene, fault in product(scenes or sweep.SCENES, faults or sweep.FAULTS):
         for number in count(0, every) if at is None else [at]:
-            if not runs.play(f"{fault} --at {number}", sweep.play, fault, number):
-                print(f"{fault}: there is no call {number}", flush=True)
+            title = f"{fault} --scene {scene} --at {number}"
+            if not runs.play(title, sweep.play, scene, fault, number):
+                print(f"{title}: there is no such call", flush=True)
                 break
 
 

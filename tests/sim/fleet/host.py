@@ -16,6 +16,7 @@ from peer.store.files import file_key
 from peer.store.local.links import VERSIONS, link_of
 from peer.store.upkeep import Upkeep
 from peer.tasks import Scope
+from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.trackers import Client
 from tests.sim.fleet.transfers import Transfers
 from tests.sim.fleet.turns import Turns
@@ -25,16 +26,26 @@ from tracker_raft.errors import LocalError, P2PError
 CLUSTER = ["sim"]
 RESTART_S = 2.0
 """An agent that cannot start is tried again after this time."""
+CALLS_MAX = 50_000
+"""To the disk of one host, at one moment."""
 
 
-class SmallDisk(FaultyDisk):
-    """Its room is for the large files alone, each inode once."""
+class HostDisk(FaultyDisk):
+    """``places``: how many versions it holds. Only large files take room, each inode once."""
 
     def __init__(self, top, now_ns, places):
         super().__init__(top, now_ns)
-        self._top, self.total = top, places * SIZE + PIECE
+        self._top, self._places = top, places
+        if places is not None:
+            self.total = places * SIZE + PIECE
+
+    def enter(self, op, place):
+        require(len(self.calls) < CALLS_MAX, Promise.SOUND, "a task never stops using the disk")
+        super().enter(op, place)
 
     def free_bytes(self, directory):
+        if self._places is None:
+            return super().free_bytes(directory)
         files = (f"{above}/{one}" for above, _, names in os.walk(self._top) for one in names)
         sizes = {found.st_ino: found.st_size for found in map(os.lstat, files)}
         left = self.total - sum(size for size in sizes.values() if size > PIECE)
@@ -49,11 +60,7 @@ class Host:
         self.places, self.disk_places = places, disk_places
         self.top = fleet.directory / peer
         self.directory = self.top / "store"
-        self.disk = (
-            FaultyDisk(self.top, fleet.wall_ns)
-            if disk_places is None
-            else SmallDisk(self.top, fleet.wall_ns, disk_places)
-        )
+        self.disk = HostDisk(self.top, fleet.wall_ns, disk_places)
         self.reading_disk = FaultyDisk(fleet.directory / "empty")
         """The same disk for a job, which may not write."""
         self.reading_disk.fail(errno.EROFS)
@@ -65,7 +72,8 @@ class Host:
         self.ever_damaged: set[bytes] = set()
         self.may_lack_room = False
         """A placed name may stay failed here."""
-        self.pieces_received = 0
+        self.received: set[int] = set()
+        """The numbers of the pieces that it has fetched."""
         self.after_cut = "names"
         """What a power cut in the middle of a step leaves; None: only the agent is killed."""
         self.calm_since_s = fleet.now_s()
@@ -84,6 +92,7 @@ class Host:
 
     def run(self):
         """All that is due now."""
+        self.disk.calls.clear()
         failures = self.client.failures
         try:
             if not self.is_up and self.fleet.now_s() >= self._start_at_s:
@@ -134,17 +143,21 @@ class Host:
                 self._scope.close()
         self.crash(None, down_s)
 
-    def crash(self, keep, down_s=0.0):
-        """A power cut (:meth:`FaultyDisk.power_cut`); None: only the agent is killed."""
+    def switch_off(self):
         self.disk.is_off = self.client.is_off = True
+        self.disk.calls.clear()
         if self._turns is not None:
             self._turns.kill()
+
+    def crash(self, keep, down_s=0.0):
+        """A power cut (:meth:`FaultyDisk.power_cut`); None: only the agent is killed."""
+        self.switch_off()
         self.core = self.transfers = self.store = self._turns = None
         self.disk.is_off, self._later = False, []
         self._start_at_s = self.fleet.now_s() + down_s
         self.calm_since_s = self.fleet.now_s()
+        self.fleet.checks.after_turn(self)
         if keep is not None:
-            self.fleet.checks.after_turn(self)
             self.disk.power_cut(keep)
             self.fleet.checks.after_power_cut(self)
 
@@ -153,7 +166,7 @@ class Host:
         self.client.is_cut, self.client.fails = False, lambda operation: None
         self._start_at_s = min(self._start_at_s, self.fleet.now_s())
 
-    # -- what is on its disk, by the format of the store --------------------------------------------
+    # -- what is on its disk, by the format of the store ------------------------------------------
 
     def listed(self, where="contents"):
         with suppress(FileNotFoundError):
@@ -192,9 +205,15 @@ class Host:
                 fetch.done.add_done_callback(lambda _: fetches.leave(fetch))
 
     def verify(self):
-        """``store verify``, in another process."""
-        store = self.open_store(self.disk)
-        return [path for one in store.contents() for path in store.verify(one.content)]
+        """``store verify``, in another process. Returns the damaged files; None: it failed."""
+        try:
+            store = self.open_store(self.disk)
+            return [path for one in store.contents() for path in store.verify(one.content)]
+        except PowerCut:
+            self.crash(self.after_cut)
+        except LocalError:
+            pass
+        return None
 
     def collect(self):
         """``store gc --limit 1``, in another process."""

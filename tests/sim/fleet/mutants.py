@@ -59,7 +59,7 @@ class Mutant(NamedTuple):
                     with Fleet(directory) as fleet:
                         if callable(self.caught_by):
                             return self.caught_by(fleet)
-                        if not sweep.play(fleet, self.caught_by, at):
+                        if not sweep.play(fleet, "release", self.caught_by, at):
                             return None
             except Broken as broken:
                 return broken

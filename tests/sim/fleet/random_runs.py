@@ -8,7 +8,9 @@ import os
 from contextlib import suppress
 from random import Random
 
+from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.trackers import FAILURES
+from tests.sim.fleet.world import SETTLE_S
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import commands
 
@@ -47,10 +49,19 @@ class RandomRun:
         _log.info("%6.1f s: the faults end", fleet.now_s())
         fleet.heal()
         for host in fleet.hosts.values():
+            host.distrusts.clear()
             host.verify()
         for zone in "xy":
             fleet.join(f"{zone}-large", zone)
         fleet.settle()
+        fleet.run(SETTLE_S, lambda: not self._in_one_zone())
+        require(not self._in_one_zone(), Promise.CONVERGES, f"one zone has {self._in_one_zone()}")
+        fleet.trackers.load_snapshot()
+
+    def _in_one_zone(self):
+        """Kept versions. The first letter of a peer id is its zone."""
+        several = (name for name, wanted in self._fleet.wanted.items() if wanted > 1)
+        return [name for name in several if len({one[0] for one in self._fleet.counted(name)}) == 1]
 
     def _host(self):
         return self._random.choice([*self._fleet.hosts.values()])

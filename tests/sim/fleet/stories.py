@@ -117,7 +117,7 @@ def a_disk_fails_for_long(fleet):
 
 @story
 def many_versions_have_no_source(fleet):
-    (host,) = join(fleet, "x1")
+    join(fleet, "x1")
     for number in range(40):
         fleet.push(f"lost{number}", 1, served=False)
     fleet.run(2)
@@ -201,13 +201,13 @@ def damaged_copies_heal_each_other(fleet):
     version = fleet.versions[versioned]
     for piece, host in enumerate(hosts):
         host.rot(version, piece)
-        host.pieces_received = 0
+        host.received.clear()
     for host in hosts:
         require(host.verify() == [LARGE], Promise.HEALS, f"{host} finds no damage")
     is_healed = fleet.run(120, lambda: all(host.holds(version) for host in hosts))
     require(is_healed, Promise.HEALS, "the version is lost")
-    pieces = [host.pieces_received for host in hosts]
-    require(pieces == [1, 1], Promise.HEALS, f"{pieces} pieces were fetched")
+    pieces = [host.received for host in hosts]
+    require(pieces == [{0}, {1}], Promise.HEALS, f"the pieces {pieces} were fetched")
     fleet.settle()
 
 

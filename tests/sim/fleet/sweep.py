@@ -1,8 +1,4 @@
-"""Fails each call of one host in turn, to its disk and to the trackers, as SQLite's tests do.
-
-The host has a placed name, and room for two versions. The tag moves, so it evicts a cached version,
-fetches the new one, switches its path and reports. Then it restarts.
-"""
+"""Fails each call of one host in turn, to its disk and to the trackers, as SQLite's tests do."""
 
 from __future__ import annotations
 
@@ -11,6 +7,7 @@ from functools import partial
 from itertools import count
 from random import Random
 
+from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.stories import cache, join, release
 from tests.sim.fleet.trackers import FAILURES
 
@@ -53,21 +50,55 @@ FAULTS = {
 }
 
 
-def play(fleet, fault, at):
-    """With ``fault`` at call number ``at``. Returns that call; nothing if there are fewer."""
+def _release(fleet, arm):
+    """The tag moves: the host evicts, fetches, switches its path and reports. Then it restarts."""
     (host,) = join(fleet, "x1", places=2)
     release(fleet, "m")
     cache(fleet, host, "cached")
-    hit = FAULTS[fault](host, at)
+    hit = arm(host)
     fleet.tag(fleet.push("m", 1))
-    for then in (host.stop, lambda: None):
-        fleet.run(LASTS_S, lambda: not any(fleet.checks.lacking()))
-        if hit():
-            break
-        then()
+    _go_on(fleet)
+    if not hit():
+        host.stop()
+        _go_on(fleet)
+    _recover(fleet)
+    return host, hit
+
+
+def _repair(fleet, arm):
+    """A bit rots: ``store verify`` finds it, and the agent mends file and path."""
+    (host,) = join(fleet, "x1")
+    fleet.place(fleet.tag(versioned := fleet.push("m", 1)))
+    fleet.settle()
+    host.rot(fleet.versions[versioned], 1)
+    host.received.clear()
+    hit = arm(host)
+    host.verify()
+    _go_on(fleet)
     if any(fleet.checks.lacking()):
         fleet.heal()
-        fleet.settle()
+        host.verify()
+    _recover(fleet)
+    require(host.received == {1}, Promise.HEALS, f"the pieces {host.received} were fetched")
+    return host, hit
+
+
+def _go_on(fleet):
+    fleet.run(LASTS_S, lambda: not any(fleet.checks.lacking()))
+
+
+def _recover(fleet):
+    fleet.heal()
+    fleet.settle()
+
+
+SCENES = {"release": _release, "repair": _repair}
+
+
+def play(fleet, scene, fault, at):
+    """With ``fault`` at call number ``at``. Returns that call; nothing if there are fewer."""
+    host, hit = SCENES[scene](fleet, partial(FAULTS[fault], at=at))
     # What the host says after the fault must be as durable as ever.
+    host.ever_damaged.clear()
     host.crash("none" if at % 2 else "names")
     return hit()

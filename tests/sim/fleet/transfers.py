@@ -125,7 +125,7 @@ class Transfers:
                     with explained(f"write {arriving.destination}"):
                         self._host.disk.enter("overwrite", arriving.part)
                     if arriving.put([span], memoryview(piece)):
-                        self._host.pieces_received += 1
+                        self._host.received.add(span.piece_of_file)
                         since_s = self._fleet.now_s()
 
     def _sources(self, content):

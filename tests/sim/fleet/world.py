@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from itertools import count
 
 from peer.boundary import BOUNDARY
@@ -61,7 +60,7 @@ class Fleet:
 
     def __exit__(self, *_):
         for host in self.hosts.values():
-            host.crash(None)
+            host.switch_off()
         remove(self.directory)
 
     # -- time -------------------------------------------------------------------------------------
@@ -109,7 +108,7 @@ class Fleet:
         return self.hosts[peer]
 
     def lose(self, host):
-        host.crash(None, math.inf)
+        host.switch_off()
         del self.hosts[host.peer]
 
     def swarm(self, content):
