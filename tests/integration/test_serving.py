@@ -104,6 +104,7 @@ GOOD: Final[dict[str, Any]] = {
     "replace": True,
     "replaces": [True, True],
     "reports": [],
+    "failures": [],
     "request": b"request",
     "requests_s": 0,
     "revision": "",

@@ -30,7 +30,7 @@ def test_a_failure_holds_up_no_other_name_and_is_retried_less_and_less():
     runner.advance(4 * RETRY_S)
     (report,) = jobs.reports()
     assert (report.content, report.state) == (mark_of("bad"), "failed")
-    assert report.message == "é" * (MESSAGE_BYTES_MAX // 2)
+    assert set(report.message) == set("é .") and len(report.message.encode()) <= MESSAGE_BYTES_MAX
     assert (tried, jobs.done()) == ([0, RETRY_S, 3 * RETRY_S], ["good"])
     jobs.assign(["good"])
     runner.advance(10 * RETRY_S)

@@ -53,7 +53,7 @@ def test_a_path_that_is_too_long_there_is_refused_before_anything_is_made(tmp_pa
     """Broken if a path that fits where it was shared fails in the middle where it is fetched."""
     manifest = tree_of("/".join(["d" * 200] * 20))
     with pytest.raises(LocalError, match=r"has 4019 bytes, a path in .* may have \d+; nothing"):
-        Store(manifest, content_id(manifest.encode()), tmp_path / "copy")
+        Store(manifest, content_id(manifest.encode()), tmp_path / ("c" * 100))
     assert listing(tmp_path) == []
 
 
