@@ -43,9 +43,10 @@ class KeyedRows(Generic[V]):
 
     def after(self, key: Row | None) -> Iterator[tuple[Row, Row]]:
         """The keys after ``key`` in order, each with its row."""
-        keys: Iterable[Row] = self._values.irange(key, inclusive=(False, True))
-        for found in keys:
-            yield found, (*found, self._values[found])
+        return map(self._with_row, self._values.irange(key, inclusive=(False, True)))
+
+    def _with_row(self, key: Row) -> tuple[Row, Row]:
+        return key, (*key, self._values[key])
 
     def table(self, check: Callable[..., None], put: Callable[..., None] | None = None) -> Table:
         """``check`` and ``put`` take the fields of a row. ``put`` loads it, if it has an index."""
