@@ -14,6 +14,7 @@ from unittest.mock import patch
 
 import pytest
 
+from tests.sim.fleet import mutants as fleet
 from tests.sim.mutants import MUTANTS, Patch, hunt
 
 ROOT = Path(__file__).resolve().parent.parent.parent
@@ -69,6 +70,21 @@ class BySimulation:
 
 
 @dataclass(frozen=True, slots=True)
+class ByFleet:
+    """A simulated fleet of agents breaks the promise that its mutant is for."""
+
+    mutant: str
+
+    def reproduce(self) -> str:
+        mutant = fleet.MUTANTS[self.mutant]
+        with TemporaryDirectory() as own:
+            broken = mutant.hunt(Path(own) / "fleet")
+        if broken is None or broken.promise is not mutant.breaks:
+            raise NotReproduced(f"expected {mutant.breaks.value!r}, the fleet says: {broken}")
+        return f"the fleet breaks {broken}"
+
+
+@dataclass(frozen=True, slots=True)
 class Covered:
     """The correction cannot be taken out. This test covers it."""
 
@@ -86,7 +102,7 @@ class Defect:
     """When it was corrected."""
     found_by: str
     """With the seed, if the simulation did."""
-    shown: ByTest | BySimulation | Covered
+    shown: ByTest | BySimulation | ByFleet | Covered
 
 
 class _Watching:

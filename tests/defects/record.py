@@ -7,7 +7,7 @@ from selectors import DefaultSelector
 
 from tests.defects import corrections as without
 from tests.defects.corrections import both, instead, never
-from tests.defects.defect import BySimulation, ByTest, Covered, Defect
+from tests.defects.defect import ByFleet, BySimulation, ByTest, Covered, Defect
 from tests.sim.mutations import consensus, members
 from tracker_raft import node
 from tracker_raft.machine import sessions, tracker_machine, wide_dict
@@ -1014,6 +1014,86 @@ RECORD: dict[str, dict[str, Defect]] = {
                 "test_what_a_watch_learns_of_the_trackers_the_next_one_knows",
                 r"assert new\.address in client\.endpoints",
             ),
+        ),
+    },
+    "Agents": {
+        "unwritten-binding": Defect(
+            "On a full disk `rollout --wait` succeeded, and jobs got the old version.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("failed-binding-swallowed"),
+        ),
+        "link-before-sync": Defect(
+            "After a power cut, the path of a placed version held zeros.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("link-before-sync"),
+        ),
+        "unlisted-copies": Defect(
+            "After an outage of the trackers, copies counted that nobody could fetch.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("unlisted-copies-count"),
+        ),
+        "swarms-not-joined": Defect(
+            "An agent that had lost its lease joined only the first of its swarms again.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("swarms-not-joined-again"),
+        ),
+        "silent-agent": Defect(
+            "An agent with a full disk reported no failure, so `rollout --wait` never ended.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("failures-not-reported"),
+        ),
+        "ten-full-hosts": Defect(
+            "After ten hosts had failed, a lost copy was never replaced.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("ten-hosts-tried"),
+        ),
+        "restart-moves-copies": Defect(
+            "The restart of an agent moved its copies to other hosts.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("restart-moves-copies"),
+        ),
+        "one-zone": Defect(
+            "Copies that had ended up in one zone never spread again.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("zones-ignored"),
+        ),
+        "crowded-out": Defect(
+            "Kept copies of old versions left no room for a placed one.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("kept-copies-stay"),
+        ),
+        "two-rotten-bits": Defect(
+            "Two copies with one damaged piece each were both deleted.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("damaged-files-dropped"),
+        ),
+        "changed-path": Defect(
+            "A file that was replaced in a path was never noticed.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("stamp-trusted"),
+        ),
+        "read-only-store": Defect(
+            "A job could not read from a read-only store.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("reading-writes"),
+        ),
+        "gc-frees-nothing": Defect(
+            "`store gc` freed nothing if it could not reach its limit.",
+            "2026-12-26",
+            TRIAL,
+            ByFleet("gc-gives-up"),
         ),
     },
 }

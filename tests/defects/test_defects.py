@@ -13,8 +13,9 @@ import pytest
 ROOT = Path(__file__).resolve().parent.parent.parent
 sys.path.insert(0, str(ROOT))
 
-from tests.defects.defect import BySimulation, ByTest, NotReproduced  # noqa: E402 the line above finds it
+from tests.defects.defect import ByFleet, BySimulation, ByTest, NotReproduced  # noqa: E402 the line above finds it
 from tests.defects.record import DEFECTS, RECORD, tables  # noqa: E402
+from tests.sim.fleet import mutants as fleet  # noqa: E402
 from tests.sim.mutants import MUTANTS  # noqa: E402
 
 PAGE = Path(__file__).with_name("README.md")
@@ -32,8 +33,8 @@ def test_what_the_record_names_is_there() -> None:
     """Broken: a correction, a mutant or a test was renamed, and its defect cannot be reproduced."""
     for name, defect in DEFECTS.items():
         shown = defect.shown
-        if isinstance(shown, BySimulation):
-            assert shown.mutant in MUTANTS, name
+        if isinstance(shown, BySimulation | ByFleet):
+            assert shown.mutant in (fleet.MUTANTS if isinstance(shown, ByFleet) else MUTANTS), name
             continue
         path, _, test = shown.test.partition("::")
         code = (ROOT / "tests" / path).read_text(encoding="utf-8")
@@ -56,7 +57,7 @@ def test_a_correction_that_does_nothing_is_noticed(fails: str, says: str) -> Non
 
 @pytest.mark.full
 @pytest.mark.seconds(15)
-@pytest.mark.parametrize("promise", RECORD)
+@pytest.mark.parametrize("promise", [one for one in RECORD if TESTED.keys() & RECORD[one]])
 def test_each_defect_is_reproduced(promise: str) -> None:
     """Broken: a test passes without the correction that it is for. Those that the simulation shows
     are mutants, which have a test of their own."""
