@@ -46,11 +46,21 @@ def share(
     replace: bool = False,
     follow_links: bool = False,
     rehash: bool = False,
+    include: Sequence[str] = (),
+    exclude: Sequence[str] = (),
     **own: Unpack[PeerSettings],
 ) -> Iterator[Shared]:
     """Share a file or a directory while the ``with`` block runs. See :meth:`Peer.share`."""
     with Peer(**own) as peer:
-        yield peer.share(path, name, replace=replace, follow_links=follow_links, rehash=rehash)
+        yield peer.share(
+            path,
+            name,
+            replace=replace,
+            follow_links=follow_links,
+            rehash=rehash,
+            include=include,
+            exclude=exclude,
+        )
 
 
 def fetch(

@@ -23,7 +23,10 @@ from peer.collector import close_outside_collector
 from peer.content.manifest import Manifest
 from peer.counters import FetchCounters
 from peer.files import scan
+from peer.files.listing import list_path
 from peer.files.resume import LocalPieces
+from peer.files.selection import Selection
+from peer.files.shareable import check_each
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
 from peer.store import ContentStore
@@ -34,7 +37,6 @@ from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
 from peer.transfer.announce.publishing import (
     Shared,
-    hashed,
     publish_each,
     publish_one,
     version_meant,
@@ -207,6 +209,8 @@ class Peer:
         replace: bool = False,
         follow_links: bool = False,
         rehash: bool = False,
+        include: Sequence[str] = (),
+        exclude: Sequence[str] = (),
         progress: scan.HashProgress | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
     ) -> Shared:
@@ -217,7 +221,8 @@ class Peer:
         version if the name is bound to other content. ``rehash``: ignore the hash cache
         (:mod:`peer.files.hash_cache`). ``progress`` gets the hashed and the total bytes.
         ``on_withdrawn`` is called in another thread, with the reason, when a shared file has
-        changed and this peer has left the swarm.
+        changed and this peer has left the swarm. ``include``, ``exclude``: patterns as for
+        :meth:`fetch`, for the files of a directory. What a ``.p2pignore`` names is left out too.
 
         Raises :class:`BadRequest`, :class:`LocalError` (see :func:`peer.files.scan.scan`),
         :class:`~tracker_raft.errors.Conflict`, and what the trackers raise. After an error the
@@ -226,8 +231,8 @@ class Peer:
         name = check_new_name(scan.share_name(path)) if name is None else name
         version = version_meant(self.trackers, name)
         address = self._service.start().address  # fail before hashing, which takes long
-        how = follow_links, rehash, progress
-        scanned = hashed(path, *how, version.piece_bytes if version else None)
+        listing = list_path(path, follow_links, Selection(include, exclude))
+        scanned = scan.hashed(listing, rehash, progress, version.piece_bytes if version else None)
         to = self.trackers, self._service, name, scanned
         record = publish_one(*to, version=version, replace=replace, on_withdrawn=on_withdrawn)
         return Shared(record, Path(path), address, self._service.withdraw)
@@ -240,6 +245,8 @@ class Peer:
         replace: bool = False,
         follow_links: bool = False,
         rehash: bool = False,
+        include: Sequence[str] = (),
+        exclude: Sequence[str] = (),
         progress: scan.HashProgress | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
     ) -> list[Shared]:
@@ -250,7 +257,9 @@ class Peer:
         withdrawn file. Raises :class:`~tracker_raft.errors.Unsupported` at cluster version 1.
         """
         address = self._service.start().address
-        tree = hashed(directory, follow_links, rehash, progress)
+        listing = list_path(directory, follow_links, Selection(include, exclude))
+        check_each(prefix, listing.kind, listing.files, listing.links)
+        tree = scan.hashed(listing, rehash, progress)
         to = self.trackers, self._service, prefix, tree
         records = publish_each(*to, replace=replace, on_withdrawn=on_withdrawn)
         inside = [Path(directory, record.name.removeprefix(prefix)) for record in records]
@@ -603,6 +612,10 @@ class Peer:
         of the name ``asked``, is signed as :meth:`fetch` requires. The host remembers it for an
         outage, so it must be a fresh answer."""
         self._resolver.verify(record, asked, signed_by)
+
+    def verify_staged(self, record: FileRecord) -> None:
+        """Internal: as :meth:`verify`, for a staged version. It records nothing."""
+        self._resolver.check_staged(record)
 
     def verified(
         self, record: FileRecord, asked: str, signed_by: str | Sequence[str] = ()

@@ -27,11 +27,15 @@ from peer.cli.options import (
     signed_by_option,
     timeout_option,
 )
+from peer.cli.publishing import print_listing, selection_options
 from peer.cli.served import ServedContents
 from peer.cli.status_files import StatusFile
 from peer.content.file_filter import PATTERNS_MAX, compile_patterns
 from peer.files.destination import partials_of_others, place_in
+from peer.files.listing import list_path
 from peer.files.partial import is_held
+from peer.files.selection import Selection
+from peer.files.shareable import check_each
 from peer.node import Peer
 from peer.progress import Progress
 from peer.transfer.announce.publishing import Shared
@@ -74,6 +78,7 @@ LEAVING_S = 0.5
     Examples:
       p2p-cluster share model.bin --name models/a
       p2p-cluster share ./dataset --listen 0.0.0.0:7100 --advertise 10.0.0.5 --insecure
+      p2p-cluster share ./project --exclude .venv --dry-run
       p2p-cluster share release.tar --copies 3
       p2p-cluster share old.bin --name models/a@v1
       p2p-cluster share ./checkpoints --each --prefix models/a/
@@ -91,6 +96,7 @@ LEAVING_S = 0.5
 @click.option(
     "--follow-links", is_flag=True, help="Share the targets of links instead of the links."
 )
+@selection_options
 @click.option("--rehash", is_flag=True, help="Hash every file again, whatever the cache says.")
 @click.option(
     "--copies",
@@ -120,6 +126,9 @@ def share(
     prefix: str,
     replace: bool,
     follow_links: bool,
+    include: tuple[str, ...],
+    exclude: tuple[str, ...],
+    dry_run: bool,
     rehash: bool,
     copies: int | None,
     trackers: str | None,
@@ -127,12 +136,21 @@ def share(
     **settings: Any,
 ) -> None:
     _check_each(path, name, each, prefix, copies)
+    if dry_run:
+        listing = list_path(path, follow_links, Selection(include, exclude))
+        if each:
+            check_each(prefix, listing.kind, listing.files, listing.links)
+            listing.directories.clear()
+        print_listing(listing, as_json, prefix)
+        return
     served = ServedContents(BATCH_FILES_MAX + 1)  # until the number of shared files is known
     with stopped_by_signals(), make_peer(trackers, **settings) as peer:
         with progress(f"hashing {path}", quiet=as_json) as update:
             options: dict[str, Any] = {
                 "replace": replace,
                 "follow_links": follow_links,
+                "include": include,
+                "exclude": exclude,
                 "rehash": rehash,
                 "progress": lambda done, total: update(
                     done, total, "" if done < total else "publishing"

@@ -1,5 +1,7 @@
 """Files on this machine, shared or being written by a download.
 
+* Choosing what to share: :mod:`listing` walks a path, :mod:`selection` and :mod:`ignore_file` leave
+  entries out, :mod:`mistakes` warns, :mod:`changes` compares with the path later.
 * Sharing: :mod:`scan` creates a manifest from a path, :mod:`hash_cache` stores its hashes,
   :mod:`shareable` refuses what cannot be shared, :mod:`shared_files` and :mod:`open_files` read
   pieces.

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Protocol
 
-from peer.content.manifest import LIMITS, Symlink
+from peer.content.manifest import LIMITS, Kind, Symlink
 from peer.content.pieces import HASH_BYTES
 from tracker_raft.errors import BadRequest, TooLarge
+from tracker_raft.protocol.commands import BATCH_FILES_MAX, check_new_name
 
 ENTRY_BYTES_MIN = 6
 """Encoded size of a file without its path and hashes."""
@@ -64,3 +65,18 @@ def check_manifest_size(
             f"its manifest would have {size} bytes or more ({pieces} pieces of {piece_bytes} in "
             f"{len(names)} files), limit {LIMITS.manifest_bytes_max}; nothing was read{hint}"
         )
+
+
+def check_each(prefix: str, kind: Kind, paths: Collection[str], links: Sequence[Symlink]) -> None:
+    """Raises :class:`BadRequest` unless one operation can publish each file under its own name."""
+    if kind is not Kind.TREE:
+        raise BadRequest("the path is a single file, expected a directory; nothing was shared")
+    if links:
+        raise BadRequest(
+            f"{links[0].path} is a link, which has no content of its own; nothing was shared. "
+            f"Use --follow-links to share the targets of links, or leave it out with --exclude"
+        )
+    if not 1 <= len(paths) <= BATCH_FILES_MAX:
+        raise BadRequest(f"{len(paths)} files, expected 1 to {BATCH_FILES_MAX}; nothing was shared")
+    for path in paths:
+        check_new_name(prefix + path)

@@ -216,7 +216,7 @@ def test_a_neighbour_with_a_rotten_partial_passes_nothing_on(peer, trackers, tmp
 def test_a_stale_hash_cache_gives_no_wrong_bytes(peer, trackers, tmp_path, monkeypatch):
     monkeypatch.setenv(hash_cache.ENVIRONMENT, str(tmp_path / "cache"))
     monkeypatch.setattr(scan, "CONTENT_BYTES_MIN", 0)
-    monkeypatch.setattr(scan, "stamps_of", lambda status: hash_cache.stamps_of(first))
+    monkeypatch.setattr("peer.files.listing.stamps_of", lambda status: hash_cache.stamps_of(first))
     monkeypatch.setattr(hash_cache, "is_settled", lambda *_: True)
     path = tmp_path / "cached"
     path.write_bytes(LARGE[::-1])

@@ -8,6 +8,7 @@ from typing import Final
 
 import click
 
+from tracker_raft.output.printing import echo
 from tracker_raft.system.user_dirs import APP
 
 _MAY_BE_EMPTY: Final = frozenset({"prefix", "--zone", "--message"})
@@ -24,7 +25,7 @@ def check_typed(parent: click.Context, command: click.Command, args: list[str]) 
     """
     ctx = click.Context(command, parent, command.name, **command.context_settings)
     try:
-        values, rest, _ = command.make_parser(ctx).parse_args([*args])
+        values, rest, order = command.make_parser(ctx).parse_args([*args])
     except click.UsageError:
         if command.name == "publish" and args and "--origin" not in " ".join(args):
             _check_publishes_no_path(ctx, args[0])  # with an option of 'share'
@@ -40,12 +41,21 @@ def check_typed(parent: click.Context, command: click.Command, args: list[str]) 
         if "" in words and one.opts[0] not in _MAY_BE_EMPTY:
             one.handle_parse_result(ctx, values, [])  # its own check may have a better message
             raise click.BadParameter("it is empty; is a shell variable unset?", ctx, one)
+    _warn_of_repeats(order, typed)
     if isinstance(command, click.Group) and rest and (inner := command.get_command(ctx, rest[0])):
         return check_typed(ctx, inner, rest[1:])
     named = {one.name: words[0] for one, words in typed.items()}
     if command.name == "publish" and "url" not in named:
         _check_publishes_no_path(ctx, named.get("name", ""))
     return typed
+
+
+def _warn_of_repeats(order: list[click.Parameter], typed: Typed) -> None:
+    """``order`` has each option as often as it was typed. Values are not shown: some are secret."""
+    for one in typed:
+        if isinstance(one, click.Option) and not one.multiple and (times := order.count(one)) > 1:
+            name = max(one.opts, key=len)
+            echo(f"warning: {name} is given {times} times; only the last one counts", err=True)
 
 
 def _check_publishes_no_path(ctx: click.Context, name: str) -> None:

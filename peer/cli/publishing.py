@@ -1,0 +1,72 @@
+"""What ``share`` and ``push`` have in common: the options that select files, and ``--dry-run``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+
+from peer.cli.checks import checked
+from peer.content.file_filter import compile_patterns
+from peer.files.listing import Listing, list_path
+from peer.files.selection import Selection
+from tracker_raft.cli.common import emit_json
+from tracker_raft.output.printing import echo
+from tracker_raft.output.units import size
+
+_Function = TypeVar("_Function", bound=Callable[..., Any])
+
+
+def selection_options(function: _Function) -> _Function:
+    """Add ``--include``, ``--exclude`` and ``--dry-run``."""
+    function = click.option(
+        "--dry-run", is_flag=True, help="List what would be published, and publish nothing."
+    )(function)
+    for name, text in (
+        ("--exclude", "Leave out what matches, besides what .p2pignore names: .venv, '*.log'."),
+        ("--include", "Publish only matching files of a directory: '*.bin', 'train/**'."),
+    ):
+        function = click.option(
+            name,
+            multiple=True,
+            metavar="PATTERN",
+            callback=checked(compile_patterns),
+            help=f"{text} Repeatable.",
+        )(function)
+    return function
+
+
+def print_dry_run(path: Path, follow_links: bool, selection: Selection, as_json: bool) -> None:
+    """Raises as :func:`peer.files.listing.list_path`."""
+    print_listing(list_path(path, follow_links, selection), as_json)
+
+
+def print_listing(listing: Listing, as_json: bool, prefix: str = "") -> None:
+    """``prefix`` comes before the path of each file."""
+    files = [
+        (prefix + (path or Path(listing.top).name), file.source.size)
+        for path, file in sorted(listing.files.items())
+    ]
+    if as_json:
+        emit_json(
+            {
+                "event": "dry_run",
+                "path": listing.top,
+                "size": listing.size,
+                "files": [{"path": path, "size": count} for path, count in files],
+                "directories": listing.directories,
+                "links": [{"path": link.path, "target": link.target} for link in listing.links],
+                "warnings": listing.warnings,
+            }
+        )
+        return
+    for path, count in files:
+        echo(f"{size(count):>10}  {path}")
+    for link in listing.links:
+        echo(f"{'link':>10}  {link.path} -> {link.target}")
+    for path in listing.directories:
+        echo(f"{'empty':>10}  {path}/")
+    counted = "1 file" if len(files) == 1 else f"{len(files)} files"
+    echo(f"{counted}, {size(listing.size)}; nothing was published (--dry-run)")

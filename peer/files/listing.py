@@ -1,0 +1,324 @@
+"""Lists what a path on this machine would publish, without hashing it.
+
+Rules
+-----
+* Incomplete fetches (:func:`peer.files.destination.part_path`) are left out with a warning.
+* With a :class:`Selection`, its patterns and the ``.p2pignore`` files leave out more. An excluded
+  directory is not read. One that only holds excluded entries is listed as empty, so that they have
+  no effect on the content id.
+* Nothing else is skipped: what a manifest cannot hold (a pipe, a socket, a device, a name that is
+  not UTF-8, a link that leaves the tree) is an error with its name.
+"""
+
+# pathlib costs as much as the system calls of a small file, and its readlink rewrites the target:
+# ruff: noqa: PTH100, PTH112, PTH115, PTH116
+
+from __future__ import annotations
+
+import logging
+import os
+import stat
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple
+
+from peer.content.manifest import LIMITS, Kind, Symlink, check_path, check_target
+from peer.files import mistakes
+from peer.files.destination import is_left_by_fetch
+from peer.files.hash_cache import stamps_of
+from peer.files.mistakes import IGNORE_FILE
+from peer.files.mounts import type_name
+from peer.files.selection import Selection
+from peer.files.shareable import check_empty
+from tracker_raft.errors import BadRequest, LocalError, TooLarge
+from tracker_raft.system.streams import UTF8_HINT, names_are_utf8
+
+if TYPE_CHECKING:
+    from peer.files.ignore_file import IgnoreFile
+
+SUSPECTS_SHOWN_MAX = 5
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class SourceFile:
+    """A file on this machine, and its state when it was hashed."""
+
+    path: str
+    size: int
+    mtime_ns: int | None
+    """None: set by the first :meth:`check`."""
+    stamps: bytes | None = None
+    """At hashing (:func:`peer.files.hash_cache.stamps_of`); None as above."""
+    linked: bool = False
+    """It was reached through a link when it was shared."""
+
+    @property
+    def flags(self) -> int:
+        """To open it. A link or a pipe that has replaced it is neither followed nor waited for."""
+        flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
+        return flags if self.linked else flags | os.O_NOFOLLOW
+
+    def check(self, found: os.stat_result) -> None:
+        """Raises :class:`LocalError` if ``found`` is not the hashed file. Device and inode must
+        match, so that no link can lead to another file, and the change time, which no program can
+        set back."""
+        if self.mtime_ns is None:
+            self.mtime_ns = found.st_mtime_ns
+        if self.stamps is None:
+            self.stamps = stamps_of(found)
+        if found.st_size != self.size or found.st_mtime_ns != self.mtime_ns:
+            before = f"; it had {self.size}"
+            if found.st_size == self.size:
+                before = " as before, and was written to since"
+            raise LocalError(f"{self.path} changed: it has {found.st_size} bytes{before}")
+        if stamps_of(found) != self.stamps:
+            raise LocalError(
+                f"{self.path} changed under its old size and time: it is another file, or was "
+                f"written or renamed since"
+            )
+
+
+class ListedFile(NamedTuple):  # faster to create than a dataclass; there may be a million
+    source: SourceFile
+    executable: bool
+    stamps: bytes
+
+
+@dataclass(slots=True)
+class Listing:
+    """The result of a walk, by path inside the tree. A single file has the empty path."""
+
+    top: str
+    follow_links: bool
+    selection: Selection | None
+    kind: Kind = Kind.TREE
+    files: dict[str, ListedFile] = field(default_factory=dict)
+    directories: list[str] = field(default_factory=list)
+    """The empty ones."""
+    links: list[Symlink] = field(default_factory=list)
+    left_out: int = 0
+    """Entries that are not selected; a directory counts once."""
+    incomplete: list[str] = field(default_factory=list)
+    suspects: set[str] = field(default_factory=set)
+    """See :func:`peer.files.mistakes.suspect`."""
+    warnings: list[str] = field(default_factory=list)
+    """Those about the selection that :func:`list_path` has logged."""
+
+    @property
+    def size(self) -> int:
+        return sum(file.source.size for file in self.files.values())
+
+    def count(self) -> int:
+        return len(self.files) + len(self.directories) + len(self.links)
+
+
+def list_path(
+    path: str | os.PathLike[str], follow_links: bool, selection: Selection | None
+) -> Listing:
+    """As :func:`walk`, and log the warnings. Raises :class:`BadRequest` also for patterns on a
+    single file, and if the selection leaves nothing."""
+    found = walk(path, follow_links, selection)
+    for place in found.incomplete:
+        _log.warning("%s is an incomplete fetch; it is not shared", place)
+    if selection is not None:
+        found.warnings = [*_warnings(found, selection)]
+        for warning in found.warnings:
+            _log.warning("warning: %s", warning)
+        _check_selected(found, selection)
+    return found
+
+
+def _warnings(found: Listing, selection: Selection) -> Iterator[str]:
+    yield from mistakes.patterns_from_outside(found.top, selection.include + selection.exclude)
+    shown = 0
+    for path in sorted(found.suspects - {""}):
+        below = f"{path}/"
+        if path in found.files or any(one.startswith(below) for one in found.files):
+            yield (
+                f"{found.top}/{path} is {mistakes.described(path)}, and is among the files to "
+                f"publish. {mistakes.cure(path)}"
+            )
+            shown += 1
+            if shown == SUSPECTS_SHOWN_MAX:
+                return
+
+
+def _check_selected(found: Listing, selection: Selection) -> None:
+    if found.kind is Kind.FILE and selection.has_patterns:
+        raise BadRequest(
+            f"{found.top} is a single file; --include and --exclude select files of a directory"
+        )
+    if found.links or any(path.rpartition("/")[2] != IGNORE_FILE for path in found.files):
+        return
+    if found.left_out or selection.include:
+        given = [f"--include {one!r}" for one in selection.include]
+        given += [f"--exclude {one!r}" for one in selection.exclude]
+        raise BadRequest(
+            f"no file of {found.top} is left by {', '.join(given) or IGNORE_FILE}; nothing was "
+            f"published. Check the patterns{f', also those of {IGNORE_FILE}' * bool(given)}"
+        )
+
+
+def walk(path: str | os.PathLike[str], follow_links: bool, selection: Selection | None) -> Listing:
+    """List ``path``, a file or a directory. If ``path`` itself is a link, it is followed.
+
+    ``follow_links``: replace links inside a directory by their targets. ``selection``: None lists
+    everything, whatever ``.p2pignore`` says. Raises :class:`BadRequest` for what a manifest
+    cannot hold, :class:`LocalError` for what cannot be read.
+    """
+    top = absolute(path)  # it is read again later, when the working directory may be another one
+    found = Listing(top, follow_links, selection)
+    try:
+        status = os.stat(top)
+        if stat.S_ISREG(status.st_mode):
+            found.kind, found.files[""] = Kind.FILE, _file(top, status, linked=True)
+        elif stat.S_ISDIR(status.st_mode):
+            stack = [_Directory("", top, frozenset({(status.st_dev, status.st_ino)}), ())]
+            while stack:
+                stack += _read(found, stack.pop())
+        else:
+            raise BadRequest(f"{top} is {type_name(status.st_mode)}; it cannot be shared")
+    except OSError as error:
+        raise LocalError(f"cannot read {error.filename or top}: {error.strerror}") from error
+    found.directories.sort(key=str.encode)
+    found.links.sort(key=lambda link: link.path.encode())
+    return found
+
+
+class _Directory(NamedTuple):
+    inside: str
+    place: str
+    above: frozenset[tuple[int, int]]
+    ignore_files: tuple[IgnoreFile, ...]
+    """The nearest comes first."""
+
+
+def _read(found: Listing, directory: _Directory) -> Iterator[_Directory]:
+    """Add the entries of one directory to ``found``, and yield its subdirectories."""
+    inside, place, above, ignore_files = directory
+    top, follow_links, selection = found.top, found.follow_links, found.selection
+    if selection is not None and os.path.lexists(f"{place}/{IGNORE_FILE}"):
+        from peer.files.ignore_file import IgnoreFile  # few directories need its library
+
+        ignore_files = (IgnoreFile(f"{place}/{IGNORE_FILE}", inside), *ignore_files)
+    filters = selection if selection and (ignore_files or selection.has_patterns) else None
+    empty = True
+    with os.scandir(place) as entries:
+        for entry in entries:
+            if entry.name in mistakes.SIGNS:
+                found.suspects.add(mistakes.suspect(inside, entry.name))
+            if filters and not _is_selected(inside, entry, filters, ignore_files, follow_links):
+                found.left_out += 1
+                continue
+            if is_left_by_fetch(entry.path, entry.name):
+                found.incomplete.append(entry.path)
+                continue
+            empty = False
+            path = _inside(inside, entry)
+            if found.count() >= LIMITS.entries_max:
+                raise TooLarge(f"{top} has more than {LIMITS.entries_max} entries; not shared")
+            if entry.is_symlink() and not follow_links:
+                found.links.append(_link(top, path, entry.path))
+                continue
+            status = _follow(top, path, entry.path) if entry.is_symlink() else entry.stat()
+            if stat.S_ISDIR(status.st_mode):
+                identity = (status.st_dev, status.st_ino)
+                if identity in above:
+                    raise BadRequest(
+                        f"{entry.path} leads back to a directory above it{_cure_above(top, path)}"
+                    )
+                yield _Directory(path, entry.path, above | {identity}, ignore_files)
+            elif stat.S_ISREG(status.st_mode):
+                linked = follow_links and entry.is_symlink()
+                found.files[path] = _file(entry.path, status, linked=linked)
+            else:
+                raise BadRequest(
+                    f"{entry.path} is {type_name(status.st_mode)}; it cannot be shared"
+                    f"{_cure_above(top, path)}"
+                )
+    if empty and inside and (selection is None or selection.takes(inside)):
+        found.directories.append(inside)
+
+
+def _is_selected(
+    parent: str,
+    entry: os.DirEntry[str],
+    selection: Selection,
+    ignore_files: tuple[IgnoreFile, ...],
+    follow_links: bool,
+) -> bool:
+    path = f"{parent}/{entry.name}" if parent else entry.name
+    is_directory = (
+        follow_links and os.path.isdir(entry.path) if entry.is_symlink() else entry.is_dir()
+    )
+    if not (selection.enters(path) if is_directory else selection.takes(path)):
+        return False
+    for one in ignore_files:
+        if (ignored := one.ignores(path, is_directory)) is not None:
+            return not ignored
+    return True
+
+
+def _inside(parent: str, entry: os.DirEntry[str]) -> str:
+    name = entry.name
+    path = f"{parent}/{name}" if parent else name
+    if len(path) <= LIMITS.segment_bytes_max and path.isascii():
+        return path  # a name from a directory cannot have other defects
+    try:
+        check_path(path)
+        _require_utf8(name)
+    except BadRequest as error:
+        raise BadRequest(f"cannot share {entry.path!a}: {error}") from None
+    return path
+
+
+def _require_utf8(name: str) -> None:
+    """Raises :class:`BadRequest` if Python uses another encoding for file names."""
+    if not names_are_utf8(name):
+        raise BadRequest(f"names of files are {sys.getfilesystemencoding()} here; {UTF8_HINT}")
+
+
+def _file(path: str, status: os.stat_result, *, linked: bool) -> ListedFile:
+    stamps = stamps_of(status)
+    source = SourceFile(path, status.st_size, status.st_mtime_ns, stamps, linked)
+    # Sizes on a disk are reliable; a virtual file system such as /proc may not know them.
+    if not status.st_size and not os.major(status.st_dev):
+        check_empty(source)
+    return ListedFile(source, bool(status.st_mode & stat.S_IXUSR), stamps)
+
+
+def _link(top: str, path: str, place: str) -> Symlink:
+    try:
+        target = check_target(path, os.readlink(place))
+        _require_utf8(target)
+        return Symlink(path, target)
+    except BadRequest as error:
+        cure = _cure_above(top, path) or (
+            ". Use --follow-links to share the targets of links, or leave it out with --exclude"
+        )
+        raise BadRequest(f"cannot share {place}: {error}; nothing was shared{cure}") from None
+
+
+def _cure_above(top: str, path: str) -> str:
+    """Sentences to append to an error about ``path``; empty if it lies in nothing suspect."""
+    if above := mistakes.suspect_above(top, path):
+        return f". {above} is {mistakes.described(above)}. {mistakes.cure(above)}"
+    return ""
+
+
+def _follow(top: str, path: str, place: str) -> os.stat_result:
+    try:
+        return os.stat(place)
+    except OSError as error:
+        raise LocalError(
+            f"link {place} cannot be followed: {error.strerror}{_cure_above(top, path)}"
+        ) from error
+
+
+def absolute(path: str | os.PathLike[str]) -> str:
+    if path == "":
+        raise BadRequest("the path is empty; the current directory is '.'. Nothing was shared")
+    return os.path.abspath(path)

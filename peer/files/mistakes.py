@@ -1,0 +1,53 @@
+"""Recognises what is rarely meant when a directory is published, and names the cure."""
+
+from __future__ import annotations
+
+import glob
+import os
+import shlex
+from collections.abc import Iterator, Sequence
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+IGNORE_FILE: Final = ".p2pignore"
+GIT: Final = ".git"
+ENVIRONMENT_MARKS: Final = ("pyvenv.cfg", "conda-meta")
+"""Names at the top of a virtual environment."""
+SIGNS: Final = frozenset({GIT, *ENVIRONMENT_MARKS})
+
+
+def suspect(parent: str, name: str) -> str:
+    """The path that an entry with one of :data:`SIGNS` gives away; empty for the whole tree."""
+    return str(PurePosixPath(parent, name)) if name == GIT else parent
+
+
+def suspect_above(top: str, path: str) -> str:
+    """The outermost repository data or environment below ``top`` that holds ``path``, or empty."""
+    for above in reversed(PurePosixPath(path).parents[:-1]):
+        marks = (Path(top, above, mark) for mark in ENVIRONMENT_MARKS)
+        if above.name == GIT or any(map(os.path.lexists, marks)):
+            return str(above)
+    return ""
+
+
+def described(path: str) -> str:
+    return "the data of a Git repository" if Path(path).name == GIT else "a virtual environment"
+
+
+def cure(path: str) -> str:
+    pattern = glob.escape(path)
+    if not path.startswith(".") and "/" not in path:
+        pattern = f"/{pattern}"  # a plain name such as "env" may also occur further down
+    return f"Leave it out with --exclude {shlex.quote(pattern)}, or name it in {IGNORE_FILE}"
+
+
+def patterns_from_outside(top: str, patterns: Sequence[str]) -> Iterator[str]:
+    """Warnings for patterns that are paths from the working directory, as a shell completes
+    them."""
+    for pattern in patterns:
+        if "/" not in pattern.rstrip("/") or not os.path.lexists(pattern):
+            continue
+        place = Path(os.path.abspath(pattern))  # noqa: PTH100 links stay as they are
+        if Path(top) in place.parents and not os.path.lexists(f"{top}/{pattern}"):
+            meant = shlex.quote(f"/{place.relative_to(top)}")
+            yield f"{pattern!r} matches nothing: patterns begin inside {top}. Write {meant}"
