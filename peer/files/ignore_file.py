@@ -10,7 +10,7 @@ from __future__ import annotations
 import codecs
 import re
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from pathspec import GitIgnoreSpec
 
@@ -28,7 +28,7 @@ class IgnoreFile:
 
     def __init__(self, place: str, inside: str) -> None:
         self._skipped = len(inside) + 1 if inside else 0
-        patterns = []
+        patterns: list[Any] = []
         for number, line in enumerate(re.split(r"\r\n?|\n", _text(place)), 1):
             try:
                 patterns += GitIgnoreSpec.from_lines([_exact(line)]).patterns

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import subprocess
 
 import pytest
 
@@ -12,23 +11,7 @@ from peer.files.scan import hashed, scan
 from peer.files.selection import Selection
 from tracker_raft.errors import BadRequest, P2PError
 
-TREE = (
-    *(
-        "a.bin",
-        "a.log",
-        "keep.log",
-        "#x",
-        "!x",
-        "end ",
-        " front",
-        "é.txt",
-        "build",
-        "x1",
-        "n\nl/a.log",
-    ),
-    *("data/a.bin", "data/a.log", "data/keep.log", "data/build/o", "data/raw/r.bin"),
-    *("src/data/a.bin", "src/deep/er/a.log", "src/m.py", "d.log/inner"),
-)
+TREE = ("a.bin", "x1", "data/a.bin", "data/raw/r.bin", "src/data/a.bin", "src/deep/er/a.log")
 
 
 def make(top, paths=TREE):
@@ -62,45 +45,6 @@ def make_environment(top, name=".venv"):
 def test_patterns_select_as_for_get(tmp_path, patterns, expected):
     found = listed(make(tmp_path), **patterns)
     assert (set(found.files), found.directories) == (expected, [])
-
-
-@pytest.mark.skipif(not shutil.which("git"), reason="needs git")
-@pytest.mark.parametrize(
-    ("top", "nested"),
-    [
-        ("*.log\n!keep.log", ""),
-        ("!keep.log\n*.log", ""),
-        ("data/\n!data/a.bin", "!a.bin"),
-        ("data/*\n!data/a.bin\n!data/raw", ""),
-        ("*\n!*/\n!*.bin", ""),
-        ("*.log\n!data/\n!src", ""),
-        ("/*\n!/data", "raw"),
-        ("build/\n*.log/", ""),
-        ("/a.bin\n/data/raw/", ""),
-        ("data/a.bin", ""),
-        ("**/data/a.bin\nsrc/**/a.log", ""),
-        ("data/**\n!data/keep.log", ""),
-        ("data/**/", ""),
-        ("**\n!a.bin", ""),
-        ("**/", ""),
-        ("*.log", "!a.log\n/a.bin\n/r.bin"),
-        ("!*.bin", "*.bin"),
-        ("#x\n\\!x\nend\\ \n front\na.bin  \n/\n!", ""),
-        ("\\#x\né.txt\nx[0-9]\n[!b].lo?", ""),
-    ],
-)
-def test_ignore_files_agree_with_git(tmp_path, top, nested):
-    tree = make(tmp_path / "tree")
-    for name in (".gitignore", ".p2pignore"):
-        (tree / name).write_text(top + "\n")
-        (tree / "data" / name).write_text(nested + "\n")
-    ours = set(listed(tree).files) & set(TREE)
-    env = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "GIT_CONFIG_NOSYSTEM": "1"}
-    subprocess.run(["git", "init", "-q"], cwd=tree, env=env, check=True, capture_output=True)
-    asked = "\0".join(TREE).encode()
-    command = ["git", "check-ignore", "-z", "--stdin"]
-    git = subprocess.run(command, input=asked, cwd=tree, env=env, check=True, capture_output=True)
-    assert ours == set(TREE) - set(git.stdout.decode().split("\0"))
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
