@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -14,6 +15,7 @@ from waiting import LIMIT_S, wait_until
 
 from peer import Download, Progress
 from peer.limits import PEER_PROTOCOL_VERSION
+from peer.transfer.download import downloader
 from peer.transfer.protocol.connection import PeerConnection
 from peer.transfer.protocol.messages import (
     Answered,
@@ -27,6 +29,8 @@ from peer.transfer.protocol.messages import (
     parse_reply,
 )
 from peer.transfer.protocol.tls import PeerTls
+from peer.transfer.swarm import reach
+from peer.transfer.swarm.known_peers import KnownPeers
 from tracker_raft.config import Address
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import AccessRole
@@ -154,6 +158,49 @@ def test_a_ticket_of_a_new_tracker_is_accepted(cluster: CertifiedPeers, tmp_path
         cluster.office.signer = TicketSigner(new)
         peer.fetch("n", tmp_path / "copy")
     assert (tmp_path / "copy").read_bytes() == (tmp_path / "f").read_bytes()
+
+
+def test_a_seeder_has_time_to_learn_of_a_new_tracker(
+    cluster: CertifiedPeers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: a fetch gives the only seeder up while that still waits for its trackers."""
+    monkeypatch.setattr(reach, "back_off_s", lambda *_: 0.0)
+    monkeypatch.setattr(downloader, "TICK_S", 0.001)
+    monkeypatch.setattr(downloader, "GRACE_S", 0.0)
+    (tmp_path / "f").write_bytes(os.urandom(1000))
+    with cluster.peer(cluster.user("ann")) as sharing, cluster.peer(cluster.user("bob")) as peer:
+        sharing.share(tmp_path / "f", "n")
+        assert sharing._tls is not None
+        tickets, refusals = sharing._tls.tickets, itertools.count(1)
+        learn, new = tickets.learn, cluster.authorities.credentials(AccessRole.TRACKER, "n2")
+        monkeypatch.setattr(tickets, "learn", lambda *_, **__: None)
+        cluster.office.signer = signer = TicketSigner(new)
+
+        def learn_late() -> None:
+            if next(refusals) == 2 * reach.FRUITLESS_MAX:
+                learn([signer.key], 0, is_new=True)
+
+        tickets.on_unknown_signer = learn_late
+        assert peer.fetch("n", tmp_path / "copy").bytes == 1000
+
+
+def test_a_seeder_that_goes_on_refusing_the_ticket_is_given_up(
+    cluster: CertifiedPeers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reach, "back_off_s", lambda *_: 0.0)
+    monkeypatch.setattr(downloader, "TICK_S", 0.001)
+    monkeypatch.setattr(downloader, "GRACE_S", 0.0)
+    real, hours = KnownPeers.refuses_for_s, itertools.count(step=3600)
+    monkeypatch.setattr(
+        KnownPeers, "refuses_for_s", lambda peers, one, _: real(peers, one, next(hours))
+    )
+    (tmp_path / "f").write_bytes(os.urandom(1000))
+    with cluster.peer(cluster.user("ann")) as sharing, cluster.peer(cluster.user("bob")) as peer:
+        sharing.share(tmp_path / "f", "n")
+        assert sharing._tls is not None
+        monkeypatch.setattr(sharing._tls.tickets, "check", lambda *_: None)
+        with no_source("5 times in a row"):
+            peer.fetch("n", tmp_path / "copy")
 
 
 def test_what_has_no_name_is_for_ones_own_peers(cluster: CertifiedPeers, tmp_path: Path) -> None:

@@ -578,6 +578,10 @@ class DownloadConnection:
         self._tickets[content] = ticket
         return messages.encode_request(0, ShowTicket(content, ticket))
 
+    @property
+    def has_shown_ticket(self) -> bool:
+        return self._task.content in self._tickets
+
     def ask_for_new_ticket(self, error: Exception) -> bool:
         """If ``error`` may mean that the peer did not accept the ticket, get another one. Returns
         whether it may."""

@@ -190,7 +190,7 @@ class DownloadConnections:
         except Exception as error:  # noqa: BLE001  # whatever one connection raises ends that one
             outcome.judge(error, asked=connection.asked)
             if connection.ask_for_new_ticket(error):
-                outcome.refused = False
+                outcome.refused, outcome.doubts_ticket = False, connection.has_shown_ticket
         except BaseException as error:
             self._task.fail(P2PError(f"ended in a connection to {entry.peer}: {error!r}"))
             raise
@@ -233,6 +233,8 @@ class DownloadConnections:
         if connection.bytes_verified:
             peers.delivered(entry)
         fruitless = outcome.fruitless and not connection.bytes_verified
+        if fruitless and outcome.doubts_ticket:  # the peer asks its trackers meanwhile
+            fruitless = peers.refuses_for_s(entry, now_s) > self._limits.progress_timeout_s
         failed = bool(trouble) and not connection.bytes_verified
         for address in connection.places:
             peers.dials.ended(address, now_s, failed=failed, fruitless=fruitless)

@@ -22,6 +22,8 @@ class Outcome:
     """The peer is left alone for the rest of the download."""
     banned: bool = False
     """The peer sent wrong bytes or broke the protocol."""
+    doubts_ticket: bool = False
+    """The peer was shown a ticket, and may not know its tracker yet."""
     retry_s: float = 0.0
     """The peer asked for this pause."""
 

@@ -9,6 +9,8 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_known_p
   peer that never answered waits longer.
 * **fruitless**: after :data:`FRUITLESS_MAX` connections in a row without a piece the peer is given
   up.
+* **ticket**: a peer that may refuse the ticket gets some time to learn of a new tracker. Its
+  connections do not count as fruitless meanwhile.
 * **busy**: a peer that had no time is tried again soon.
 * **moved**: a peer with a new address starts anew.
 * **peer exchange**: records from other peers never replace those of the trackers, and are accepted
@@ -56,6 +58,8 @@ class KnownPeer(Generic[Connection]):
     """Broken connections in a row."""
     fruitless: int = 0
     """Established connections in a row that delivered nothing."""
+    refuses_since_s: float | None = None
+    """When it first answered as if the ticket were invalid, since it last delivered."""
     retry_at_s: float = 0.0
     trouble: str = ""
     bytes_received: int = 0
@@ -155,6 +159,13 @@ class KnownPeers(Generic[Connection]):
     def delivered(self, known_peer: KnownPeer[Connection]) -> None:
         """A connection delivered something: earlier failures are cleared."""
         known_peer.failures = known_peer.fruitless = 0
+        known_peer.refuses_since_s = None
+
+    def refuses_for_s(self, known_peer: KnownPeer[Connection], now_s: float) -> float:
+        """The peer may have refused the ticket. Returns for how long it has done so."""
+        if known_peer.refuses_since_s is None:
+            known_peer.refuses_since_s = now_s
+        return now_s - known_peer.refuses_since_s
 
     def rest(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
         """The peer had nothing to give; retry much later."""
