@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 import secrets
 import threading
+import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
@@ -45,6 +46,11 @@ class Cloned(LocalError):
     """Another running agent has the same peer id: its machine or store is a copy of this one."""
 
 
+def new_run() -> int:
+    """Identifies one start of an agent. A later start has a higher number."""
+    return 1 + (time.time_ns() // 10**6 << 20 | secrets.randbits(20)) % 2**62
+
+
 class Heartbeat:
     """A loop of ``scope``, from :meth:`start` on. Any thread."""
 
@@ -66,7 +72,7 @@ class Heartbeat:
         self.store_bytes = 0
         self._scope, self._peer, self._trackers = scope, peer, trackers
         self._labels, self._limit_bytes = dict(labels), limit_bytes
-        self._host, self._run = host or host_name(), run or 1 + secrets.randbits(62)
+        self._host, self._run = host or host_name(), run or new_run()
         self._lock = threading.Lock()
         self._registered_until_s = 0.0
         """Later the lease may have ended, and the registration with it. 0: it never registered."""
@@ -104,14 +110,18 @@ class Heartbeat:
         self._loop.wake(FAILURE_S)
 
     def is_own(self, run: int) -> bool:
-        """Whether the trackers mean this process, if they have its peer id with ``run``."""
+        """Whether the trackers mean this process, if they have its peer id with ``run``.
+
+        A lower run may be a late registration of the process before, so this one registers again.
+        If that is a running clone instead, it sees the higher run and yields.
+        """
         if run == self._run or not self._registered_until_s:
             return True
-        if run:
+        if run > self._run:
             self.fatal = Cloned(f"another running agent has the peer id {self._peer}")
         else:
             self.lost()
-        return not run
+        return False
 
     def stop(self) -> None:
         """Tell the trackers that the lease ends, once the scope is closed. They wait a minute for a
