@@ -28,6 +28,13 @@ class Holding:
     """Pinned, placed here, or in use."""
     whole: bool = True
     """All of its files are here."""
+    damaged: bool = False
+    """It was whole once."""
+
+    @property
+    def needs_consent(self) -> bool:
+        """Whether it may hold the last good pieces of a version."""
+        return self.whole or self.damaged
 
 
 class Total:
@@ -153,14 +160,14 @@ def with_consent(
     plan: Callable[[Sequence[Holding]], list[Holding] | None],
     guard: CopyGuard | None,
 ) -> Consent:
-    """What ``plan`` evicts of the contents that ``guard`` releases. An unfinished one is no copy,
-    and needs no consent."""
+    """What ``plan`` evicts of the contents that ``guard`` releases. One that was never whole
+    needs no consent."""
     needed, released, problem = set[bytes](), set[bytes](), None
     while True:
         going = plan(
             [replace(one, kept=True) if one.content in needed else one for one in holdings]
         )
-        asked = {one.content for one in going or () if one.whole} - released
+        asked = {one.content for one in going or () if one.needs_consent} - released
         if guard is None or not asked:
             return Consent(going, frozenset(needed), problem)
         try:
@@ -169,5 +176,5 @@ def with_consent(
             if refused and not needed:  # else each of thousands would take a request
                 refused.update(guard.needed())
         except P2PError as error:
-            refused, problem = {one.content for one in holdings if one.whole}, error
+            refused, problem = {one.content for one in holdings if one.needs_consent}, error
         needed |= refused - released

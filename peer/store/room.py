@@ -165,7 +165,8 @@ class Room:
     def _holding(self, known: Known) -> Holding:
         one = known.described
         kept = one.pinned or one.placed or self._is_used(known)
-        return Holding(one.content, known.files.by_key, one.used_s, kept, known.whole)
+        files = known.files.by_key
+        return Holding(one.content, files, one.used_s, kept, known.whole, known.damaged)
 
     def _is_used(self, known: Known) -> bool:
         content = known.described.content
