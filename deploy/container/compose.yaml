@@ -20,6 +20,7 @@ services:
       P2P_NODE_ID: tracker-1
       P2P_NODE_LISTEN: 0.0.0.0:7000
       P2P_NODE_ADVERTISE: tracker-1:7000
+      P2P_NODE_TRUST: cluster # hosts accept every publisher of the cluster
     volumes: [tracker-1:/data]
 
   tracker-2:

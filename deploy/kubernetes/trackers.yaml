@@ -79,6 +79,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: P2P_NODE_DATA_DIR, value: /data/node}
             - {name: P2P_NODE_ADVERTISE, value: "$(P2P_NODE_ID).p2p-tracker.$(NAMESPACE).svc:7000"}
+            - {name: P2P_NODE_TRUST, value: cluster} # hosts accept every publisher of the cluster
             - {name: P2P_NODE_LOG_FORMAT, value: json}
           ports:
             - {name: clients, containerPort: 7000}

@@ -23,6 +23,7 @@ from tracker_raft.config import NODE_ID, MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LocalError
 from tracker_raft.identity.join_line import TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.own_clusters import own_name
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration
 from tracker_raft.protocol.access import AccessRole
@@ -88,12 +89,24 @@ ID_CHARS, ID_CHARS_MIN = 16, 8
     metavar="TIME",
     help="How long the line is valid: 90s, 15m, 2h or 7d.",
 )
+@click.option(
+    "--trust",
+    type=click.Choice([one.value for one in SignerTrust]),
+    help="Whose signatures they accept; see 'trust'. Release 0.3 can use only lines with pinned. "
+    "Default: your own choice.",
+)
 @tracker_options
 def invite(
-    role: str, name: str, uses: int, valid_s: float, trackers: str | None, data_dir: Path | None
+    role: str,
+    name: str,
+    uses: int,
+    valid_s: float,
+    trust: str | None,
+    trackers: str | None,
+    data_dir: Path | None,
 ) -> None:
     with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
-        line = client.join_line(role, name=name, uses=uses, valid_s=valid_s)
+        line = client.join_line(role, name=name, uses=uses, valid_s=valid_s, trust=trust)
     echo(line)
     who = name or ("1 joins" if uses == 1 else f"up to {uses} join")
     how = f"{APP} node --join LINE" if role == AccessRole.TRACKER else f"{APP} join LINE"
@@ -155,6 +168,14 @@ def join(line: str, name: str | None, replace: bool) -> None:
         echo(f"renewed the certificate of {who}; the line was not used")
     else:
         echo(f"joined as {who}; the certificate is in {place}")
+    if joined.signer_trust is not meant.trust:
+        echo(
+            f"this host keeps its trust '{joined.signer_trust}'; '{APP} trust {meant.trust}' "
+            f"changes it to that of the line",
+            err=True,
+        )
+    elif meant.trust is SignerTrust.CLUSTER:
+        echo("this host accepts every publisher whom the cluster admits", err=True)
     if how is Joined.REPLACED:
         echo("the old key was revoked or forgotten, so its roles in namespaces are gone", err=True)
 
@@ -354,6 +375,12 @@ def rotate_ca(
         emit_json(asdict(state))
     else:
         echo(f"all trackers use them; {authority_text(state, datetime.now(UTC))}")
+        if mode != RotateMode.FINISH:
+            echo(
+                f"saved authorities are out of date now: run '{APP} save-authorities' again, and "
+                f"take a backup",
+                err=True,
+            )
 
 
 def _is_start(who: str, whole: str) -> bool:

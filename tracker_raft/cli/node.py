@@ -29,6 +29,7 @@ from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.output import log_format as logs
 
 log = logging.getLogger(__name__)
@@ -157,6 +158,15 @@ ORPHAN_GRACE_S = 5.0
     "unless --insecure is given.",
 )
 @click.option(
+    "--trust",
+    type=click.Choice([one.value for one in SignerTrust]),
+    cls=OrVariable,
+    envvar="P2P_NODE_TRUST",
+    help="Whose signatures hosts accept: the first signer of each name (pinned), or every "
+    "publisher whom the cluster admits (cluster). Join lines carry it. It counts at the first "
+    "start of a cluster; 'trust' changes it later. Default: pinned.",
+)
+@click.option(
     "--http",
     cls=OrVariable,
     envvar="P2P_NODE_HTTP",
@@ -231,6 +241,7 @@ def node(
     cluster: str,
     insecure: bool,
     secure: bool,
+    trust: str | None,
     http: str | None,
     http_open: bool,
     http_cert: Path | None,
@@ -258,11 +269,15 @@ def node(
     logs.set_up(log_level, log_format, config.node)
     if parent_pipe is not None:
         end_with_parent(parent_pipe)
-    _run(config, trackers, line, log_format)
+    _run(config, trackers, line, log_format, None if trust is None else SignerTrust(trust))
 
 
 def _run(
-    config: NodeConfig, trackers: Sequence[Address], line: JoinLine | None, log_format: str
+    config: NodeConfig,
+    trackers: Sequence[Address],
+    line: JoinLine | None,
+    log_format: str,
+    trust: SignerTrust | None,
 ) -> None:
     # Imported here: it loads the consensus code, which other commands do not need.
     from tracker_raft.node import owned, run
@@ -274,6 +289,10 @@ def _run(
                 identity = own_identity.prepare(
                     config.identity, config.node, line, config.client_advertised
                 )
+                if trust is not None:
+                    own_identity.choose_trust(identity, config.data_dir, trust, line)
+        elif trust is SignerTrust.CLUSTER:
+            log.warning("--trust has no effect: a cluster without identity signs nothing")
         if trackers:
             config = _joining(config, trackers, identity)
         elif identity is not None:

@@ -9,6 +9,7 @@ from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import ADDRESSES_MAX, JoinLine
+from tracker_raft.identity.signer_trust import SignerTrust
 
 log = logging.getLogger(__name__)
 
@@ -54,6 +55,22 @@ def _was_started(data_dir: Path) -> bool:
         return bool(KnownIdentities(storage).founding)
     finally:
         storage.close()
+
+
+def choose_trust(
+    own: Credentials, data_dir: Path, trust: SignerTrust, line: JoinLine | None
+) -> None:
+    """Apply ``--trust`` if this tracker begins a cluster. Otherwise the cluster has chosen."""
+    if own.signer_trust is trust:
+        return
+    if line is None and not _was_started(data_dir):
+        own.keep_signer_trust(trust)
+    else:
+        log.warning(
+            "--trust counts only at the first start of a cluster, so it stays %s; "
+            "'p2p-cluster trust %s --data-dir %s' changes it",
+            *(own.signer_trust, trust, data_dir),
+        )
 
 
 def prepare(directory: Path, node: str, line: JoinLine | None, advertised: Address) -> Credentials:

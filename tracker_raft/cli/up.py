@@ -9,11 +9,11 @@ from pathlib import Path
 
 import click
 
-from tracker_raft.cli.backup import restore_here
+from tracker_raft.cli.backup import authorities_option, restore_here
 from tracker_raft.cli.common import APP, emit_json, given_path, json_option
 from tracker_raft.cli.selection import default_data_dir, remember_cluster
 from tracker_raft.cli.status import live_page, print_nodes
-from tracker_raft.cli.value_types import Duration
+from tracker_raft.cli.value_types import Duration, OrVariable
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.launch import LOG_LINES_SHOWN
@@ -21,6 +21,7 @@ from tracker_raft.cluster.process import log_tail
 from tracker_raft.cluster.status import NodeReport
 from tracker_raft.cluster.supervise import ATTEMPTS_MAX, Supervisor
 from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.output.log_format import FORMATS
 from tracker_raft.output.printing import echo
 from tracker_raft.system.stopping import stopped_by_signals
@@ -66,6 +67,7 @@ WATCH_POLL_S = 0.25
     metavar="FILE",
     help="Start with the files of this backup. --data-dir must be empty or missing.",
 )
+@authorities_option
 @click.option(
     "--supervise",
     is_flag=True,
@@ -78,6 +80,15 @@ WATCH_POLL_S = 0.25
     help="Whether the trackers accept only your commands, by TLS with certificates. --insecure: "
     "every user of this machine can do everything. --secure also changes a cluster that was made "
     "without. Default: a new cluster is secure, an older one stays as it is.",
+)
+@click.option(
+    "--trust",
+    type=click.Choice([one.value for one in SignerTrust]),
+    cls=OrVariable,
+    envvar="P2P_NODE_TRUST",
+    help="Whose signatures hosts accept: the first signer of each name (pinned), or every "
+    "publisher whom the cluster admits (cluster). Join lines carry it. Default: pinned for a new "
+    "cluster, an older one stays as it is.",
 )
 @click.option(
     "--election-timeout",
@@ -101,19 +112,25 @@ def up(
     detach: bool,
     base_port: int | None,
     backup_file: Path | None,
+    authorities: Path | None,
     supervise: bool,
     secure: bool | None,
+    trust: str | None,
     election_timeout_ms: float | None,
     log_format: str,
     as_json: bool,
 ) -> None:
     if supervise and detach:
         raise click.UsageError("--supervise and --detach cannot be combined")
+    if secure is False and trust == SignerTrust.CLUSTER:
+        raise click.UsageError("--insecure and --trust cluster cannot be combined")
+    if authorities is not None and backup_file is None:
+        raise click.UsageError("--authorities needs --restore FILE")
     directory = data_dir or default_data_dir()
     with stopped_by_signals():
         try:
             if backup_file is not None:
-                restore_here(backup_file, directory, n, base_port, secure is not False)
+                restore_here(backup_file, directory, n, base_port, secure is not False, authorities)
             cluster = Cluster.up(
                 n,
                 data_dir=directory,
@@ -122,6 +139,7 @@ def up(
                 log_format=log_format,
                 election_timeout_s=election_timeout_ms and election_timeout_ms / 1000,
                 secure=secure,
+                trust=trust,
             )
         except BadRequest as error:
             raise click.UsageError(str(error)) from None

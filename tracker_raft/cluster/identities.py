@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
+from tracker_raft.cluster.state import LAYOUT_NAME
+from tracker_raft.errors import Damaged
 from tracker_raft.identity import credentials, own_clusters
+from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.signer_trust import SignerTrust
 
 
 def complete(data_dir: Path, nodes: Iterable[str]) -> None:
@@ -22,3 +27,29 @@ def complete(data_dir: Path, nodes: Iterable[str]) -> None:
     issuer = Issuer.create() if known is None else Issuer.load(known)
     for place in missing:
         issuer.admit(place, place.parent.name)
+    if known is not None:
+        choose_trust(data_dir, Credentials(known).signer_trust)
+
+
+def choose_trust(data_dir: Path, choice: SignerTrust | None) -> None:
+    """Give ``choice`` to the trackers of the cluster in ``data_dir`` and to its operator; None:
+    the present one of the trackers. Raises :class:`LocalError` or :class:`Damaged`."""
+    tracker = own_clusters.tracker_of(data_dir)
+    if tracker is None:
+        return
+    choice = choice or Credentials(tracker).signer_trust
+    trackers = map(Credentials.found, data_dir.glob(f"*/{credentials.DIRECTORY}"))
+    for own in filter(None, (*trackers, own_clusters.operator_of(data_dir))):
+        with suppress(Damaged):
+            if own.signer_trust is choice:
+                continue
+        own.keep_signer_trust(choice)
+
+
+def change_trust(own: Credentials, choice: SignerTrust) -> None:
+    """Change the choice of ``own``. That of a local cluster's operator is the cluster's."""
+    data_dir = own.directory.parent
+    if own.directory.name == credentials.DIRECTORY and (data_dir / LAYOUT_NAME).exists():
+        choose_trust(data_dir, choice)
+    else:
+        own.keep_signer_trust(choice)

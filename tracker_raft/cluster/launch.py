@@ -38,6 +38,7 @@ from tracker_raft.config import ELECTION_TIMEOUT_MAX_S, ELECTION_TIMEOUT_MIN_S, 
 from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.output.log_format import FORMATS, LOG_LEVELS
 from tracker_raft.settings import NO_IDENTITY
 from tracker_raft.system.locks import lock_within
@@ -68,8 +69,12 @@ class Launch:
     hosts: ports.Hosts = ports.LOOPBACK
     secure: bool | None = None
     """Whether the cluster has an identity. None: a new one has, an old one stays as it is."""
+    trust: SignerTrust | None = None
+    """Whose signatures its hosts accept. None: pinned in a new cluster, an old one stays."""
 
     def __post_init__(self) -> None:
+        if self.trust is SignerTrust.CLUSTER and self.secure is False:
+            raise BadRequest("trust 'cluster' needs an identity: an insecure cluster signs nothing")
         if self.election_timeout_s is not None:
             RaftTiming(election_timeout_s=self.election_timeout_s)  # raises if it is invalid
 
@@ -254,9 +259,15 @@ def _start_again(group: NodeGroup, until: float) -> NodeGroup:
             f"the cluster in {group.data_dir} has an identity, and cannot be started without it; "
             f"nothing was done. For a new cluster, use another data directory"
         )
+    if group.launch.trust is SignerTrust.CLUSTER and not (group.launch.secure or group.identity):
+        raise BadRequest(
+            f"the cluster in {group.data_dir} has no identity, so it signs nothing; nothing was "
+            f"done. Add --secure, or omit --trust"
+        )
     ports.require_free(group.launch.hosts, group.layout.nodes)
     if group.launch.secure:
         identities.complete(group.data_dir, group.layout.ids)
+    identities.choose_trust(group.data_dir, group.launch.trust)
     group.launch.remember(group.data_dir)
     try:
         group.start_all(until)
@@ -283,6 +294,7 @@ def _start_new(
             with _usable(directory):
                 if launch.secure is not False:  # first: a cluster that is there stays as it is
                     identities.complete(directory, layout.ids)
+                    identities.choose_trust(directory, launch.trust)
                 layout.save(directory)
             launch.remember(directory)
             group.start_all(until)

@@ -39,6 +39,7 @@ from tracker_raft.cluster.status import NodeReport, leader_of
 from tracker_raft.cluster.temporary import TemporaryDirectory
 from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
 from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.system.own_files import require_own_directory
 
 STOP_GRACE_S = 10.0
@@ -124,6 +125,7 @@ class Cluster:
         command: Sequence[str] = NODE_COMMAND,
         election_timeout_s: float | None = None,
         secure: bool | None = None,
+        trust: SignerTrust | str | None = None,
     ) -> Cluster:
         """Start ``nodes`` trackers (odd, 1 to 9) and wait until they serve.
 
@@ -142,6 +144,9 @@ class Cluster:
         with an invitation; clients of this user find :attr:`identity` by themselves. None: a new
         cluster has one, an older one stays as it is. True: an older one also gets one. False: every
         user of this machine can do everything.
+        ``trust``: whose signatures its operator and the hosts that join accept. ``pinned``: the
+        first signer of each name. ``cluster``: every publisher whom the cluster admits. None:
+        ``pinned`` for a new cluster, an older one stays as it is.
 
         Raises :class:`BadRequest` for invalid arguments, or if they do not match the cluster in
         ``data_dir``. Raises :class:`LocalError` for a problem with ports, directory or processes.
@@ -149,8 +154,15 @@ class Cluster:
         """
         if data_dir is None:
             check_nodes(nodes)
+        choice = None if trust is None else SignerTrust.parse(trust)
         launch = Launch(
-            not detach, log_level, log_format, command, election_timeout_s, secure=secure
+            not detach,
+            log_level,
+            log_format,
+            command,
+            election_timeout_s,
+            secure=secure,
+            trust=choice,
         )
         until = time.monotonic() + deadline_s
         if data_dir is not None:

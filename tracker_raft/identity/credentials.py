@@ -10,6 +10,7 @@
     DIR/clients-key.pem
     DIR/trackers.txt        addresses of trackers, one a line; only on clients
     DIR/former.txt          hashes of earlier authorities of the trackers
+    DIR/trust.txt           whose signatures it accepts; missing: pinned signers
 
 While the cluster replaces its authorities (:mod:`tracker_raft.identity.rollover`), the new
 certificate of an authority comes first in its file, and those behind it are accepted too.
@@ -44,9 +45,10 @@ from typing import NamedTuple, Self
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, P2PError
-from tracker_raft.identity import mounted
+from tracker_raft.identity import mounted, signer_trust
 from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import Principal
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.system.durable import sync_directory
 from tracker_raft.system.own_files import make_directories, write_whole
@@ -167,6 +169,26 @@ class Credentials:
         the old ones. Raises :class:`BadRequest` for a malformed one, and :class:`LocalError`."""
         if found := dict.fromkeys(map(Address.parse, addresses)):
             write(self._writable() / ADDRESSES, "".join(f"{one}\n" for one in found).encode())
+
+    @property
+    def signer_trust(self) -> SignerTrust:
+        """Read each time, so that running programs follow a change. Raises :class:`Damaged`."""
+        path = self.directory / signer_trust.FILE_NAME
+        try:
+            return SignerTrust.parse(read(path).decode("ascii", "replace").strip())
+        except FileNotFoundError:
+            return SignerTrust.PINNED
+        except BadRequest as error:
+            raise Damaged(f"{path}: {error}; 'p2p-cluster trust pinned' repairs it") from None
+
+    def keep_signer_trust(self, choice: SignerTrust) -> None:
+        """Raises :class:`LocalError`."""
+        if self.is_mounted:
+            raise LocalError(
+                f"{self.directory} is read-only; nothing was changed. Put a file "
+                f"{signer_trust.FILE_NAME} with the word {choice} into its source"
+            )
+        write(self.directory / signer_trust.FILE_NAME, choice.file)
 
     @property
     def authority(self) -> bytes:

@@ -3,6 +3,9 @@
 ``p2p+join://HOST:PORT,HOST:PORT/AUTHORITY/SECRET`` has the trackers, the SHA-256 of the certificate
 of the trackers' authority, and a secret, both in URL-safe Base64. The joining side checks the
 authority first, and sends the secret only to a tracker with a certificate of it.
+
+``trust=cluster@`` before the addresses lets the joining host accept every publisher of the cluster.
+A line for pinned signers has no such part, so release 0.3 can use it.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from typing import Self
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import LINE_CHARS_MAX as LINE_CHARS_MAX
 
 SCHEME = "p2p+join://"
@@ -27,6 +31,7 @@ _BREAKS = re.compile(r"\\\r?\n|[\s\ufeff\u200b\u00ad]")
 """What shells, editors and mail programs put into a long line."""
 _QUOTES = "\"'`<>\u2018\u2019\u201c\u201d"
 _SECRET_CHARS = 27
+_TRUST = "trust="
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +42,12 @@ class JoinLine:
     authority: bytes
     """SHA-256 of the DER certificate of the trackers' authority."""
     secret: bytes = field(repr=False)
+    trust: SignerTrust = SignerTrust.PINNED
 
     def __str__(self) -> str:
         places = ",".join(map(str, self.trackers))
-        return f"{SCHEME}{places}/{_text(self.authority)}/{_text(self.secret)}"
+        trust = "" if self.trust is SignerTrust.PINNED else f"{_TRUST}{self.trust}@"
+        return f"{SCHEME}{trust}{places}/{_text(self.authority)}/{_text(self.secret)}"
 
     @property
     def token(self) -> bytes:
@@ -62,12 +69,16 @@ class JoinLine:
                 f"no join line: expected {SCHEME}HOST:PORT,.../AUTHORITY/SECRET, as 'p2p-cluster "
                 f"invite' prints it"
             )
+        trust = SignerTrust.PINNED
+        if parts[0].startswith(_TRUST):
+            word, _, parts[0] = parts[0].removeprefix(_TRUST).partition("@")
+            trust = SignerTrust.parse(word)
         places = parts[0].split(",")
         if len(places) > ADDRESSES_MAX:
             raise BadRequest(f"join line with {len(places)} addresses, limit {ADDRESSES_MAX}")
         authority = _bytes("authority", parts[1], hashlib.sha256().digest_size)
         secret = _bytes("secret", parts[2], SECRET_BYTES)
-        return cls(tuple(map(Address.parse, places)), authority, secret)
+        return cls(tuple(map(Address.parse, places)), authority, secret, trust)
 
 
 def _unwrapped(text: str) -> str:

@@ -226,10 +226,21 @@ class Resolver:
         """As :meth:`verify`, for a name that is not published yet. Nothing is recorded."""
         self._check(record, record.name, signed_by)
 
-    def _check(self, record: FileRecord, asked: str, signed_by: str | Sequence[str]) -> None:
+    def check_staged(self, record: FileRecord) -> None:
+        """As :meth:`verify`, for a version that may never be published. Nothing is recorded."""
+        self._check(record, record.versioned, (), remember=False)
+
+    def _check(
+        self,
+        record: FileRecord,
+        asked: str,
+        signed_by: str | Sequence[str],
+        *,
+        remember: bool = True,
+    ) -> None:
         signed_by = signed_by or self._signed_by
         if self._verification is not None:
-            self._verification.check(record, asked, signers_of(signed_by))
+            self._verification.check(record, asked, signers_of(signed_by), remember=remember)
         elif signed_by:
             raise BadRequest("nothing is signed in a cluster without identity; nothing was fetched")
 

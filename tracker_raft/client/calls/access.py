@@ -15,6 +15,7 @@ from tracker_raft.client.transport.requester import Requester
 from tracker_raft.errors import Unsupported
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import ADDRESSES_MAX, SECRET_BYTES, JoinLine, token_of
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import Place, place_of
 from tracker_raft.protocol.commands import AccessRole
@@ -39,12 +40,14 @@ class AccessCalls:
         name: str = "",
         uses: int = 1,
         valid_s: float = JOIN_LINE_S,
+        trust: SignerTrust | str | None = None,
         deadline_s: float | None = None,
     ) -> str:
         """A line that lets ``uses`` others join with ``role``, for ``valid_s`` seconds. It has a
         secret.
 
-        ``name``: their name in certificates; empty: they choose one. Raises :class:`Unsupported` if
+        ``name``: their name in certificates; empty: they choose one. ``trust``: whose signatures
+        they accept, ``pinned`` or ``cluster``; None: as this client. Raises :class:`Unsupported` if
         the cluster has no identity.
         """
         if self.identity is None:
@@ -52,6 +55,7 @@ class AccessCalls:
                 "this client connects without a certificate, so nobody can be invited; a cluster "
                 "gets its identity when its first tracker is started"
             )
+        choice = self.identity.signer_trust if trust is None else SignerTrust.parse(trust)
         secret = secrets.token_bytes(SECRET_BYTES)
         wanted = commands.AddToken(
             token_of(secret), str(role), name, uses, milliseconds("time", valid_s)
@@ -59,7 +63,7 @@ class AccessCalls:
         self.call(wanted, deadline_s=deadline_s)
         places = self._requester.rotation.addresses[:ADDRESSES_MAX]
         # Read last: the call may have brought new authorities.
-        return str(JoinLine(places, self.identity.authority, secret))
+        return str(JoinLine(places, self.identity.authority, secret, choice))
 
     def open_join_lines(self, *, deadline_s: float | None = None) -> tuple[OpenJoinLine, ...]:
         """The join lines that can still be used, without their secrets."""

@@ -19,8 +19,16 @@ from tracker_raft.client.trust.known_signers import KnownLists
 from tracker_raft.client.trust.listing import NOT_SIGNED, ListChange
 from tracker_raft.client.trust.signed_writes import SignedWrites
 from tracker_raft.client.trust.verification import clusters_of, genuine
-from tracker_raft.errors import Forbidden, NotFound, Outdated, P2PError, Unsupported
+from tracker_raft.errors import (
+    Forbidden,
+    NotFound,
+    Outdated,
+    P2PError,
+    UnknownOperation,
+    Unsupported,
+)
 from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, NamespaceRole, PublisherList, namespace_of
 from tracker_raft.protocol.signatures import Signature
@@ -185,7 +193,37 @@ class PublisherCalls:
         before = [listing.signatures_of(one) for one in seen]
         if dict(target.tags).get(tag) == version:  # the tag keeps its signature
             new = before[-1]
-        return listing.tag_warning(reference, new, before, chain, clusters_of(self.identity))
+        clusters = clusters_of(self.identity)
+        trusts_cluster = self.identity.signer_trust is SignerTrust.CLUSTER
+        return listing.tag_warning(reference, new, before, chain, clusters, trusts_cluster)
+
+    def signer_refusal(
+        self, name: str, tags: Sequence[str] = (), *, deadline_s: float | None = None
+    ) -> str | None:
+        """Why hosts would refuse a new version of ``name`` with ``tags`` by this client, with the
+        command that admits its key and who runs it; None: nothing suggests that.
+
+        This is a forecast. Only a host knows which keys its user has admitted, and its trust is
+        taken to be that of this client.
+        """
+        if self.identity is None or self._signed is None:
+            return None
+        end, records = self._deadline(deadline_s), []
+        with suppress(NotFound):
+            records += self.versions(name, deadline_s=_left_s(end))
+        for tag in tags if records else ():
+            with suppress(NotFound):
+                records.append(self.lookup(f"{name}@{tag}", deadline_s=_left_s(end)))
+        chain: Sequence[PublisherList] = ()
+        with suppress(UnknownOperation, Unsupported):  # trackers of an earlier release
+            chain = self.publisher_lists(namespace_of(name), deadline_s=_left_s(end))
+        return listing.signer_refusal(
+            name,
+            self._signed.unsigned(0),
+            [one for record in records for one in listing.signatures_of(record)],
+            end_of(genuine(chain), clusters_of(self.identity)),
+            self.identity.signer_trust is SignerTrust.CLUSTER,
+        )
 
 
 def _newer(new: Pinned, pinned: Pinned | None) -> Pinned:

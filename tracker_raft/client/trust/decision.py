@@ -14,11 +14,16 @@ Rules
   that it removed are not, and no other signer is believed for being the first.
 * A key that signs for another cluster is another signer. Names have such signatures after a backup
   was restored.
+* A host may choose to trust its cluster. It then also believes every key that signs for this
+  cluster: trackers take a signature only from the certificate of its key, and only if that may
+  publish. All other rules hold, and given keys and a pinned list take precedence.
+* The refusal of a signer begins with its cure, because an agent reports only the first sentences.
 """
 
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
@@ -32,6 +37,9 @@ ANYBODY: Final = "any"
 KEY_CHARS_MIN: Final = 16
 """Digits of a key id that select a key. A key whose id begins with fewer given ones can be made."""
 NOTHING: Final = "Nothing was fetched"
+UNTRUSTED: Final = "Untrusted signer"
+_ANY_END: Final = "*"
+"""Ends a signer that a user has typed: the beginning of a key id, for any cluster."""
 _KEY: Final = re.compile(rf"[0-9a-f]{{{KEY_CHARS_MIN},64}}")
 
 
@@ -103,10 +111,34 @@ def keys_of(signed_by: Sequence[str], known: Sequence[Known]) -> list[str]:
     return [] if ANYBODY in signed_by else [_key_of(who, known) for who in signed_by]
 
 
-def believes(name: str, known: Sequence[Known]) -> Callable[[str], bool]:
+def admitting(keys: Sequence[str], namespace: str, known: Sequence[Known]) -> Sequence[Known]:
+    """What to remember after the user has admitted ``keys``, or their beginnings."""
+    return _merged(known, (Known(key + _ANY_END, 0, 0, "", f"{namespace}/") for key in keys))
+
+
+def is_refusal(text: str) -> bool:
+    """Whether an error or an agent's report refuses a signer. Repeating does not help then."""
+    return UNTRUSTED in text
+
+
+def admit_command(name: str, signers: Iterable[str]) -> str:
+    """Makes one host accept ``signers`` for ``name``."""
+    keys = dict.fromkeys(one[:KEY_CHARS_MIN] for one in signers)
+    return shlex.join(["p2p-cluster", "trust", *keys, "--namespace", namespace_of(name)])
+
+
+def grant_command(name: str, signer: str) -> str:
+    """Adds ``signer`` to the list that governs ``name``."""
+    key = signer[:KEY_CHARS_MIN]
+    return shlex.join(["p2p-cluster", "namespace", "grant", namespace_of(name), key])
+
+
+def believes(
+    name: str, known: Sequence[Known], trusts_cluster: bool = False
+) -> Callable[[str], bool]:
     """Whether a signer is believed for ``name``. Everybody is, while nobody is known."""
     believed = [one for one in known if one.name in (name, f"{namespace_of(name)}/")]
-    return lambda signer: not believed or _is_known(signer, believed)
+    return lambda signer: not believed or _is_believed(signer, believed, trusts_cluster)
 
 
 def judge(
@@ -117,6 +149,7 @@ def judge(
     signed_by: Sequence[str] = (),
     pinned: Pinned | None = None,
     offered: Pinned | None = None,
+    trusts_cluster: bool = False,
 ) -> Sequence[Known]:
     """Whether to believe ``record``, the answer to a look-up of ``asked``.
 
@@ -124,6 +157,7 @@ def judge(
     ``signed_by``: keys or names of people, to believe only these and to accept them for the
     namespace; or :data:`ANYBODY`, to believe whoever it is. ``pinned``: the list of publishers that
     this user follows. ``offered``: that of the trackers, for the advice in a refusal.
+    ``trusts_cluster``: also believe the publishers of this cluster.
 
     Returns what to remember from now on. Raises :class:`NotTrusted`, and :class:`BadRequest` for
     the name of somebody who is not known.
@@ -136,7 +170,7 @@ def judge(
     space = f"{namespace_of(name)}/"
     here = [one for one in known if one.name == name and one.time_ms]
     believed = [one for one in known if one.name in (name, space)]
-    if pinned is not None and not _governs(pinned, keys, believed if here else ()):
+    if pinned is not None and not _governs(pinned, keys, believed if here else (), trusts_cluster):
         pinned = None
     if pinned is not None:  # or a thief's signature from the far future would stay the newest
         here = [one for one in here if pinned.verdict(one.signer, one.time_ms) is not False]
@@ -154,10 +188,14 @@ def judge(
             expected = " or ".join(signed_by)
             others += [other for other in found if any(map(other.signer.startswith, keys))]
             what = f"{one.reference} is signed by {one.claim}; expected: {expected}"
-            raise _by_owner(what, one, offered) or _refusal(what, one, *others)
-        if here and not keys and not is_believed:
+            cure = f"{UNTRUSTED}: this host was given other keys with --signed-by"
+            raise _by_owner(what, one, offered, cure) or _refusal(f"{cure}. {what}", one, *others)
+        if here and not keys and not _is_believed(one.signer, believed, trusts_cluster):
+            signers = (other.signer for other in found)
+            new = [key for key in signers if not _is_believed(key, believed, trusts_cluster)]
+            cure = _cure("this host's user", admit_command(name, new))
             what = f"{one.reference} is signed by {one.claim}; so far: {here[-1]}"
-            raise _by_owner(what, one, offered) or _refusal(what, one, *others)
+            raise _by_owner(what, one, offered) or _refusal(f"{cure}. {what}", one, *others)
     for reference in dict.fromkeys((name, asked if isinstance(wanted, str) else name)):
         before, now = _latest(here, reference), _latest(found, reference)
         if now is None and (before or keys):
@@ -169,7 +207,8 @@ def judge(
         if before and now and reference == asked and now.time_ms < before.time_ms:
             raise _refusal(
                 f"{asked} is v{record.version}, but v{before.version} was there before and is "
-                f"signed later. Somebody shows an old version, or the newer one was removed"
+                f"signed later. Somebody shows an old version, or the newer one was removed, as "
+                f"by a restore of the trackers. Its publisher can push or tag it again"
             )
     given = [one for one in found if any(map(one.signer.startswith, keys))]
     accepted = [one._replace(time_ms=0, version=0, reference=space) for one in given]
@@ -185,10 +224,14 @@ def judge(
     return sorted(merged, key=lambda one: (one.signer, one.reference) == (owner.signer, name))
 
 
-def _governs(pinned: Pinned, keys: Sequence[str], believed: Sequence[Known]) -> bool:
+def _governs(
+    pinned: Pinned, keys: Sequence[str], believed: Sequence[Known], trusts_cluster: bool
+) -> bool:
     if keys:
         return bool(pinned.vouching(keys))
-    return not believed or any(_is_known(one, believed) for one in pinned.vouchers)
+    return not believed or any(
+        _is_believed(one, believed, trusts_cluster) for one in pinned.vouchers
+    )
 
 
 def _latest(among: Iterable[Known], reference: str) -> Known | None:
@@ -213,7 +256,20 @@ def _merged(known: Sequence[Known], new: Iterable[Known]) -> Sequence[Known]:
 def _is_known(signer: str, known: Iterable[Known]) -> bool:
     """A key that signed for another cluster, as before a restore, may sign for this one too. The
     reverse is not true."""
-    return any(one.signer == signer or one.signer.startswith(f"{signer}@") for one in known)
+    return any(
+        one.signer == signer
+        or one.signer.startswith(f"{signer}@")
+        or (one.signer.endswith(_ANY_END) and signer.startswith(one.signer[:-1]))
+        for one in known
+    )
+
+
+def _is_believed(signer: str, known: Iterable[Known], trusts_cluster: bool) -> bool:
+    return (trusts_cluster and "@" not in signer) or _is_known(signer, known)
+
+
+def _cure(who: str, command: str) -> str:
+    return f"{UNTRUSTED}: to admit it, {who} runs `{command}`"
 
 
 def _key_of(who: str, known: Iterable[Known]) -> str:
@@ -243,24 +299,25 @@ def _unlisted(one: Known, pinned: Pinned, offered: Pinned | None) -> NotTrusted:
     is_unrelated = offered is not None and not pinned.vouching(offered.vouchers[-1:])
     if is_unrelated and (refusal := _by_owner(what, one, offered)):
         return refusal
-    grant = f"'p2p-cluster namespace grant {listed.namespace} {one.signer[:KEY_CHARS_MIN]}'"
     again = "untag and tag it" if "@" in one.reference else "remove this version and publish"
-    advice = (
-        f"A listed key must {again} again"
+    cure = (
+        f"{UNTRUSTED}. A listed key must {again} again"
         if is_former
-        else f"An owner who knows the key can add it: {grant}"
+        else _cure("an owner of the namespace", grant_command(one.name, one.signer))
     )
-    return NotTrusted(f"{what}. {NOTHING}. {advice}")
+    return NotTrusted(f"{cure}. {what}. {NOTHING}")
 
 
-def _by_owner(what: str, one: Known, offered: Pinned | None) -> NotTrusted | None:
+def _by_owner(what: str, one: Known, offered: Pinned | None, cure: str = "") -> NotTrusted | None:
     """The refusal if the list of the trackers would admit ``one``."""
     if offered is None or not offered.verdict(one.signer, one.time_ms):
         return None
     owner = offered.vouchers[-1][:KEY_CHARS_MIN]
+    fetch = shlex.join(["p2p-cluster", "path", one.reference, "--signed-by", owner])
+    cure = cure or _cure("this host's user", fetch)
     return NotTrusted(
-        f"{what}. {NOTHING}. It is in a list signed by key {owner}. If you know that this key owns "
-        f"{offered.newest.namespace!r}: --signed-by {owner}, in Python signed_by={owner!r}"
+        f"{cure}. {what}. {NOTHING}. It is in a list signed by key {owner}. If you know that this "
+        f"key owns {offered.newest.namespace!r}: --signed-by {owner}, in Python signed_by={owner!r}"
     )
 
 

@@ -21,6 +21,7 @@ import ssl
 import time
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from enum import Enum, auto
 from pathlib import Path
 from typing import Any
@@ -41,7 +42,7 @@ from tracker_raft.errors import (
     P2PError,
     from_wire,
 )
-from tracker_raft.identity import credentials
+from tracker_raft.identity import credentials, signer_trust
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.locking import locked
@@ -97,6 +98,7 @@ def ensure_joined(
         try:
             renew_by_key(before, trackers, Deadline(deadline_s), ClientConfig())
         except Forbidden:
+            line = replace(line, trust=before.signer_trust)  # its owner may have changed it
             return join_cluster(line, directory, name, deadline_s=deadline_s), Joined.REPLACED
         return before, Joined.RENEWED
 
@@ -153,6 +155,8 @@ def _enroll(
     finally:
         requester.close()
     files = read_reply(operation, reply, lambda body: _files_of(body, line.trackers))
+    if line.trust is not signer_trust.SignerTrust.PINNED:
+        files[signer_trust.FILE_NAME] = line.trust.file
     if tracker and reply.body.get("offered") is True:
         offer(directory)
     credentials.install(directory, {credentials.KEY: key, **files})

@@ -52,6 +52,11 @@ class KnownSigners:
         self._clusters = clusters
         self._file = SharedLines(directory, FILE_NAME)
 
+    @property
+    def is_stored(self) -> bool:
+        """Whether other processes see what is remembered."""
+        return self._file.path is not None
+
     def update(self, name: str, judge: Judge, people: Sequence[str] = ()) -> None:
         """Run ``judge`` on what is remembered of ``name``, its tags, its namespace and these
         ``people``, and remember what it returns. There may be more. It may run twice.

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from tracker_raft.client.trust.decision import KEY_CHARS_MIN
+from tracker_raft.client.trust.decision import KEY_CHARS_MIN, admit_command, grant_command
 from tracker_raft.client.trust.delegation import Pinned, end_of, signer_of, to_pin
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, NotTrusted
 from tracker_raft.protocol.commands import FileRecord, brief, namespace_of
@@ -112,12 +112,39 @@ def signatures_of(record: FileRecord) -> list[Signature]:
     return [Signature.parse(data) for data in (record.signature, record.pointer) if data]
 
 
+def signer_refusal(
+    name: str,
+    own: Signature,
+    before: Sequence[Signature],
+    pinned: Pinned | None,
+    trusts_cluster: bool,
+) -> str | None:
+    """Why hosts would refuse the signature ``own`` for ``name``, with the cure; None: they should
+    not. ``before``: the signatures that the name has. ``pinned``: the list of its namespace."""
+    key, namespace = own.signer, namespace_of(name)
+    verdict = None if pinned is None else pinned.verdict(key, own.time_ms)
+    if verdict or (verdict is None and any(one.signer == key for one in before)):
+        return None
+    if pinned is not None:
+        return (
+            f"your key {key[:KEY_CHARS_MIN]} is not in the list of publishers of {namespace!r}. To "
+            f"admit it, an owner of the namespace runs `{grant_command(name, key)}`"
+        )
+    if trusts_cluster or not before:
+        return None
+    return (
+        f"hosts know key {before[0].signer[:KEY_CHARS_MIN]} as the signer of {name}, and not "
+        f"yours. To admit it, the agent's user on each host runs `{admit_command(name, [key])}`"
+    )
+
+
 def tag_warning(
     reference: str,
     new: Sequence[Signature],
     before: Sequence[Sequence[Signature]],
     chain: Sequence[PublisherList],
     clusters: Collection[str],
+    trusts_cluster: bool = False,
 ) -> str:
     """Why hosts would refuse ``reference`` with the ``new`` signatures; empty: they should not.
 
@@ -130,6 +157,8 @@ def tag_warning(
         (min(keys), one.signer) for keys in known for one in new if keys and one.signer not in keys
     )
     first, stranger = (key[:KEY_CHARS_MIN] for key in next(pairs, ("", "")))
+    if trusts_cluster:
+        stranger = ""
     if pinned is None:
         return stranger and (
             f"hosts that know only key {first} for this name will refuse {reference}, which key "

@@ -8,10 +8,11 @@ from pathlib import Path
 from typing import Final
 
 from tracker_raft.client.trust.decision import NOTHING, Known, believes, judge, keys_of, signed_in
-from tracker_raft.client.trust.delegation import end_of, signer_of, to_pin
+from tracker_raft.client.trust.delegation import Pinned, end_of, signer_of, to_pin
 from tracker_raft.client.trust.known_signers import KnownLists, KnownSigners
 from tracker_raft.errors import NotTrusted
 from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.identity.signing import is_signed
 from tracker_raft.protocol.commands import FileRecord, PublisherList, namespace_of
 from tracker_raft.protocol.signatures import CLUSTER_BYTES
@@ -40,15 +41,24 @@ class Verification:
     ) -> None:
         """``directory``: where to remember signers; None: in this process only. ``lists``: asks the
         trackers for the chain of a namespace; None: only pinned lists count."""
+        self._own = own
         self._clusters = partial(clusters_of, own)
         self._known = KnownSigners(self._clusters, directory)
         self._pinned = KnownLists(self._clusters, directory)
         self._lists = lists
         self._chains: dict[tuple[str, int], Chain] = {}
 
-    def check(self, record: FileRecord, asked: str, signed_by: Sequence[str] = ()) -> None:
+    def check(
+        self,
+        record: FileRecord,
+        asked: str,
+        signed_by: Sequence[str] = (),
+        *,
+        remember: bool = True,
+    ) -> None:
         """Raise :class:`NotTrusted` unless the signers of ``record``, the answer to a look-up of
         the name ``asked``, are believed (:func:`~tracker_raft.client.trust.decision.judge`).
+        Without ``remember`` it gives the verdict and records nothing.
 
         With a ``publishers_ms`` of 0 it asks no tracker. Otherwise it may, and raises what that
         raises. Raises :class:`LocalError` or :class:`Damaged` if a file of known signers cannot be
@@ -57,13 +67,20 @@ class Verification:
         found = [*self._signers(record, asked)]
         namespace, clusters = namespace_of(record.name), self._clusters()
         chain = self._chain(namespace, record.publishers_ms, signed_by)
+        trusts_cluster = self._own.signer_trust is SignerTrust.CLUSTER
 
         def decide(known: Sequence[Known]) -> Sequence[Known]:
-            keys, is_believed = keys_of(signed_by, known), believes(record.name, known)
-            pinned = self._pinned.update(
-                namespace, lambda before: to_pin(before, chain, clusters, keys, is_believed)
-            )
-            return judge(record, asked, found, known, signed_by, pinned, end_of(chain, clusters))
+            keys = keys_of(signed_by, known)
+            is_believed = believes(record.name, known, trusts_cluster)
+
+            def pin(before: Pinned | None) -> Pinned | None:
+                return to_pin(before, chain, clusters, keys, is_believed)
+
+            lists = self._pinned
+            pinned = lists.update(namespace, pin) if remember else pin(lists.update(namespace))
+            offered = end_of(chain, clusters)
+            after = judge(record, asked, found, known, signed_by, pinned, offered, trusts_cluster)
+            return after if remember else known
 
         self._known.update(record.name, decide, signed_by)
 

@@ -1,0 +1,33 @@
+"""Whose signatures a host accepts. The choice is a file of its identity.
+
+Join lines pass it on, from the identity that invites to the one that joins. No reply of a tracker
+has it, so no tracker can change it. An identity without the file has pinned signers.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.fields import brief
+
+FILE_NAME: Final = "trust.txt"
+
+
+class SignerTrust(StrEnum):
+    PINNED = "pinned"
+    """The first signer of each name, and the keys that the host's user has admitted."""
+    CLUSTER = "cluster"
+    """Also every publisher whom the cluster admits."""
+
+    @classmethod
+    def parse(cls, text: object) -> SignerTrust:
+        """Raises :class:`BadRequest`."""
+        if not isinstance(text, str) or text not in set(cls):
+            raise BadRequest(f"trust is {brief(text)}, expected {' or '.join(cls)}")
+        return cls(text)
+
+    @property
+    def file(self) -> bytes:
+        return f"{self}\n".encode()
