@@ -47,8 +47,7 @@ class Checks:
         self._changes[host], self._passed[host] = host.disk.changes, set()
         before, self._stored[host] = self._stored[host], host.listed()
         for content in before - self._stored[host] - host.listed("incoming"):
-            if content not in host.damaged:  # else it was no copy
-                self._check_eviction(host, self._fleet.contents[content])
+            self._check_eviction(host, self._fleet.contents[content])
         host.damaged = {one for one in host.damaged if not self._is_mended(host, one)}
 
     def after_power_cut(self, host):

@@ -10,7 +10,6 @@ from faulty_disk import FaultyDisk, PowerCut
 
 from peer.agent.core import AgentCore
 from peer.agent.guard import TrackerGuard
-from peer.agent.heartbeat import Cloned
 from peer.agent.paths import PlacedPaths
 from peer.store import ContentStore
 from peer.store.files import file_key
@@ -102,9 +101,8 @@ class Host:
                 while self._later:
                     self._later.pop(0)()
                 self._turns.run()
-                # A late report of the run before looks like a clone. The agent exits for that.
-                if isinstance(self.core.fatal, Cloned):
-                    self.stop(RESTART_S)
+                fatal = self.core.fatal
+                require(fatal is None, Promise.CONVERGES, f"the agent of {self} exits: {fatal}")
         except PowerCut:
             self.crash(self.after_cut)
         if not self.is_up or self.client.is_cut or failures != self.client.failures:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from peer.agent.copies import CopyReports
 from peer.agent.guard import TrackerGuard
+from peer.agent.heartbeat import Heartbeat
 from peer.agent.reconciler import Reconciler
 from peer.cli import store as store_commands
 from peer.files.destination import explained
@@ -142,6 +143,18 @@ def only_last_copies_are_needed(real, table, peer, content):
     return None if table._count_others(peer, content, 1) else real(table, peer, content)
 
 
+def any_other_run_is_a_clone(real, heartbeat, run):
+    return real(heartbeat, 2**62 if 0 < run < heartbeat._run else run)
+
+
+def forgets_damage(real, space, known):
+    return dataclasses.replace(real(space, known), damaged=False)
+
+
+def only_lacking_hosts_fail(real, choice, demand, peer):
+    return real(choice, demand, peer) and not choice._basics.holds(peer, demand.content)
+
+
 def ignores_links(real, holdings, new, space, linked):
     return real(holdings, new, space, {})
 
@@ -180,6 +193,12 @@ _BY_PROMISE = {
         "restart-moves-copies": (
             Choice, "_waits_for_restart", returns(False), stories.a_restart_moves_nothing),
         "zones-ignored": (Choice, "_is_spread", returns(True), stories.a_second_zone_comes),
+        "failed-holders-kept": (
+            Choice, "lets_down", only_lacking_hosts_fail,
+            stories.a_host_with_the_content_refuses_its_signer),
+        "former-run-is-a-clone": (
+            Heartbeat, "is_own", any_other_run_is_a_clone,
+            stories.a_registration_arrives_after_a_restart),
         "kept-copies-stay": (
             Pressure, "allowance", returns(None), stories.a_placement_outranks_kept_copies),
     },
@@ -201,6 +220,8 @@ _BY_PROMISE = {
     Promise.LAST_COPY: {
         "two-evict-at-once": (
             CopyTable, "release", release_ends_no_copy, stories.two_hosts_evict_and_leave_late),
+        "damaged-copies-evicted": (
+            room.Room, "_holding", forgets_damage, stories.a_full_store_holds_a_damaged_copy),
         "tags-do-not-protect": (
             CopyTable, "_tagged_or_placed", returns(""), stories.two_hosts_evict_a_tagged_version),
         "eviction-without-trackers": (

@@ -330,3 +330,52 @@ def a_job_has_a_hard_link(fleet):
     for name in ("other", "third"):
         is_here = host.holds(fleet.versions[cache(fleet, host, name)])
         require(is_here, Promise.FREES, f"{name} found no room")
+
+
+@story
+def a_full_store_holds_a_damaged_copy(fleet):
+    """The good pieces of a kept version stay, although a job wants their room."""
+    (full,) = join(fleet, "x1", places=1)
+    (other,) = join(fleet, "y1")
+    versioned = fleet.push("m", 2)
+    fleet.settle()
+    fleet.unpublish(versioned)
+    version = fleet.versions[versioned]
+    other.stop(down_s=50)
+    for piece, host in enumerate((full, other)):
+        host.rot(version, piece)
+        require(host.verify() == [LARGE], Promise.HEALS, f"{host} finds no damage")
+    wanted = fleet.push("other")
+    for _ in range(45):  # also between two attempts to repair it
+        full.get(wanted)
+        fleet.run(1)
+    full.collect()
+    is_healed = fleet.run(180, lambda: full.holds(version) and other.holds(version))
+    require(is_healed, Promise.LAST_COPY, "the version is lost")
+
+
+@story
+def a_host_with_the_content_refuses_its_signer(fleet):
+    (refusing,) = join(fleet, "x1")
+    versioned = cache(fleet, refusing, "m")
+    is_counted = fleet.run(60, lambda: fleet.counted(versioned))
+    require(is_counted, Promise.CONVERGES, "the copy never counts")
+    refusing.distrusts.add(("m@stable", 1))
+    fleet.place(fleet.tag(versioned), 1)
+    fleet.run(5)
+    join(fleet, "x2")
+    fleet.settle(60)
+
+
+@story
+def a_registration_arrives_after_a_restart(fleet):
+    host = fleet.join("x1")
+    host.client.fails = lambda one: isinstance(one, commands.RegisterAgent) and "late"
+    fleet.run(5)
+    host.crash(None)
+    host.client.fails = lambda _: None
+    release(fleet, "m", 1)
+    while fleet.trackers.late:
+        fleet.trackers.run(fleet.trackers.late.pop())
+        fleet.run(5)
+        fleet.settle(SOON_S)
