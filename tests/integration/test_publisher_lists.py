@@ -102,7 +102,7 @@ def test_a_first_fetch_pins_the_list_for_all_names(team):
     team.ann.publish()
     assert team.host.get() == 2
     team.eve.publish("models/new")
-    with pytest.raises(NotTrusted, match=f"not in the list .* grant models {team.eve.key[:16]}"):
+    with pytest.raises(NotTrusted, match=f"grant models {team.eve.key[:16]}.* not in the list"):
         team.host.get("models/new")
     team.cluster.lies["models/new"] = replace(team.cluster.record("models/new"), signature=b"")
     with pytest.raises(NotTrusted, match="is not signed"):

@@ -256,6 +256,7 @@ def child_environment() -> dict[str, str]:
     directory.
     """
     environment = dict(os.environ)
+    environment.pop("P2P_NODE_TRUST", None)  # the identities of a local cluster have its choice
     root = Path(__file__).absolute().parent.parent.parent
     inherited = environment.get("PYTHONPATH", "").split(os.pathsep)
     # An empty item means the working directory, usually by mistake ($PYTHONPATH:/x).
