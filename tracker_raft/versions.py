@@ -54,6 +54,12 @@ CONVERGES_SINCE: Final = 5
 """From this version on only served copies count, and :mod:`~machine.placement.choice` chooses their
 agents."""
 
+WIDE_TAGS_SINCE: Final = 5
+"""From this version on a tag may begin with a digit, and have capitals."""
+
+PLACED_AHEAD_SINCE: Final = 5
+"""From this version on a name can be placed before it is published."""
+
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""

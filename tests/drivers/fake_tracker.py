@@ -357,7 +357,8 @@ class FakeTracker:
 
     def _handle(self, line: Line, request: wire.Message) -> None:
         if request["op"] == "hello":
-            assert request == {"id": 0, "op": "hello", "protocol": 1, "features": ("members",)}
+            features = "members", "wide_tags"
+            assert request == {"id": 0, "op": "hello", "protocol": 1, "features": features}
             if self.hello is not None:
                 self.hello(line, request)
                 return

@@ -228,6 +228,15 @@ def test_a_failed_get_keeps_the_local_file(trackers, giver, tree, tmp_path):
     assert local.read_bytes() == DATA
 
 
+def test_tags_may_have_digits_and_capitals(fs, giver, name, tmp_path):
+    for tag in ("1.0.3", "RC1", "rc1"):
+        (tmp_path / tag).write_text(tag)
+        giver.share(tmp_path / tag, name, replace=True)
+        giver.trackers.tag(name, tag, giver.trackers.lookup(name).version)
+    for tag in ("1.0.3", "RC1", "rc1"):
+        assert fs.cat(f"p2p://{name}@{tag}") == tag.encode()
+
+
 def test_an_open_file_stays_at_its_version(trackers, giver, name, tmp_path):
     fs = file_system(trackers, listings_expiry_time=None)
     (tmp_path / "old").write_bytes(b"old bytes")

@@ -379,6 +379,12 @@ def test_a_name_of_the_cluster_is_a_repository(world, published):
     assert not world.hub.requests
 
 
+@pytest.mark.parametrize("tag", ["1.0.3", "RC1", "3f9c0a7" + "0" * 33])
+def test_a_release_number_or_a_commit_of_git_is_a_revision(world, published, tag):
+    world.trackers.tag("models/a", tag, 1)
+    assert world.host().read("config.json", "models/a", tag) == b"one"
+
+
 def test_without_trackers_a_name_is_served_from_the_store_and_never_by_the_hub(world, published):
     world.hub.push("models/a", {"config.json": b"of a stranger"})
     host = world.host()

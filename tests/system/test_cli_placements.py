@@ -35,11 +35,18 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
                     for n in range(2)]  # fmt: skip
         client.tag("m", "stable", 1)
 
-        refused = run("place", "n")
-        assert refused.exit_code == 1
-        assert refused.stderr == (
-            "error: no file is named 'n'. 'p2p-cluster ls' shows what is published\n"
+        with pytest.raises(NotFound):
+            client.place("n")
+        ahead = run("place", "m.bin/m@1.0", "--on", "zone=a")
+        assert ahead.exit_code == 0
+        assert ahead.stderr.splitlines()[0] == (
+            "warning: no file is named 'm.bin/m'. Did you mean 'm@1.0'? Hosts fetch m.bin/m@1.0 "
+            "once it is pushed. If it is mistyped, run: p2p-cluster unplace m.bin/m@1.0 --on zone=a"
         )
+        assert "hosts wait for a push: m.bin/m@1.0" in run("placements").stderr
+        assert "once it is pushed" in run("rollout", "m.bin/m@1.0").stdout
+        assert run("unplace", "m.bin/m@1.0", "--on", "zone=a").exit_code == 0
+        assert "Version 2 is m@v2" in run("place", "m@2").stderr
         assert run("place", "m", "--on", "gpu").exit_code == 2
         early = run("place", "m@stable", "--on", "zone=a", "--on", "gpu=h200")
         assert early.stdout == (

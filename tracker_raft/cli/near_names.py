@@ -17,7 +17,7 @@ from tracker_raft.settings import Settings
 SHOWN_MAX: Final = 3
 PAGE: Final = 500
 ASK_S: Final = 1.0
-"""Time for each request. The command has failed already, and only its message waits."""
+"""Time for each request. Only a message waits for it."""
 TYPOS_MAX: Final = 2
 COMPARED_MAX: Final = 64
 """Characters between the first and the last difference. The comparison takes quadratic time."""

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
+from functools import partial
 from typing import Any, TypeVar
 
 import click
 
 from tracker_raft.cli.common import APP, check_no_path, emit_json, json_option, prefix_argument
+from tracker_raft.cli.near_names import near_names
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
-from tracker_raft.errors import BadRequest, NotFound
+from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import duration, size
+from tracker_raft.output.units import duration, first_few, size
 from tracker_raft.protocol.agents import join_labels
 from tracker_raft.protocol.commands import split_reference
 from tracker_raft.protocol.placed_repos import (
@@ -28,10 +31,12 @@ from tracker_raft.protocol.placed_repos import (
     repo_url,
 )
 from tracker_raft.protocol.placements import COPIES_MAX, TTL_MAX_MS, TTL_MIN_MS
+from tracker_raft.settings import Settings
 from tracker_raft.system.streams import as_text
 from tracker_raft.values import labels_of
 
 ALL = "all"
+NAMED_MAX = 20
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
@@ -89,6 +94,7 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
     help="""\
     Make hosts fetch NAME and keep it. Each host needs an agent, and '--on' selects them by their
     labels. NAME and NAME@TAG follow: a new version, or a moved tag, goes to all of them by itself.
+    A name or tag that does not exist yet is placed with a warning, and fetched once it is pushed.
 
     hf://[datasets/]ORG/NAME[@REVISION][/PATH] places a repository of the Hugging Face Hub in the
     mirror of each host ('agent --hf').
@@ -149,10 +155,19 @@ def _place(
     trackers: str | None,
     as_json: bool,
 ) -> None:
-    with TrackerClient(settings=cluster_meant(trackers)) as client:
+    settings = cluster_meant(trackers)
+    with TrackerClient(settings=settings) as client:
         if is_repo(name):
             client.bind_origin(name, BOUND_TO)
-        done = client.place(name, on, copies if isinstance(copies, int) else None, ttl_s)
+        ask = partial(client.place, name, on, copies if isinstance(copies, int) else None, ttl_s)
+        try:
+            done = ask()
+        except NotFound as missing:
+            try:
+                done = replace(ask(ahead=True), is_pending=True)
+            except Unsupported as early:
+                raise NotFound(f"{missing.message}; {early.message}") from None
+            echo(f"warning: {_not_yet(settings, done, missing)}", err=True)
     if as_json:
         emit_json(asdict(done))
         return
@@ -165,6 +180,17 @@ def _place(
     few = f", {done.copies} are wanted" if done.copies and done.copies > done.hosts else ""
     echo(f"{name} is placed on {_hosts(done.hosts)}{where}{end}{few}")
     echo(f"'{APP} rollout {name}' shows how far they are", err=True)
+
+
+def _not_yet(settings: Settings, done: Placement, missing: NotFound) -> str:
+    name, at, which = done.name.partition("@")
+    near = " or ".join(repr(one + at + which) for one in near_names(settings, name))
+    undo = shlex.join([APP, "unplace", done.name, *(("--on", done.on) if done.on else ())])
+    question = f" Did you mean {near}?" if near else ""
+    return (
+        f"{missing.message}.{question} Hosts fetch {done.name} once it is pushed. If it is "
+        f"mistyped, run: {undo}"
+    )
 
 
 def _hosts(count: int) -> str:
@@ -214,6 +240,8 @@ def placements(prefix: str, trackers: str | None, as_json: bool) -> None:
         emit_json({"placements": [*map(asdict, found)]})
         return
     print_table(("name", "on", "copies", "hosts", "ends in"), map(_row, found))
+    if pending := [*dict.fromkeys(one.name for one in found if one.is_pending)]:
+        echo(f"not published, so hosts wait for a push: {first_few(pending, NAMED_MAX)}", err=True)
 
 
 def _row(one: Placement) -> tuple[object, ...]:

@@ -169,7 +169,7 @@ def summary(found: Rollout) -> str:
     others: Sequence[str] = [
         f"{count} {state}" for state in (*ORDER[2:4], *ORDER[:2]) if (count := found.count(state))
     ]
-    if not found.hosts:
+    if not found.hosts or (found.file is None and not found.is_bound):
         return found.obstacle
     have = f"{found.count(RolloutState.HAS)} of {len(found.hosts)} hosts have it"
     few = [f"copies without an agent: {found.unassigned}"] if found.unassigned else []

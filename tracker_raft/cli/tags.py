@@ -20,6 +20,9 @@ from tracker_raft.system.streams import as_text
     of times, and 'follow NAME@TAG' follows it. Tagged versions are never dropped for newer ones.
     It warns if hosts would refuse the signers; see 'namespace sign'.
 
+    A tag has up to 63 letters, digits, '.', '_' and '-', as in stable, 1.0.3 or RC1. Case matters.
+    v3 is a version, and neither it nor V3 can be a tag.
+
     \b
     Examples:
       p2p-cluster tag models/a@v3 stable

@@ -70,6 +70,8 @@ class Placement:
     """How many agents are to have it now."""
     left_s: float | None = None
     """Time until it ends; None: it has no end."""
+    is_pending: bool = False
+    """In a listing: nothing has the name now. Its hosts fetch it once it is pushed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +155,7 @@ class Rollout:
         """Why it will not be complete if nothing changes; empty: it is, or it will."""
         gone, failed = self.count(RolloutState.GONE), self.count(RolloutState.FAILED)
         if self.file is None and not self.is_bound:
-            return f"nothing has the name {self.name!r} any more"
+            return f"nothing has the name {self.name!r} now; hosts fetch it once it is pushed"
         if gone == len(self.hosts):
             return "all hosts are gone" if gone else "no agent matches"
         if self.unassigned:

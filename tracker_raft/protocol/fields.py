@@ -27,7 +27,8 @@ VERSION_MAX = 999_999_999
 """The highest version number in a reference such as ``name@v3``."""
 
 _VERSIONED = re.compile(r"(?P<name>[^@]+)@v(?P<version>[1-9][0-9]{0,8})")
-_TAG = re.compile(r"(?!v[0-9]+\Z)[a-z][a-z0-9._-]{0,62}")
+_TAG = re.compile(r"(?![vV][0-9]+\Z)[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_NARROW_TAG = re.compile(r"[a-z][a-z0-9._-]*")
 _CONTENT_HEX = re.compile(r"[0-9a-f]{64}")
 CONTENT_HEX_CHARS = 64
 PLAIN_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]*(?:/[A-Za-z0-9_-][A-Za-z0-9._-]*)*")
@@ -181,13 +182,19 @@ def split_version(text: object) -> tuple[str, int | None]:
 
 
 def check_tag(value: object) -> str:
-    """A tag: 1 to 63 lower-case characters, not a version such as ``v3``."""
+    """A tag: 1 to 63 letters, digits, ``.``, ``_`` and ``-``. Not a version such as ``v3``, nor
+    ``V3``, which looks like one."""
     if type(value) is str and _TAG.fullmatch(value):
         return value
     raise BadRequest(
-        f"tag is {brief(value)}, expected 1 to 63 of a-z, 0-9, '.', '_' and '-', beginning with a "
-        f"letter, and not a version such as v3"
+        f"tag is {brief(value)}, expected 1 to 63 of A-Z, a-z, 0-9, '.', '_' and '-', beginning "
+        f"with a letter or digit, and not a version such as v3 (which has a small v)"
     )
+
+
+def is_wide_tag(text: str) -> bool:
+    """Whether it is a tag that releases before 0.4.0 refuse (:mod:`~protocol.wide_tags`)."""
+    return _TAG.fullmatch(text) is not None and _NARROW_TAG.fullmatch(text) is None
 
 
 def split_reference(text: object) -> tuple[str, int | str | None]:

@@ -30,7 +30,7 @@ from tracker_raft.errors import BY_CODE, Forbidden, NoLeader, P2PError, TooLarge
 from tracker_raft.identity.principal import Principal
 from tracker_raft.net.admission import Place
 from tracker_raft.output.rare_log import RareLog
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, wide_tags
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.envelope import check_hello, ids_of, number_of, request_of
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
@@ -127,6 +127,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_incoming",
         "_is_stranger",
         "_jobs",
+        "_knows_wide_tags",
         "_logged_refusal",
         "_logs_requests",
         "_most",
@@ -180,6 +181,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.greeted, self._greeted_s = False, 0.0
         self._sent_members = 0  # log index of the configuration last sent to the client
         self._wants_members = False
+        self._knows_wide_tags = False
         self._is_stranger = False
         self._logged_refusal = b""
         self.proven: dict[int, None] = {}  # request sessions that it may use (owners.py)
@@ -402,6 +404,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.greeted, self._greeted_s = True, self.read_s
         self._is_stranger = self.server.is_stranger(self)
         self._wants_members = not self._is_stranger and wire.has_feature(message, MEMBERS_FEATURE)
+        self._knows_wide_tags = wire.has_feature(message, wide_tags.FEATURE)
         self._decoder.frame_bytes_max = self.server.limits.client_frame_bytes_max
         self._sent_members = self.server.members_index()
         ok = {"protocol": PROTOCOL_VERSION} if self._is_stranger else self.server.hello()
@@ -464,6 +467,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Queue one frame."""
         if self._transport is None or self._transport.is_closing():
             return
+        if not self._knows_wide_tags and wide_tags.may_have_wide_tags(body):
+            body = wire.pack(wide_tags.for_older_client(wire.decode_body(body)))
         limit = self.server.limits.client_frame_bytes_max
         try:
             frame = wire.frame(body, limit)

@@ -21,7 +21,15 @@ from typing import Any, NamedTuple
 from tracker_raft import wire
 from tracker_raft.boundary import Boundary
 from tracker_raft.config import MachineLimits, WireLimits
-from tracker_raft.errors import BadRequest, Busy, NoLeader, NotFound, P2PError, ShuttingDown
+from tracker_raft.errors import (
+    BadRequest,
+    Busy,
+    NoLeader,
+    NotFound,
+    P2PError,
+    ShuttingDown,
+    Unsupported,
+)
 from tracker_raft.identity import rights
 from tracker_raft.identity.tickets import TicketSigner
 from tracker_raft.net.budgets import Budget, RequestRates, SessionShares, SwarmShares
@@ -37,6 +45,7 @@ from tracker_raft.protocol.signatures import (
     check_signature,
     check_time,
 )
+from tracker_raft.protocol.wide_tags import check_tags_allowed
 from tracker_raft.raft.proposals.pending import (
     NOWHERE,
     Position,
@@ -50,11 +59,12 @@ from tracker_raft.server.assignments import AssignmentBoard
 from tracker_raft.server.connection import OPENING_MAX, ClientConnection
 from tracker_raft.server.fair_turns import TurnBudget
 from tracker_raft.server.invitations import InvitationBoard
+from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
 from tracker_raft.server.renewals import Renewals
 from tracker_raft.server.watches import Watches
-from tracker_raft.versions import SIGNED_SINCE
+from tracker_raft.versions import PLACED_AHEAD_SINCE, SIGNED_SINCE, SOFTWARE_SINCE
 
 log = logging.getLogger(__name__)
 
@@ -76,6 +86,18 @@ class ClientRequest(NamedTuple):
     """When it was received (loop time); its deadline counts from there."""
     answer: ReplyCallback
     connection: ClientConnection
+
+
+def _check_fields_allowed(operation: Operation, version: int) -> None:
+    """Raises :class:`Unsupported` if trackers of a cluster at ``version`` may misread a field."""
+    check_labels_allowed(operation, version)
+    check_tags_allowed(operation, version)
+    if version < PLACED_AHEAD_SINCE and getattr(operation, "ahead", False):
+        raise Unsupported(
+            f"the cluster is at version {version}, placing a name before its push needs "
+            f"{PLACED_AHEAD_SINCE}; it rises when all trackers run release "
+            f"{SOFTWARE_SINCE[PLACED_AHEAD_SINCE]} or later. Push first. Nothing was done"
+        )
 
 
 class Requests:
@@ -141,6 +163,8 @@ class Requests:
             principal = request.connection.principal
             rights.check(principal, op)
             self._check_rate(request.connection.actor, op)
+            if principal is not None:
+                check_signer(principal.key, request.message)
             if principal is not None and op in rights.AS_PEER:
                 rights.check_peer(principal, request.message.get("peer"))
         handler(request)
@@ -205,7 +229,7 @@ class Requests:
 
     def _write(self, request: ClientRequest) -> None:
         operation = commands.parse(request.message)
-        check_labels_allowed(operation, self._replica.machine.version)
+        _check_fields_allowed(operation, self._replica.machine.version)
         deadline_s = self._deadline_s(request)
         if isinstance(operation, commands.OpenSession):
             self._open_session(request, operation, deadline_s)

@@ -26,6 +26,7 @@ from tracker_raft.net.acceptor import CLEAR_REFUSAL, Acceptor
 from tracker_raft.net.admission import Admission, AdmissionLimits, is_local
 from tracker_raft.net.budgets import BudgetUse
 from tracker_raft.output.rare_log import RareLog
+from tracker_raft.protocol import wide_tags
 from tracker_raft.raft.proposals.pending import ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.server.buffers import Buffers
@@ -34,7 +35,7 @@ from tracker_raft.server.fair_turns import TurnBudget
 from tracker_raft.server.requests import AdminCallback, ClientRequest, Requests
 
 RENEW_PERIOD_S = 1.0
-FEATURES: tuple[str, ...] = (MEMBERS_FEATURE,)
+FEATURES: tuple[str, ...] = (MEMBERS_FEATURE, wide_tags.FEATURE)
 NOTIFIED_PER_TURN = 200
 """Connections notified of new members per turn of the event loop."""
 CHECKED_PER_TURN = 1000

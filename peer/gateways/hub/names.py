@@ -102,6 +102,8 @@ class OwnNames:
         for record in self._peer.trackers.versions(name, deadline_s=TRACKERS_S):
             if _commit(record.content) == commit:
                 return self._resolve(f"{name}@v{record.version}")
+        if (tagged := self._resolve(f"{name}@{commit}")) is not None:  # with a commit of git
+            return tagged
         raise _no_revision(name, commit)
 
     def _resolve(self, reference: str) -> bytes | None:

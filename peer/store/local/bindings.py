@@ -7,6 +7,9 @@ Rules
   version that did not arrive in time leaves the one before it in force.
 * The one before it stays until the new content is durable, since a power cut may take that away.
 * A failed write leaves the file as it was (:mod:`binding_files`). A damaged file has no bindings.
+* Release 0.3.0 takes a file with a wide tag, such as ``1.0.3``, for damaged. So such a row has a
+  hash in the place of its tag, and the tag among the members of its cluster. That release keeps,
+  prunes and ends the row like any other.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgpack
 
@@ -28,11 +31,14 @@ from peer.store.layout import StoreLayout
 from peer.store.local.binding_files import BindingFiles
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.fields import is_wide_tag
 
 REFRESH_S: Final = 60.0
 """The time of a binding that has not changed is written at most this often."""
 ARRIVAL_S: Final = 86_400.0
 """A binding is kept for this long while the store has nothing of its content."""
+_WIDE: Final = "tag "
+"""Before a wide tag in a row. No authority or address has a space."""
 
 _log = logging.getLogger(__name__)
 
@@ -226,16 +232,29 @@ def _meanings(bindings: Sequence[Binding]) -> list[tuple[str, frozenset[str], by
 
 
 def _encode(bindings: Sequence[Binding]) -> bytes:
-    rows = [(o.reference, o.record.to_wire(), sorted(o.cluster), o.verified_s) for o in bindings]
-    return bytes(msgpack.packb(rows)) if rows else b""
+    return bytes(msgpack.packb([*map(_to_row, bindings)])) if bindings else b""
+
+
+def _to_row(one: Binding) -> tuple[str, dict[str, Any], list[str], float]:
+    reference, cluster = one.reference, sorted(one.cluster)
+    name, _, tag = reference.partition("@")
+    if is_wide_tag(tag):
+        reference = f"{name}@tag-{hashlib.sha256(tag.encode()).hexdigest()[:32]}"
+        cluster.append(_WIDE + tag)
+    return reference, one.record.to_wire(), cluster, one.verified_s
+
+
+def _from_row(reference: str, record: Any, cluster: Sequence[str], verified_s: float) -> Binding:
+    wide = {one for one in cluster if str.startswith(one, _WIDE)}
+    if wide:
+        reference = f"{str.partition(reference, '@')[0]}@{min(wide).removeprefix(_WIDE)}"
+    members = frozenset(cluster) - wide
+    return Binding(reference, FileRecord.from_wire(record), members, float(verified_s))
 
 
 def _decode(data: bytes) -> list[Binding]:
     try:
-        found = [
-            Binding(reference, FileRecord.from_wire(record), frozenset(cluster), float(verified_s))
-            for reference, record, cluster, verified_s in msgpack.unpackb(data)
-        ]
+        found = [_from_row(*row) for row in msgpack.unpackb(data)]
         return [one for one in found if split_reference(one.reference)[0] == one.record.name]
     except (ValueError, TypeError, P2PError, msgpack.UnpackException):
         return []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -52,6 +53,7 @@ class PlacementCalls:
         copies: int | None = None,
         ttl_s: float | None = None,
         *,
+        ahead: bool = False,
         deadline_s: float | None = None,
     ) -> Placement:
         """Make the agents that match ``on`` have ``name``, now and after each new version.
@@ -61,6 +63,9 @@ class PlacementCalls:
         of them; None: on all. ``ttl_s``: the placement ends after this time; None: never. Replaces
         one of the same name on the same agents. Raises :class:`NotFound` if nothing has this name,
         and :class:`Conflict` if that one has no end and this one would.
+
+        ``ahead``: place it also if the name, tag or version is yet to come; the agents fetch it
+        once it is pushed. That needs cluster version 5.
         """
         ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
         if copies == 0:
@@ -70,6 +75,8 @@ class PlacementCalls:
             on = OMITTED
         selector = ordered_selector(narrowing("on", on, "for all agents"))
         operation = commands.AddPlacement(name, selector, copies or 0, ttl_ms)
+        if ahead:
+            operation = replace(operation, ahead=True)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(
             operation,
@@ -190,7 +197,8 @@ def _peer_of(row: AgentRecord | RolloutHost) -> tuple[str]:
 def _placement(row: dict[str, Any]) -> Placement:
     left_s = count_of(row, "ttl_ms") / 1000 or None
     copies = count_of(row, "copies") or None
-    return Placement(str(row["name"]), str(row["on"]), copies, count_of(row, "hosts"), left_s)
+    hosts, is_pending = count_of(row, "hosts"), row.get("pending") is True
+    return Placement(str(row["name"]), str(row["on"]), copies, hosts, left_s, is_pending)
 
 
 def _agent(row: dict[str, Any]) -> AgentRecord:

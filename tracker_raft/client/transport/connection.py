@@ -43,7 +43,7 @@ HELLO: wire.Message = {
     "id": 0,
     "op": "hello",
     "protocol": PROTOCOL_VERSION,
-    "features": ["members"],
+    "features": ["members", "wide_tags"],
 }
 
 

@@ -33,7 +33,11 @@ def rollout(*states: RolloutState, file: FileRecord | None = FILE, unassigned: i
         (rollout(GONE, GONE), False, "all hosts are gone"),
         (rollout(), False, "no agent matches"),
         (rollout(HAS, HAS, unassigned=1), False, "copies without an agent: 1"),
-        (rollout(HAS, file=None), False, "nothing has the name 'models/a@stable' any more"),
+        (
+            rollout(HAS, file=None),
+            False,
+            "nothing has the name 'models/a@stable' now; hosts fetch it once it is pushed",
+        ),
     ],
     ids=lambda value: summary(value) if isinstance(value, Rollout) else None,
 )

@@ -225,7 +225,7 @@ def test_a_tag_is_a_small_word_and_no_version() -> None:
     for word in ("stable", "s", "r1.0_x-y", "v", "v3a", "vx", "a" * 63):
         assert Tag("a", word, 1).tag == word
         assert split_reference(f"x/a@{word}") == ("x/a", word)
-    for word in ("v3", "v03", "", "Stable", "1", "-a", "a" * 64, "ä", "a@b", "a/b", "a\n", "v3\n"):
+    for word in ("v3", "v03", "", "V3", ".1", "-a", "a" * 64, "ä", "a@b", "a/b", "a\n", "v3\n"):
         with pytest.raises(BadRequest):
             Tag("a", word, 1)
     assert split_reference("a@v3") == ("a", 3)

@@ -348,7 +348,7 @@ def test_a_version_is_split_from_its_name(text: str, expected: tuple[str, int | 
     assert commands.split_version(text) == expected
 
 
-@pytest.mark.parametrize("text", ["a@", "a@v", "a@v0", "a@v01", "a@3", "a@v1@v2", "@v1", "a@v1 "])
+@pytest.mark.parametrize("text", ["a@", "a@v", "a@v0", "a@v01", "a@V3", "a@v1@v2", "@v1", "a@v1 "])
 def test_a_malformed_version_is_refused(text: str) -> None:
     """Broken: a mistyped version quietly means another one."""
     with pytest.raises(BadRequest):

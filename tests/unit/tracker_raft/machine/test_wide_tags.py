@@ -1,0 +1,112 @@
+"""Tags such as ``1.0.3``, and placements of names that are yet to come."""
+
+import pytest
+from machine_driver import Driver, publish
+from test_placements import assigned, place, report, unplace
+
+from tracker_raft import wire
+from tracker_raft.errors import NotFound, Unsupported
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol.commands import AddPlacement, Lookup, ReadPlacements, Tag, Versions
+from tracker_raft.protocol.wide_tags import (
+    check_tags_allowed,
+    for_older_client,
+    may_have_wide_tags,
+)
+from tracker_raft.versions import RAISE_VERSION
+
+WIDE = "1.0.3", "2026-12-26", "3f9c0a7", "1234567", "RC1", "V1.0", "rC"
+
+
+def at_version(version):
+    driver = Driver()
+    driver.raw(0, 0, 0, {"op": RAISE_VERSION, "version": version})
+    driver.ok(publish("m", "one"))
+    driver.ok(publish("m", "two", replace=True))
+    driver.ok(report("a"))
+    return driver
+
+
+def tag(word, version=1, name="m"):
+    return {"op": "tag", "name": name, "tag": word, "version": version}
+
+
+def sent_to_older_client(reply):
+    packed = wire.pack({"ok": reply})
+    assert may_have_wide_tags(packed)
+    return for_older_client(wire.decode_body(packed))["ok"]
+
+
+@pytest.mark.parametrize("word", WIDE)
+def test_a_wide_tag_is_set_placed_restored_and_removed(word):
+    driver = at_version(5)
+    driver.ok(tag(word))
+    driver.ok(place(f"m@{word}"))
+    assert assigned(driver, "a") == [(f"m@{word}", 1)]
+    restored = TrackerMachine.restore(driver.machine.snapshot())
+    assert restored.query(Lookup(f"m@{word}"))["files"][0]["version"] == 1
+    driver.ok({"op": "untag", "name": "m", "tag": word})
+    assert assigned(driver, "a") == []
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        tag("1.0.3"),
+        {"op": "untag", "name": "m", "tag": "RC1"},
+        place("m@RC1"),
+        unplace("m@RC1"),
+        {"op": "keep", "name": "m@RC1", "copies": 1},
+    ],
+)
+def test_an_older_log_records_the_refusal_of_older_releases(body):
+    assert at_version(4).refused(body)[0] == "bad_request"
+
+
+def test_a_request_that_is_too_early_is_refused_with_the_cure():
+    for operation in Tag("m", "1.0.3", 1), AddPlacement("m@RC1"):
+        with pytest.raises(Unsupported, match=r"all trackers run release 0\.4\.0"):
+            check_tags_allowed(operation, 4)
+        check_tags_allowed(operation, 5)
+    for operation in Tag("M", "stable", 1), AddPlacement("3@v3"):
+        check_tags_allowed(operation, 4)
+
+
+def test_a_number_without_its_v_gets_a_hint():
+    driver = at_version(5)
+    with pytest.raises(NotFound, match="Version 2 is m@v2"):
+        driver.query(Lookup("m@2"))
+    assert "m@v2" in driver.refused(place("m@2", ahead=True))[1]
+
+
+def test_older_clients_get_the_other_tags_and_older_agents_the_version():
+    driver = at_version(5)
+    for word in "stable", "1.0.3", "RC1":
+        driver.ok(tag(word))
+        driver.ok(place(f"m@{word}"))
+    files = sent_to_older_client(driver.query(Versions("m")))["files"]
+    assert [one["tags"] for one in files] == [{"stable": 1}] * 2
+    found = sent_to_older_client(driver.machine.placements.assignments("a"))["assignments"]
+    assert [one["name"] for one in found] == ["m@v1", "m@stable"]
+
+
+@pytest.mark.parametrize("copies", [0, 1])
+@pytest.mark.parametrize("reference", ["new", "new@v1", "new@stable", "new@7"])
+def test_a_name_that_is_placed_ahead_is_assigned_once_it_exists(reference, copies):
+    driver = at_version(5)
+    assert driver.refused(place(reference, copies=copies))[0] == "not_found"
+    driver.ok(place(reference, copies=copies, ahead=True))
+    assert assigned(driver, "a") == []
+    assert driver.query(ReadPlacements())["placements"][0]["pending"] is True
+    assert TrackerMachine.restore(driver.machine.snapshot()).state_hash == driver.machine.state_hash
+    driver.ok(publish("new", "first"))
+    for word in "stable", "7":
+        driver.ok(tag(word, name="new"))
+    assert assigned(driver, "a") == [(reference, 1)]
+    assert "pending" not in driver.query(ReadPlacements())["placements"][0]
+
+
+def test_a_removed_version_cannot_be_placed_ahead():
+    driver = at_version(5)
+    driver.ok({"op": "remove", "name": "m@v1"})
+    assert driver.refused(place("m@v1", ahead=True))[0] == "not_found"

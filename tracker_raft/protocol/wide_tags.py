@@ -1,0 +1,69 @@
+"""Wide tags: those that begin with a digit or have capitals. Pure.
+
+Releases before 0.4.0 cannot decode them. So the log has none before cluster version 5, and a client
+that does not name :data:`FEATURE` in its hello gets replies without them.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from tracker_raft.errors import BadRequest, Unsupported
+from tracker_raft.protocol.fields import is_wide_tag
+from tracker_raft.protocol.operation import Operation, names_written
+from tracker_raft.versions import SOFTWARE_SINCE, WIDE_TAGS_SINCE
+
+FEATURE: Final = "wide_tags"
+
+
+def check_tags_allowed(operation: Operation, version: int) -> None:
+    """Raises :class:`Unsupported` for a write with a wide tag in a cluster at ``version``, if that
+    is too early."""
+    if version >= WIDE_TAGS_SINCE:
+        return
+    in_names = (name.partition("@")[2] for name in names_written(operation))
+    for tag in getattr(operation, "tag", ""), *in_names:
+        if is_wide_tag(tag):
+            raise Unsupported(
+                f"the cluster is at version {version}, tags such as {tag!r} need "
+                f"{WIDE_TAGS_SINCE}; it rises when all trackers run release "
+                f"{SOFTWARE_SINCE[WIDE_TAGS_SINCE]} or later. Until then a tag begins with a "
+                f"letter and has no capitals. Nothing was done"
+            )
+
+
+def check_logged_tags(operation: Operation, version: int) -> None:
+    """The same for the log, with the :class:`BadRequest` that older replicas record."""
+    try:
+        check_tags_allowed(operation, version)
+    except Unsupported as error:
+        raise BadRequest(error.message) from None
+
+
+def may_have_wide_tags(packed: bytes) -> bool:
+    """A quick test of a packed reply for the keys that :func:`for_older_client` looks at."""
+    return b"\xa4tags" in packed or b"\xabassignments" in packed
+
+
+def for_older_client(value: Any) -> Any:
+    """A decoded reply without wide tags in its records. A placement of such a tag is assigned as
+    the version that it refers to."""
+    if isinstance(value, (tuple, list)):
+        return [*map(for_older_client, value)]
+    if not isinstance(value, dict):
+        return value
+    if isinstance(value.get("content"), bytes) and isinstance(value.get("tags"), dict):
+        tags = {tag: at for tag, at in value["tags"].items() if not is_wide_tag(tag)}
+        return {**value, "tags": tags}
+    if isinstance(value.get("assignments"), (tuple, list)):
+        by_name = {one["name"]: one for one in map(_by_version, value["assignments"])}
+        return {**value, "assignments": [*by_name.values()]}
+    return {key: for_older_client(one) for key, one in value.items()}
+
+
+def _by_version(assignment: dict[str, Any]) -> dict[str, Any]:
+    name, _, tag = assignment["name"].partition("@")
+    if not is_wide_tag(tag):
+        return assignment
+    file = {key: one for key, one in assignment["file"].items() if key != "pointer"}
+    return {"name": f"{name}@v{file['version']}", "file": file}
