@@ -5,6 +5,8 @@
 Rules
 -----
 * A backup is verified completely before anything is written.
+* So are saved authorities. With them the keys of the old trackers are revoked, because their
+  certificates would be valid in the new cluster.
 * A non-empty directory is never used.
 * ``cluster.json`` is written last. Without it, a directory does not count as that of a cluster.
 """
@@ -16,14 +18,17 @@ import os
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
+from tracker_raft.backup.authorities import SavedAuthorities, read_authorities, require_matching
 from tracker_raft.cluster import identities, ports
 from tracker_raft.cluster.launch import check_nodes, new_name
-from tracker_raft.cluster.state import Layout, require_directory
+from tracker_raft.cluster.state import Layout, NodePlace, require_directory
+from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest, Damaged, LocalError, P2PError, Unsupported
+from tracker_raft.identity import credentials
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.node import LOCK_NAME
 from tracker_raft.protocol.backup_format import HASH_BYTES, HEAD_BYTES_MAX, BackupHead
@@ -132,6 +137,12 @@ class Restored:
     index: int
     """The first log index of the new cluster."""
     head: BackupHead
+    had_identity: bool = False
+    """Hosts needed certificates in the old cluster."""
+    authority: str = ""
+    """The id of the saved authority of the trackers; empty: none was given."""
+    trackers: tuple[str, ...] = ()
+    """The addresses that were saved with it: hosts look for the trackers there."""
 
 
 def restore_cluster(
@@ -142,54 +153,125 @@ def restore_cluster(
     base_port: int | None = None,
     cluster: str | None = None,
     secure: bool = True,
+    authorities: Path | None = None,
 ) -> Restored:
     """Create a new cluster of ``nodes`` trackers in ``directory``, for ``Cluster.up`` to start.
 
     ``base_port`` as in :meth:`~tracker_raft.cluster.Cluster.up`. ``cluster``: its name, None: a new
-    one. ``secure``: give it an identity. Raises :class:`BadRequest` for invalid arguments,
-    :class:`LocalError` if the directory is not empty or cannot be written, and as
-    :func:`read_backup`. After an error the directory is unchanged.
+    one. ``secure``: give it an identity. ``authorities``: a file of
+    :func:`~tracker_raft.backup.authorities.save_authorities`; the cluster gets them, and without
+    ``base_port`` the saved addresses. Raises :class:`Conflict` if they do not match the backup,
+    :class:`BadRequest` for invalid arguments, :class:`LocalError` if the directory is not empty or
+    cannot be written, and as :func:`read_backup`. After an error the directory is unchanged.
     """
     check_nodes(nodes)
+    if authorities is not None and not secure:
+        raise BadRequest("--authorities and --insecure cannot be combined; nothing was done")
     directory = directory.absolute()
     _require_empty(directory)
-    head, machine = read_backup(backup)
+    head, machine, saved = _read(backup, authorities)
     name = other_name(cluster, head.cluster)
     created = datetime.now(UTC).isoformat(timespec="seconds")
-    layout = Layout(name, created, ports.LOOPBACK.places(nodes, base_port))
+    layout = Layout(name, created, _places(nodes, base_port, saved))
     with _made(directory), ExitStack() as stack:
         for node in layout.ids:
             place = directory / node
             stack.callback(shutil.rmtree, place, ignore_errors=True)
             place.mkdir(mode=0o700)
             _found(place, machine, name)
-        if secure:
+            if saved is not None:
+                saved.admit_tracker(place, node)
+        if saved is not None:
+            stack.callback(shutil.rmtree, directory / credentials.DIRECTORY, ignore_errors=True)
+            saved.admit_operator(directory)
+        elif secure:
             identities.complete(directory, layout.ids)
         layout.save(directory)
         stack.pop_all()
-    return _restored(name, layout.ids, directory, machine, head)
+    return _restored(name, layout.ids, directory, machine, head, saved)
 
 
-def restore_node(backup: Path, directory: Path, cluster: str) -> Restored:
+def restore_node(
+    backup: Path,
+    directory: Path,
+    cluster: str,
+    *,
+    authorities: Path | None = None,
+    node: str = "n1",
+) -> Restored:
     """Create the directory of one member of a new cluster with this name.
 
-    Call it for each member, with the same backup and the same name. Raises as
-    :func:`restore_cluster`.
+    Call it for each member, with the same backup and the same name. With ``authorities`` it gets a
+    certificate for the id ``node``. Raises as :func:`restore_cluster`.
     """
+    if not NODE_ID.fullmatch(node):
+        raise BadRequest(f"node id {node[:80]!a}: expected {NODE_ID.pattern}")
     directory = directory.absolute()
     _require_empty(directory)
-    head, machine = read_backup(backup)
+    head, machine, saved = _read(backup, authorities)
     name = other_name(cluster, head.cluster)
-    with _made(directory):
+    with _made(directory), ExitStack() as stack:
+        # The data first: a node with an identity alone would serve an empty cluster to all hosts.
         _found(directory, machine, name)
-    return _restored(name, (), directory, machine, head)
+        if saved is not None:
+            stack.callback(_empty, directory)
+            saved.admit_tracker(directory, node)
+        stack.pop_all()
+    return _restored(name, (), directory, machine, head, saved)
+
+
+def _read(
+    backup: Path, authorities: Path | None
+) -> tuple[BackupHead, TrackerMachine, SavedAuthorities | None]:
+    """Read and verify both files; the state is the one to restore."""
+    saved = None if authorities is None else read_authorities(authorities)
+    head, machine = read_backup(backup)
+    if saved is not None:
+        require_matching(saved, head, machine)
+        machine._tables.access.revoke_other_trackers((), machine.time_ms)
+    return head, machine, saved
+
+
+def _places(
+    nodes: int, base_port: int | None, saved: SavedAuthorities | None
+) -> tuple[NodePlace, ...]:
+    """The saved addresses, as far as there are any and ``base_port`` asks for no others."""
+    places = ports.LOOPBACK.places(nodes, base_port)
+    if saved is None or base_port is not None:
+        return places
+    places = (*saved.places[:nodes], *places[len(saved.places) :])
+    try:
+        ports.require_free(ports.LOOPBACK, places)
+    except LocalError as error:
+        raise LocalError(
+            f"{error.message}. Hosts look for the trackers at these addresses: stop the old "
+            f"cluster first, or choose others with --base-port"
+        ) from None
+    return places
+
+
+def _empty(directory: Path) -> None:
+    """Remove what :func:`restore_node` wrote."""
+    shutil.rmtree(credentials.staging(directory / credentials.DIRECTORY), ignore_errors=True)
+    shutil.rmtree(directory / credentials.DIRECTORY, ignore_errors=True)
+    for path in directory.glob(f"{SNAPSHOT_NAME}*"):
+        path.unlink()
 
 
 def _restored(
-    name: str, nodes: tuple[str, ...], directory: Path, machine: TrackerMachine, head: BackupHead
+    name: str,
+    nodes: tuple[str, ...],
+    directory: Path,
+    machine: TrackerMachine,
+    head: BackupHead,
+    saved: SavedAuthorities | None,
 ) -> Restored:
     index = next_era(machine.applied, name)
-    return Restored(name, nodes, directory, machine.counts()["files"], index, head)
+    made = Restored(name, nodes, directory, machine.counts()["files"], index, head)
+    if saved is None:
+        return replace(made, had_identity=bool(head.authority or machine.tracker_keys()))
+    trackers = tuple(map(str, saved.trackers))
+    return replace(made, had_identity=True, authority=saved.clusters[0].hex(), trackers=trackers)
 
 
 def _require_empty(directory: Path) -> None:

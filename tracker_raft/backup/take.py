@@ -231,6 +231,7 @@ def _copy(
             index=int(description["index"]),
             term=int(description["term"]),
             size=size,
+            authority=str((status.get("authorities") or {"id": ""})["id"]),
         )
     except (BadRequest, KeyError, TypeError, ValueError) as error:
         raise Unavailable(

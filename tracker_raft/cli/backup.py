@@ -1,4 +1,4 @@
-"""The commands ``backup`` and ``restore``."""
+"""The commands ``backup``, ``save-authorities`` and ``restore``."""
 
 from __future__ import annotations
 
@@ -6,12 +6,18 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from tracker_raft.backup.take import DEADLINE_S, Backup, take_backup
 from tracker_raft.cli.common import APP, emit_json, error_text, given_path, json_option
-from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.selection import (
+    cluster_meant,
+    default_data_dir,
+    last_cluster,
+    tracker_options,
+)
 from tracker_raft.cli.target import new_cluster_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient
@@ -20,8 +26,18 @@ from tracker_raft.output.printing import echo
 from tracker_raft.output.units import duration
 from tracker_raft.system.stopping import stopped_by_signals
 
+if TYPE_CHECKING:
+    from tracker_raft.backup.restore import Restored
+
 NODES_DEFAULT = 3
 KEEP_DEFAULT = 24
+
+authorities_option = click.option(
+    "--authorities",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    metavar="FILE",
+    help="Restore with the authorities of 'save-authorities', so that no host has to join again.",
+)
 
 
 @click.command(
@@ -118,6 +134,47 @@ def _show_json(done: Backup) -> None:
 
 
 @click.command(
+    "save-authorities",
+    short_help="Save the keys with which hosts outlast a restore.",
+    help="""\
+    Write the certificate authorities of a cluster, with their private keys, to FILE.
+
+    After a restore with --authorities FILE, no host has to join again. Run this on the machine of
+    a tracker, which need not be running: once, and again after each 'rotate-ca'.
+
+    Whoever reads FILE can act as any member of the cluster. Keep it secret, and apart from the
+    backups, which have no private keys.
+
+    \b
+    Examples:
+      p2p-cluster save-authorities cluster.authorities --data-dir /var/lib/p2p/n1
+      p2p-cluster up 3 --data-dir ./new --restore a.backup --authorities cluster.authorities
+    """,
+)
+@click.argument("file", type=click.Path(path_type=Path))
+@click.option(
+    "--data-dir",
+    type=given_path,
+    metavar="DIR",
+    help="Data directory of a tracker, or of a cluster of 'up'. Default: the cluster last started "
+    "here.",
+)
+@click.option("--force", is_flag=True, help="Replace FILE if it exists.")
+@json_option
+def save_authorities(file: Path, data_dir: Path | None, force: bool, as_json: bool) -> None:
+    # Imported here: it loads all of cryptography, which most commands do not need.
+    from tracker_raft.backup import authorities
+
+    directory = (data_dir or last_cluster() or default_data_dir()).expanduser().absolute()
+    saved = authorities.save_authorities(directory, file, overwrite=force)
+    if as_json:
+        emit_json({"file": file.absolute(), "authority": saved.clusters[0], "made": saved.made})
+        return
+    echo(f"{file}: authorities {saved.clusters[0].hex()[:16]}, from {directory}")
+    echo("keep it secret and apart from the backups; save again after each 'rotate-ca'")
+
+
+@click.command(
     short_help="Make a new cluster from a backup.",
     help="""\
     Create the data of a new cluster from a backup. Nothing is started.
@@ -125,12 +182,19 @@ def _show_json(done: Backup) -> None:
     FILE is verified first. The new cluster has a new name and refuses trackers of the old one. It
     has all names and versions of the backup. Peers announce their files again by themselves.
 
+    With --authorities, hosts keep their certificates, and carry on when the trackers are back at
+    their addresses. Without it, every host of a cluster with identity joins again.
+
     \b
     Examples:
       p2p-cluster restore trackers.backup --data-dir ./restored
       p2p-cluster up 3 --data-dir ./restored
     \b
-    On each of three machines:
+    On the machine of the first tracker, which the others then join:
+      p2p-cluster restore trackers.backup --data-dir /var/lib/p2p/n1 --one-node --cluster p2p-b \\
+          --authorities cluster.authorities --id n1
+    \b
+    Without identity, on each of three machines:
       p2p-cluster restore trackers.backup --data-dir /var/lib/p2p/n1 --one-node --cluster p2p-b
       p2p-cluster node --data-dir /var/lib/p2p/n1 --id n1 --cluster p2p-b --member n1=...
     """,
@@ -157,6 +221,13 @@ def _show_json(done: Backup) -> None:
     help="Create the directory of a single tracker, for 'node --data-dir DIR --cluster NAME'. Run "
     "it once for each member, with the same FILE and NAME.",
 )
+@authorities_option
+@click.option(
+    "--id",
+    "node",
+    metavar="ID",
+    help="With --one-node and --authorities: the id of the tracker, as for 'node'.  [default: n1]",
+)
 @new_cluster_option
 @json_option
 def restore(
@@ -165,6 +236,8 @@ def restore(
     nodes: int | None,
     base_port: int | None,
     one_node: bool,
+    authorities: Path | None,
+    node: str | None,
     cluster: str | None,
     as_json: bool,
 ) -> None:
@@ -172,15 +245,23 @@ def restore(
         raise click.UsageError("--one-node needs --cluster NAME, the same on all machines")
     if one_node and (nodes is not None or base_port is not None):
         raise click.UsageError("--one-node cannot be combined with --nodes or --base-port")
+    if node is not None and not (one_node and authorities):
+        raise click.UsageError("--id needs --one-node and --authorities FILE")
+    node = "n1" if node is None else node
     # Imported here: it loads the consensus code, which most commands do not need.
     from tracker_raft.backup.restore import restore_cluster, restore_node
 
     try:
         if one_node:
-            made = restore_node(file, data_dir, str(cluster))
+            made = restore_node(file, data_dir, str(cluster), authorities=authorities, node=node)
         else:
             made = restore_cluster(
-                file, data_dir, nodes or NODES_DEFAULT, base_port=base_port, cluster=cluster
+                file,
+                data_dir,
+                nodes or NODES_DEFAULT,
+                base_port=base_port,
+                cluster=cluster,
+                authorities=authorities,
             )
     except Unsupported:
         raise
@@ -188,6 +269,7 @@ def restore(
         raise click.UsageError(str(error)) from None
     if as_json:
         emit_json(asdict(made))
+        _explain(made)
         return
     head = made.head
     echo(
@@ -195,15 +277,54 @@ def restore(
         f"{head.index}, to {data_dir}: new cluster {made.cluster}, starting at entry {made.index}"
     )
     if one_node:
-        echo(f"start it with '{APP} node --data-dir {data_dir} --cluster {cluster} ...'")
+        own = f" --id {node}" if authorities else ""
+        echo(f"start it with '{APP} node --data-dir {data_dir}{own} --cluster {cluster} ...'")
     else:
         echo(f"start it with '{APP} up {len(made.nodes)} --data-dir {data_dir}'")
+    _explain(made)
 
 
 def restore_here(
-    file: Path, directory: Path, nodes: int, base_port: int | None, secure: bool
+    file: Path,
+    directory: Path,
+    nodes: int,
+    base_port: int | None,
+    secure: bool,
+    authorities: Path | None = None,
 ) -> None:
     """Create the cluster for ``up --restore``. Raises as ``restore_cluster``."""
     from tracker_raft.backup.restore import restore_cluster
 
-    restore_cluster(file, directory, nodes, base_port=base_port, secure=secure)
+    made = restore_cluster(
+        file, directory, nodes, base_port=base_port, secure=secure, authorities=authorities
+    )
+    if secure:
+        _explain(made)
+
+
+def _explain(made: Restored) -> None:
+    """Print what the restore means for the hosts, and what the operator has to do."""
+    if made.authority:
+        where = ", ".join(made.trackers) or "its old address"
+        lines = [
+            f"the authorities are the saved ones: hosts carry on once a tracker is at {where}",
+            f"keys revoked since {made.head.made} are valid again: '{APP} revoke' them again",
+            "keys admitted since then work, but lack their roles in namespaces: grant them again",
+            "versions and tags from after the backup are lost, and hosts that saw them refuse the "
+            "older ones: push or tag those names again",
+            f"keep the old trackers stopped; if one may come back, run '{APP} rotate-ca --now' "
+            f"once the hosts are here, and save the authorities again",
+        ]
+    elif made.had_identity:
+        lines = [
+            "the authorities are new, so all certificates are void. With a file of "
+            "'save-authorities', restore with --authorities FILE instead. Otherwise:",
+            "1. if hosts accepted every publisher, start the trackers with --trust cluster again",
+            f"2. here, for each host and user: {APP} invite --as ROLE",
+            f"3. there: {APP} join --replace LINE, then restart its agent and other programs",
+            f"4. publishers have new keys: grant their roles again ({APP} namespace grant); a host "
+            f"that refuses a new signer prints the command that admits it",
+        ]
+    else:
+        return
+    echo("\n".join(lines), err=True)

@@ -10,6 +10,7 @@ Read in this order:
 * :mod:`~tracker_raft.identity.principal`: roles, names, and how a certificate states them. Pure.
 * :mod:`~tracker_raft.identity.rights`: which role may run which operation. Pure.
 * :mod:`~tracker_raft.identity.join_line`: the line that lets another machine join. Pure.
+* :mod:`~tracker_raft.identity.signer_trust`: whose signatures a host accepts. Pure.
 * :mod:`~tracker_raft.identity.credentials`: the key and certificates in a directory, and the TLS
   contexts made from them.
 * :mod:`~tracker_raft.identity.renewal`: when to renew a certificate.

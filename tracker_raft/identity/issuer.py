@@ -88,17 +88,26 @@ class Issuer:
         now = datetime.datetime.now(datetime.UTC)
         return self.trackers.issue_for_hosts(hosts, now), authority.self_signed(hosts, now)
 
-    def admit(self, directory: Path, name: str, role: AccessRole = AccessRole.TRACKER) -> None:
+    def admit(
+        self,
+        directory: Path,
+        name: str,
+        role: AccessRole = AccessRole.TRACKER,
+        *,
+        key: bytes | None = None,
+        more: Mapping[str, bytes] | None = None,
+    ) -> None:
         """Make the credentials of ``name`` in ``directory``, for a tracker with the keys of the
-        authorities. Raises :class:`LocalError`."""
-        key = authority.new_key()
+        authorities. ``key``: its private key; None: a new one. ``more``: further files. Raises
+        :class:`LocalError`."""
+        key = key or authority.new_key()
         own = {
             credentials.KEY: key,
             credentials.CERTIFICATE: self.issue(authority.request_for(key), role, name),
         }
         keys = () if role is AccessRole.TRACKER else {trust.key_name for trust in Trust}
         known = {file: content for file, content in self.files().items() if file not in keys}
-        credentials.install(directory, {**known, **own})
+        credentials.install(directory, {**(more or {}), **known, **own})
 
 
 def found_identity(directory: Path, node: str) -> None:

@@ -24,6 +24,7 @@ from tracker_raft.identity.principal import Principal
 ALERT_S = 0.05
 """Time for the alert of a side that closed the connection: it was sent before that."""
 NO_IDENTITY = "has no identity, and this side has one"
+OTHER_CLUSTER = "belongs to another cluster than this certificate"
 _NOT_YET_VALID, _EXPIRED = 9, 10  # OpenSSL's X509_V_ERR_CERT_...
 _ALERTS = {
     "CERTIFICATE_EXPIRED": "refused this certificate, which has expired",
@@ -110,7 +111,7 @@ def refusal(error: OSError) -> str:
             return "has an expired certificate"
         if error.verify_code == _NOT_YET_VALID:
             return "has a certificate that is not valid yet: compare the clocks"
-        return "belongs to another cluster than this certificate"
+        return OTHER_CLUSTER
     reason = (error.reason or "") if isinstance(error, ssl.SSLError) else ""
     return next((text for part, text in _ALERTS.items() if part in reason), "")
 

@@ -3,7 +3,7 @@
 ::
 
     "P2PBACK1"
-    u32 length | msgpack {"cluster", "node", "made", "index", "term", "size"}
+    u32 length | msgpack {"cluster", "node", "made", "index", "term", "size"[, "authority"]}
     the snapshot file (``size`` bytes), which ends with its own SHA-256
     SHA-256 of everything before
 
@@ -25,7 +25,15 @@ MAGIC = b"P2PBACK1"
 HASH_BYTES = 32
 HEAD_BYTES_MAX = 4096
 _LENGTH = struct.Struct(">I")
-_TYPES = {"cluster": str, "node": str, "made": str, "index": int, "term": int, "size": int}
+_TYPES = {
+    "cluster": str,
+    "node": str,
+    "made": str,
+    "index": int,
+    "term": int,
+    "size": int,
+    "authority": str,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +50,9 @@ class BackupHead:
     term: int
     size: int
     """Bytes of the snapshot file."""
+    authority: str = ""
+    """SHA-256 of the certificate of the trackers' authority, in hexadecimal digits. Empty: the
+    cluster has no identity, or an older release took the backup."""
 
     @property
     def made_s(self) -> float:
@@ -49,7 +60,10 @@ class BackupHead:
         return datetime.fromisoformat(self.made).timestamp()
 
     def pack(self) -> bytes:
-        fields: bytes = msgpack.packb(asdict(self))
+        values = asdict(self)
+        if not self.authority:
+            del values["authority"]
+        fields: bytes = msgpack.packb(values)
         return MAGIC + _LENGTH.pack(len(fields)) + fields
 
     @classmethod
@@ -66,7 +80,7 @@ class BackupHead:
             if data[: len(MAGIC)] != MAGIC or start + length > HEAD_BYTES_MAX:
                 raise ValueError("no backup")
             found = msgpack.unpackb(data[start : start + length])
-            values = {name: found[name] for name in _TYPES}
+            values = {name: {"authority": "", **found}[name] for name in _TYPES}
             if any(type(values[name]) is not kind for name, kind in _TYPES.items()):
                 raise ValueError("a field of another type")
         except (struct.error, ValueError, TypeError, KeyError, msgpack.UnpackException) as error:

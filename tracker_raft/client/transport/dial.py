@@ -21,6 +21,10 @@ from tracker_raft.net.waking import shut_down_by
 from tracker_raft.system.cancel import interrupting
 
 JOIN = "'p2p-cluster join LINE' gets a certificate, and an operator's 'invite' prints LINE"
+REJOIN = (
+    "if it was restored without its authorities, get a LINE from an operator's 'invite', run "
+    "'p2p-cluster join --replace LINE', and restart agents and other programs"
+)
 HANDSHAKE_SILENCES = 4.0
 """A tracker that gets many new connections at once begins one handshake every few milliseconds."""
 RENEWABLE_S = 30 * 86_400.0
@@ -61,7 +65,8 @@ class ConnectionLost(Exception):
 def broken(error: OSError, *, sent: bool = False, stale: bool = False) -> ConnectionLost:
     """The connection failed with ``error``."""
     if refusal := blocking_tls.refusal(error):
-        advice = WITHOUT if refusal == blocking_tls.NO_IDENTITY else JOIN
+        special = {blocking_tls.NO_IDENTITY: WITHOUT, blocking_tls.OTHER_CLUSTER: REJOIN}
+        advice = special.get(refusal, JOIN)
         outdated = blocking_tls.is_outdated(error)
         return ConnectionLost(f"{refusal}; {advice}", forbidden=True, outdated=outdated)
     return ConnectionLost(f"broke the connection ({error})", sent=sent, stale=stale)
