@@ -122,6 +122,12 @@ class LimitReached(Refused):
     code = "limit_reached"
 
 
+class TooFewHosts(Refused):
+    """Too few agents may keep a version, so its push does not begin."""
+
+    code = "too_few_hosts"
+
+
 class Compacted(Refused):
     """A watch from a position whose changes are no longer all kept.
 
@@ -219,6 +225,7 @@ _CLASSES: tuple[type[P2PError], ...] = (
     Conflict,
     Outdated,
     LimitReached,
+    TooFewHosts,
     Compacted,
     SessionExpired,
     NotTrusted,

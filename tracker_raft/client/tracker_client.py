@@ -62,6 +62,7 @@ from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.placements import PlacementCalls
 from tracker_raft.client.calls.publishing import PublishingCalls
 from tracker_raft.client.calls.retention import RetentionCalls
+from tracker_raft.client.calls.staging import PushSigner, StagingCalls
 from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.watch import Watch
 from tracker_raft.client.results import Page, PeerPage
@@ -70,7 +71,7 @@ from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import TlsClient
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.trust.renewing import CertificateRenewal
-from tracker_raft.client.trust.signed_writes import SignedWrites, Write
+from tracker_raft.client.trust.signed_writes import Write
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.identity.credentials import Credentials
@@ -99,6 +100,7 @@ class TrackerClient(
     UserCalls,
     PlacementCalls,
     CopyCalls,
+    StagingCalls,
 ):
     """A client of a tracker cluster. Use it as a context manager, or call :meth:`close`.
 
@@ -139,7 +141,7 @@ class TrackerClient(
         self._requester = Requester(
             given, self.config, random or random_module.Random(), clock, tls
         )
-        self._signed = None if self.identity is None else SignedWrites(self.identity, self.call)
+        self._signed = None if self.identity is None else PushSigner(self.identity, self.call)
         self._renewal = None
         self.tickets: Tickets | None = None
         """What :meth:`join`, :meth:`renew` and :meth:`peers` learned about tickets

@@ -5,7 +5,7 @@ In the order to read it:
 * :mod:`tracker_machine`: the rules, apply and query; :mod:`applied`: the result of an entry
 * :mod:`operations`: the operations in the log; :mod:`handlers` run writes and reads on the
   :mod:`tables`
-* the tables by subject: :mod:`names`, :mod:`swarm`, :mod:`placement`, :mod:`access`,
+* the tables by subject: :mod:`names`, :mod:`swarm`, :mod:`placement`, :mod:`access`, :mod:`pushes`,
   :mod:`sessions` (each write runs once) and :mod:`settings`; :mod:`part`: what they have in common
 * :mod:`snapshot`: snapshots and the state hash
 

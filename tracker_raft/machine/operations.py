@@ -14,6 +14,7 @@ from tracker_raft.protocol.commands import (
     DECLARED,
     RENEW_MANY,
     WRITES,
+    CommitStage,
     OpenSession,
     Operation,
     Publish,
@@ -35,13 +36,18 @@ LOG_OPERATIONS: Final = frozenset({*_LOGGED, *OUTSIDE_SESSIONS})
 """Names of all operations in the log. Any other stops the node."""
 ROW_OPERATIONS: Final = frozenset({Publish.op})
 """Names of the operations that may be arrays. Any other array stops the node."""
+WIDE: Final = (PublishMany.op, CommitStage.op)
+"""Those whose :func:`width` may be more than 1."""
 
 
 def width(body: Body) -> int:
     """The number of positions that an operation takes in its entry: one for each possible
     change."""
-    if isinstance(body, tuple) or body.get("op") != PublishMany.op:
+    if isinstance(body, tuple) or body.get("op") not in WIDE:
         return 1
+    if body["op"] == CommitStage.op:
+        tags = body.get("tags")
+        return 1 + len(tags) if type(tags) is tuple else 1
     names = body.get("names")
     return max(1, len(names)) if type(names) is tuple else 1
 

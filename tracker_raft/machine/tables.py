@@ -17,6 +17,7 @@ from tracker_raft.machine.names.origins import OriginTable
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.placement.placements import PlacementTable
+from tracker_raft.machine.pushes import PushTable
 from tracker_raft.machine.sessions import SessionTable
 from tracker_raft.machine.settings import ReplicatedSettings
 from tracker_raft.machine.snapshot.digest import Digest
@@ -24,12 +25,15 @@ from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.machine.swarm.sweep import Sweep
 from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.protocol.records import FileRecord
+from tracker_raft.versions import OLDEST
 
 
 class Tables:
     """All parts of the state. A new one is made here, and appended to :attr:`parts`."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+        self.version = OLDEST
+        """The cluster version."""
         self.changes = ChangeHistory(limits, digest)
         self.settings = ReplicatedSettings(digest)
         self.unseeded = UnseededContents(digest)
@@ -51,6 +55,7 @@ class Tables:
         self.placements = PlacementTable(limits, digest, *sources)
         self.origins = OriginTable(limits, digest)
         self.placements.is_bound = self.origins.__contains__
+        self.pushes = PushTable(self.registry, self.placements.copies)
         self.parts: tuple[StatePart, ...] = (
             self.changes,  # first: they are written soon, and later ones then need not be tracked
             self.registry,
@@ -65,6 +70,7 @@ class Tables:
             self.accounts,
             self.audit,
             self.rollover,
+            self.pushes,  # before the copies of what they have staged
             self.placements,
             self.origins,
             self.publishers,

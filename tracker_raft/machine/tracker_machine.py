@@ -40,7 +40,7 @@ from tracker_raft.machine.handlers import HANDLERS, Call
 from tracker_raft.machine.kept_reply import UNREADABLE, mark_of
 from tracker_raft.machine.names.history import RUNS_SINCE
 from tracker_raft.machine.names.publishing import are_alike, kind_of, run_together
-from tracker_raft.machine.operations import OUTSIDE_SESSIONS, parse, unknown, width
+from tracker_raft.machine.operations import OUTSIDE_SESSIONS, WIDE, parse, unknown, width
 from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.cursor import SnapshotCursor
@@ -57,7 +57,6 @@ from tracker_raft.protocol.commands import (
     OpenSession,
     Operation,
     Publish,
-    PublishMany,
     check_int,
 )
 from tracker_raft.protocol.entries import ROWS_SINCE, LoggedOperation, operation_name, unpack_entry
@@ -146,7 +145,7 @@ class TrackerMachine:
         horizon, kept = changes.horizon, len(changes)
         positions: list[int] | None = None
         end = len(operations)
-        if not together and any(operation_name(body) == PublishMany.op for *_, body in operations):
+        if not together and any(operation_name(body) in WIDE for *_, body in operations):
             *positions, end = accumulate((width(body) for *_, body in operations), initial=0)
         outcomes = self._run(operations, positions or range(end), together)
         tables.audit.end_entry(index, time_ms)
@@ -271,7 +270,7 @@ class TrackerMachine:
         return {"version": self.version}
 
     def _is_at(self, version: int) -> None:
-        self.version = version
+        self.version = self._tables.version = version
         self.changes.in_runs = version >= RUNS_SINCE
         self._sessions.guard(version >= SESSIONS_GUARDED)
         self._tables.swarm.bounded = version >= SWARMS_BOUNDED
@@ -372,6 +371,8 @@ class TrackerMachine:
         sees = self.namespaces.view(actor)
         if sees is None or self._registry.is_seen(content, sees):
             return True
+        if self._registry.staged_with(content):  # as if it were published
+            return bool(self._registry.staged_with(content, sees))
         # A reader chooses the id of a draft, so it must not open a published content.
         is_draft = any(map(sees, self._tables.origins.names_of(content)))
         return is_draft and not self._registry.is_hidden(content, sees)

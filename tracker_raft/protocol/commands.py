@@ -49,6 +49,7 @@ from tracker_raft.protocol.retention import *
 from tracker_raft.protocol.role_requests import *
 from tracker_raft.protocol.rollover import *
 from tracker_raft.protocol.sessions import *
+from tracker_raft.protocol.staging import *
 from tracker_raft.protocol.swarm import *
 from tracker_raft.protocol.trackers import *
 

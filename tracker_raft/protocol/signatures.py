@@ -35,7 +35,7 @@ POINTER: Final = "p2p-cluster pointer 1"
 PUBLISHERS: Final = "p2p-cluster publishers 1"
 TIMED_FIELDS: Final = ("signature", "pointer", "signer")
 """Fields of operations that begin with the time of a signature."""
-SIGNED_FIELDS: Final = (*TIMED_FIELDS, "signatures", "versions")
+SIGNED_FIELDS: Final = (*TIMED_FIELDS, "signatures", "versions", "pointers")
 """All that belong to signatures."""
 AHEAD_MS_MAX: Final = 86_400_000
 """How far the clock of a publisher may be ahead."""

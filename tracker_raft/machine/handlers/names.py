@@ -26,7 +26,10 @@ def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
 
 @handler
 def remove(op: ops.Remove, tables: Tables, call: Call) -> Reply:
-    return tables.registry.remove(op)
+    removed = tables.registry.remove(op)
+    if tables.registry.is_new(name := ops.split_reference(op.name)[0]):
+        tables.pushes.forget(name)
+    return removed
 
 
 @handler
@@ -54,7 +57,7 @@ def retention(op: ops.Retention, tables: Tables, call: Call) -> Reply:
 @handler
 def lookup(op: ops.Lookup, tables: Tables, call: Call) -> Reply:
     if op.content:
-        found = tables.registry.by_content(op.content, tables.namespaces.view(call.actor))
+        found = _by_content(op.content, tables, call)
     else:
         found = {"files": [tables.shown(_record(op.name, tables, call))]}
     return tables.sweep.show(found, call.time_ms)
@@ -89,11 +92,22 @@ def require_seen(reference: str, tables: Tables, call: Call) -> None:
             VersionHistory().record(name, wanted)
 
 
+def _by_content(content: bytes, tables: Tables, call: Call) -> Reply:
+    """Staged versions stand in while no published one has it: peers serve only what has a name."""
+    sees = tables.namespaces.view(call.actor)
+    try:
+        return tables.registry.by_content(content, sees)
+    except NotFound:
+        if not (staged := tables.registry.staged_with(content, sees)):
+            raise
+        return {"files": [one.to_wire() for one in staged], "more": False}
+
+
 def _record(reference: str, tables: Tables, call: Call) -> ops.FileRecord:
     """Raises :class:`NotFound`, with a hint if the name is bound to an origin."""
     require_seen(reference, tables, call)
     try:
-        return tables.registry.by_name(reference)
+        return tables.registry.by_name_or_staged(reference)
     except NotFound:
         if reference in tables.origins:
             raise NotFound(

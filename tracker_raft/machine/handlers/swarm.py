@@ -34,6 +34,10 @@ def peers(op: ops.Peers, tables: Tables, call: Call) -> Reply:
 
 def _is_hidden(tables: Tables, content: bytes, sees: View) -> bool:
     """Whether ``content`` has names, and none that is seen."""
+    if tables.registry.staged_with(content):
+        return not (
+            tables.registry.staged_with(content, sees) or tables.registry.is_seen(content, sees)
+        )
     drafts = tables.origins.names_of(content)
     if drafts and not tables.registry.names_of(content, 1):
         return not any(map(sees, drafts))

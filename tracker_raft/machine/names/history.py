@@ -124,7 +124,11 @@ class ChangeHistory(StatePart):
                 dropped = [one.version for one in before if one.version not in left]
         elif after:
             left = {one.version: None for one in after}
-            kind, version = VERSION_REMOVED, next(r for r in before if r.version not in left)
+            if not (gone := [one for one in before if one.version not in left]):
+                if self.named is not None:  # an older version was added, which no watch reports
+                    self.named((name,))
+                return
+            kind, version = VERSION_REMOVED, gone[0]
         else:
             kind, version = REMOVED, before[-1]
         *others, last = dropped or (0,)

@@ -110,6 +110,9 @@ class VersionHistory(NamedTuple):
         pointers = sorted((tag, data) for tag, data in left.items() if data and tag in tags)
         return self._replace(pointers=tuple(pointers))
 
+    def has(self, version: int) -> bool:
+        return any(one.version == version for one in self.kept)
+
     def tagged(self, tag: str) -> int:
         """The version that ``tag`` refers to; 0: there is no such tag."""
         return next((version for word, version in self.tags if word == tag), 0)

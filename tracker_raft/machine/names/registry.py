@@ -9,6 +9,7 @@ Rules
 * Publishing the newest content again changes nothing. Other content needs ``replace``.
 * The content id determines size, manifest length and piece length. A publish with the same id and
   other values is refused.
+* A push reserves its number (:mod:`~machine.pushes`), so numbers can have gaps.
 * What each key has published is counted (:mod:`tracker_raft.machine.access.accounts`).
 
 Storage ------- Millions of names must fit in memory and must not slow the garbage collector, which
@@ -34,6 +35,7 @@ from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.names import record as naming
+from tracker_raft.machine.names.attempts import Attempts
 from tracker_raft.machine.names.checks import check_files
 from tracker_raft.machine.names.content_index import ContentIndex
 from tracker_raft.machine.names.history import ChangeHistory
@@ -57,6 +59,7 @@ from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.machine.wide_dict import WideDict, any_in, get_each, set_each
 from tracker_raft.protocol.changes import TAGGED, UNTAGGED, Place
 from tracker_raft.protocol.commands import (
+    Actor,
     FileRecord,
     List,
     NewFile,
@@ -112,6 +115,8 @@ class Registry(StatePart):
         self._settings = settings
         self._unseeded = unseeded
         self.accounts = accounts
+        self.attempts = Attempts(digest)
+        """Pushes, with the versions that they have staged."""
         self._files: WideDict[str, bytes] = WideDict()
         self._count = 0
         self._names = NameIndex()
@@ -129,7 +134,14 @@ class Registry(StatePart):
         account = self.accounts.of(key)
         if wanted.name not in self._files:
             self.accounts.require(account, 1, wanted.size)
-            return self._bind(wanted, signature, account)
+            if wanted.name not in self.attempts:
+                return self._bind(wanted, signature, account)
+            naming.require_next(wanted.name, signature, self._reserved(wanted.name))
+            self._require_name(wanted.name)
+            fields = naming.fields_of(wanted, signature)[1:]
+            first = Version(self.next_version(wanted.name)[0], *fields, account.id)
+            self._add(wanted.name, first)
+            return {"file": first.record(wanted.name, ()).to_wire(), "created": True}
         history = self._check_bound(wanted, signature)
         newest = history.kept[-1]
         if newest.content != wanted.content:
@@ -147,7 +159,7 @@ class Registry(StatePart):
 
     def _check_bound(self, wanted: Publish | NewFile, signature: bytes) -> VersionHistory:
         """The history of a bound name. Raises if ``wanted`` cannot be published under it."""
-        history = self._history(wanted.name)
+        history = self._reserved(wanted.name)
         newest = history.kept[-1]
         if newest.content == wanted.content:
             naming.require_same(newest, wanted)
@@ -167,25 +179,81 @@ class Registry(StatePart):
     ) -> dict[str, Any]:
         file = naming.fields_of(wanted, signature)
         naming.require_next(wanted.name, signature, VersionHistory())
-        if not self.is_free(wanted.name):
-            raise LimitReached(
-                f"{self._count} names, limit {self._limits.files_max}; "
-                f"{wanted.name!r} was not published"
-            )
+        self._require_name(wanted.name)
         self.bind_one(file, self._changes.place[1], account)
         return bound(file)
+
+    def _require_name(self, name: str) -> None:
+        if self._count >= self._limits.files_max:
+            raise LimitReached(
+                f"{self._count} names, limit {self._limits.files_max}; {name!r} was not published"
+            )
+
+    def require_room(self, name: str, version: int, size: int, actor: Actor | None) -> None:
+        """Raises :class:`LimitReached` unless ``actor`` can add this version."""
+        history, account = self.history(name), self.accounts.of(actor.key if actor else "")
+        if not history.kept:
+            self._require_name(name)
+        newest = history.kept[-1] if history.kept else None
+        names = newest is None or (newest.version < version and newest.account != account.id)
+        if actor is None or not actor.is_operator or account.operating or account.quota:
+            self.accounts.require(account, names, size)  # an operator may have no session yet
+        self._staying(name, history, version)
+
+    def require_tags(self, name: str, tags: Sequence[str]) -> None:
+        """Raises :class:`LimitReached` unless ``name`` can have these tags too."""
+        count = len({*dict(self.history(name).tags), *tags})
+        if count > self._limits.tags_per_name_max:
+            raise LimitReached(
+                f"{name!r} would have {count} tags, limit {self._limits.tags_per_name_max}; "
+                f"nothing was published. Remove some with 'p2p-cluster untag', or give fewer"
+            )
+
+    def release(self, name: str, version: Version | None, tags: Sequence[Tag], key: str) -> None:
+        """Add a staged version and move tags, which the caller has checked. Each change has a log
+        position of its own."""
+        index, position = self._changes.place
+        if version is not None:
+            self._add(name, version._replace(account=self.accounts.of(key).id))
+        for at, tag in enumerate(tags, position + 1):
+            self._changes.place = index, at
+            self.tag(tag)
+
+    def _staying(self, name: str, history: VersionHistory, version: int) -> Sequence[Version]:
+        """The versions that stay beside a new one. An older one drops another only at the limit,
+        and never the newest."""
+        kept_max, wanted = self._kept_max()
+        if not history.kept or history.kept[-1].version < version:
+            return versions_to_keep(name, history, kept_max, wanted)
+        older = history._replace(kept=history.kept[:-1])
+        return [*versions_to_keep(name, older, kept_max - 1, 0), history.kept[-1]]
+
+    def _add(self, name: str, version: Version) -> None:
+        """Add a version with a number that was reserved."""
+        history = self.history(name)
+        after = sorted([*self._staying(name, history, version.version), version])
+        self._unseeded.forget(version.content)
+        if not history.kept:
+            self._files[name] = b""
+            self._digest.add("file", name, b"")
+            self._names.add(name)
+            self._count += 1
+        self._replace(name, history, max(history.highest, version.version), after)
 
     def homes(self, names: Sequence[str]) -> Homes | None:
         """The dicts for these names, which must differ, as :meth:`bind` takes them. None: a name
         exists already, or the limit is reached."""
         if len(names) > self._limits.files_max - self._count:
             return None
+        if self.attempts and any(name in self.attempts for name in names):
+            return None
         homes = self._files.homes(names)
         return None if any_in(homes, names) else homes
 
     def is_free(self, name: str) -> bool:
-        """Whether ``name`` is new and the limit is not reached."""
-        return name not in self._files and self._count < self._limits.files_max
+        """Whether ``name`` is new, has no push, and the limit is not reached."""
+        is_new = name not in self._files and name not in self.attempts
+        return is_new and self._count < self._limits.files_max
 
     def is_new(self, name: str) -> bool:
         """Whether ``name`` has no version."""
@@ -294,7 +362,7 @@ class Registry(StatePart):
                     else:
                         names += newest.account != account.id
                 else:
-                    naming.require_next(file.name, signature, VersionHistory())
+                    naming.require_next(file.name, signature, self._reserved(file.name))
             except (Conflict, LimitReached, BadRequest) as error:
                 raise type(error)(f"file {at} of {len(files)}: {error.message}") from None
         self.accounts.require(account, names, size)
@@ -302,7 +370,7 @@ class Registry(StatePart):
     def remove(self, wanted: Remove) -> dict[str, Any]:
         """Raises :class:`NotFound` or :class:`Outdated`."""
         name, version = split_version(wanted.name)
-        history = self._history(name)
+        history = self.history(name)
         kept = history.kept
         removed = kept if version is None else [r for r in kept if r.version == version]
         if not removed:
@@ -320,7 +388,7 @@ class Registry(StatePart):
         Each is a change of its own from ``place`` on. If no version is left, there is one change.
         """
         index, position = place
-        history = self._history(name)
+        history = self.history(name)
         tagged = dict.fromkeys(version for _, version in history.tags)
         going = [version for version in versions if version not in tagged]
         if len(going) == len(history.kept):
@@ -331,14 +399,14 @@ class Registry(StatePart):
             self._changes.place = index, position + at
             remaining = [record for record in history.kept if record.version != version]
             self._replace(name, history, history.highest, remaining)
-            history = self._history(name)
+            history = self.history(name)
         return len(going)
 
     def tag(self, wanted: Tag) -> dict[str, Any]:
         """Raises :class:`NotFound`, :class:`Conflict`, :class:`Outdated` or
         :class:`LimitReached`."""
         name, tag = wanted.name, wanted.tag
-        history = self._history(name)
+        history = self.history(name)
         record = history.record(name, wanted.version)
         before = history.tagged(tag)
         naming.require_expected(wanted, before)
@@ -360,7 +428,7 @@ class Registry(StatePart):
     def untag(self, wanted: Untag) -> dict[str, Any]:
         """Raises :class:`NotFound` or :class:`Conflict`."""
         name, tag = wanted.name, wanted.tag
-        history = self._history(name)
+        history = self.history(name)
         record = history.record(name, tag)
         naming.require_expected(wanted, record.version)
         tags = tuple(pair for pair in history.tags if pair[0] != tag)
@@ -426,11 +494,30 @@ class Registry(StatePart):
         """The record of ``name`` (newest version), ``name@vN`` or ``name@tag``. Raises
         :class:`NotFound`."""
         name, wanted = split_reference(text)
-        return self._history(name).record(name, wanted)
+        return self.history(name).record(name, wanted)
+
+    def by_name_or_staged(self, text: str) -> FileRecord:
+        """As :meth:`by_name`, but ``name@vN`` may be a staged version."""
+        try:
+            return self.by_name(text)
+        except NotFound:
+            if (attempt := self.attempts.running(*split_reference(text))) is None:
+                raise
+            return attempt.record()
+
+    def is_staged(self, text: str) -> bool:
+        """Whether ``name@vN`` is staged, and not published."""
+        attempt = self.attempts.running(*split_reference(text)) if self.attempts else None
+        return attempt is not None and not self.history(attempt.name).has(attempt.version)
+
+    def staged_with(self, content: bytes, sees: View | None = None) -> list[FileRecord]:
+        """The staged versions with ``content`` whose names are seen."""
+        found = self.attempts.running_with(content)
+        return [one.record() for one in found if sees is None or sees(one.name)]
 
     def next_version(self, name: str) -> tuple[int, int]:
         """The number of the next version of ``name``, and the time of its newest signature."""
-        history = self._history(name)
+        history = self._reserved(name)
         return history.highest + 1, history.signed_ms
 
     def by_content(self, content: bytes, sees: View | None = None) -> dict[str, Any]:
@@ -514,17 +601,22 @@ class Registry(StatePart):
 
     def versions_of(self, name: str) -> Sequence[Version]:
         """The kept versions of ``name``, oldest first."""
-        return self._history(name).kept
+        return self.history(name).kept
 
     def records_of(self, name: str) -> list[FileRecord]:
         """The kept versions of ``name`` as records, oldest first."""
-        history = self._history(name)
+        history = self.history(name)
         records = [one.record(name, history.tags) for one in history.kept]
         if pointer := history.pointer():
             records[-1] = replace(records[-1], pointer=pointer)
         return records
 
-    def _history(self, name: str) -> VersionHistory:
+    def _reserved(self, name: str) -> VersionHistory:
+        """The history of ``name``, in which the numbers of pushes count as used."""
+        history, highest = self.history(name), self.attempts.highest(name)
+        return history._replace(highest=highest) if highest > history.highest else history
+
+    def history(self, name: str) -> VersionHistory:
         """The history of ``name``; empty if it is not bound."""
         packed = self._files.get(name)
         return VersionHistory() if packed is None else naming.unpack(packed)

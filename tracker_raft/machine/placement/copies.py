@@ -12,19 +12,22 @@ Rules
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import replace
 from heapq import nsmallest
 from itertools import islice, takewhile
 from typing import Any, Final, NamedTuple
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
+from tracker_raft.machine.names.attempts import Kept
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents import AgentRow, AgentTable
 from tracker_raft.machine.placement.choice import Choice
 from tracker_raft.machine.placement.conditions import Absences, Failures
 from tracker_raft.machine.placement.demands import KEPT, Demand, DemandTable, Mark
 from tracker_raft.machine.placement.holders import Holder, HolderTable
+from tracker_raft.machine.placement.hosts_for import HostsFor
 from tracker_raft.machine.placement.passes import ALL, SLICE_AGENTS, Passes
 from tracker_raft.machine.placement.pressure import Pressure
 from tracker_raft.machine.placement.progress import progress_of
@@ -78,6 +81,7 @@ class CopyTable:
         self.holders = HolderTable(digest)
         self.demands = DemandTable(digest, registry, self.holders, swarm, wake)
         self.failures = Failures(digest)
+        self.hosts_for = HostsFor(agents, self.holders, namespaces)
         self._away = Absences(digest)
         self._pressure = Pressure(digest, self.holders, self.demands, self.failures, placed_on)
         sources = agents, self.holders, self.demands, swarm
@@ -303,7 +307,8 @@ class CopyTable:
         others = self._count_others(peer, content, max((one.least for one in demands), default=1))
         for demand in demands:
             if peer in demand.chosen or others < demand.least:
-                return Need(_versioned(self._registry.by_name(demand.name)), is_planned=True)
+                record = self._registry.by_name_or_staged(demand.name)
+                return Need(_versioned(record), is_planned=True)
         name = "" if others else self._tagged_or_placed(content)
         return Need(name, is_planned=False) if name else None
 
@@ -363,18 +368,47 @@ class CopyTable:
             if self._converges:
                 self.reconsider(now_ms)
             return self.copies_of(wanted.name)
-        if key not in self.demands.all and self.kept >= KEPT_MAX:
+        self.require_room(key[0])
+        self.demand(replace(wanted, name=key[0]))
+        return self.copies_of(wanted.name)
+
+    def require_room(self, versioned: str) -> None:
+        """Raises :class:`LimitReached` unless this version can be kept."""
+        if (versioned, KEPT) not in self.demands.all and self.kept >= KEPT_MAX:
             raise LimitReached(
-                f"{self.kept} versions are kept, limit {KEPT_MAX}; {key[0]!r} is not. Remove old "
-                f"versions first"
+                f"{self.kept} versions are kept, limit {KEPT_MAX}; {versioned!r} is not. Remove "
+                f"old versions first"
             )
+
+    def demand(self, wanted: ops.KeepVersion, able: Collection[str] | None = None) -> None:
+        """Keep ``NAME@vN``. ``able``: only these agents count for ``or_fewer``; None: all."""
+        key = wanted.name, KEPT
         on, copies, apart = wanted.on, wanted.copies, wanted.apart
         demand = self.demands.put(Demand(key, on, copies, copies, apart))
         self.repair(demand)
-        others = sum(peer != apart and bool(self._agents.live(peer)) for peer in demand.chosen)
+        chosen = (peer for peer in demand.chosen if able is None or peer in able)
+        others = sum(peer != apart and bool(self._agents.live(peer)) for peer in chosen)
         if wanted.or_fewer and others < copies:
             self.demands.put(Demand(key, on, copies, max(others, 1), apart))
-        return self.copies_of(wanted.name)
+
+    def asked(self, versioned: str) -> Kept | None:
+        """What is asked for a version; None: it is not kept."""
+        demand = self.demands.all.get((versioned, KEPT))
+        return None if demand is None else demand.row[1:]
+
+    def ask_again(self, versioned: str, before: Kept | None, now_ms: int) -> None:
+        """Go back to what :meth:`asked` returned, as far as the version still exists."""
+        key = versioned, KEPT
+        if before is not None and self.demands.resolve(demand := Demand(key, *before))[0]:
+            self.repair(self.demands.put(demand))
+        else:
+            self.demands.drop(key)
+        self.reconsider(now_ms)
+
+    def is_complete(self, versioned: str) -> bool:
+        """Whether a version is kept, and has its copies."""
+        demand = self.demands.all.get((versioned, KEPT))
+        return demand is not None and len(demand.holding) >= demand.least
 
     def name_changed(self, name: str) -> None:
         if self.demands.concern(name):
@@ -387,7 +421,9 @@ class CopyTable:
         touched, self._touched = self._touched, {}
         for name in touched:
             for one in self.demands.of_name(name):
-                if self.demands.resolve(one.name) == (one.content, one.size):
+                content, size, is_staged = self.demands.resolve(one)
+                if (content, size) == (one.content, one.size):
+                    self.demands.set_staged(one, is_staged=is_staged)
                     continue
                 if one.is_kept:
                     self.demands.drop(one.key)
@@ -434,7 +470,7 @@ class CopyTable:
 
     def copies_of(self, name: str) -> dict[str, Any]:
         """The reply to ``copies``. Raises :class:`NotFound`."""
-        record = self._registry.by_name(name)
+        record = self._registry.by_name_or_staged(name)
         key, content = (_versioned(record), KEPT), record.content
         demand = self.demands.all.get(key) or Demand(key, "", 0, 0)
         agents = [*filter(None, map(self._agents.live, self.chosen(demand)))]

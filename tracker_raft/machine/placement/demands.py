@@ -54,6 +54,8 @@ class Demand:
     content: bytes = b""
     """What its name refers to now; empty: nothing."""
     size: int = 0
+    is_staged: bool = False
+    """Its version is not published yet, so no copy counts as missing."""
     chosen: dict[str, None] = field(default_factory=dict)
     holding: dict[str, None] = field(default_factory=dict)
     """Those of the chosen agents whose copy counts."""
@@ -165,7 +167,7 @@ class DemandTable:
         if demand.is_kept:
             self.kept += 1
             self._digest.add("kept", *demand.row)
-        demand.content, demand.size = self.resolve(demand.name)
+        demand.content, demand.size, demand.is_staged = self.resolve(demand)
         self._by_content.setdefault(demand.content, {})[demand.key] = None
         self.choose(demand, chosen)
         if before is not None and before.content == demand.content:
@@ -173,13 +175,21 @@ class DemandTable:
                 self.mark(demand, peer, Mark.LOST if mark is Mark.MISSED else mark)
         return demand
 
-    def resolve(self, reference: str) -> tuple[bytes, int]:
-        """The content and size that a reference stands for; empty: none."""
+    def resolve(self, demand: Demand) -> tuple[bytes, int, bool]:
+        """The content and size that its name stands for, and whether that is staged; empty: none.
+        No placement refers to a staged version."""
+        registry = self._registry
         try:
-            record = self._registry.by_name(reference)
+            record = (registry.by_name_or_staged if demand.is_kept else registry.by_name)(
+                demand.name
+            )
         except NotFound:
-            return b"", 0
-        return record.content, record.size
+            return b"", 0, False
+        return record.content, record.size, demand.is_kept and registry.is_staged(demand.name)
+
+    def set_staged(self, demand: Demand, *, is_staged: bool) -> None:
+        demand.is_staged = is_staged
+        self._index(demand)
 
     def drop(self, key: PlacementKey) -> None:
         if (demand := self.all.get(key)) is None:
@@ -295,7 +305,7 @@ class DemandTable:
     def _index(self, demand: Demand) -> None:
         (self.unmet.discard if demand.is_met else self.unmet.add)(demand.key)
         if demand.is_kept:
-            lacks = len(demand.holding) < demand.least
+            lacks = len(demand.holding) < demand.least and not demand.is_staged
             (self.missing.add if lacks else self.missing.discard)(demand.name)
 
     # -- snapshot ---------------------------------------------------------------------------------

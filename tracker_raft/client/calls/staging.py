@@ -1,0 +1,227 @@
+"""The steps of a push: stage a version, wait for its copies, and commit it with its tags."""
+
+from __future__ import annotations
+
+import logging
+import secrets
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from tracker_raft.client.calls.decode import count_of, flag_of, milliseconds, read_reply
+from tracker_raft.client.calls.omitted import OMITTED, narrowing
+from tracker_raft.client.calls.placements import ordered_selector
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.trust.signed_writes import SignedWrites
+from tracker_raft.errors import Outdated, P2PError
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import (
+    INTEGER_MAX,
+    STAGE_LEASE_MS,
+    STAGED_AT_MS,
+    VERSION_MAX,
+    FileRecord,
+    Operation,
+    check_int,
+    content_bytes,
+)
+
+FINISH_S: Final = 5.0
+"""For telling the trackers that a commit was seen."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Staged:
+    """A version that agents are fetching, and that readers of its name do not see yet."""
+
+    file: FileRecord
+    push: int
+    """Identifies the lease."""
+    tags: tuple[str, ...]
+    lease_s: float
+    is_retry: bool
+    """An unfinished push of this content is continued."""
+    created: bool
+    """False: the name has this version already."""
+
+
+@dataclass(frozen=True, slots=True)
+class Committed:
+    """A version that is published, and has its tags."""
+
+    file: FileRecord
+    before: Mapping[str, int]
+    """The version that had each tag until now; 0: none."""
+    is_newest: bool
+    """False: a push that began later has the bare name."""
+    created: bool
+
+
+class PushSigner(SignedWrites):
+    """Also signs the steps of a push."""
+
+    def staged(self, plain: commands.Stage, version: int) -> commands.Stage:
+        new = self._new(version, 0)._replace(time_ms=STAGED_AT_MS)
+        numbers = plain.size, plain.manifest_bytes, plain.piece_bytes
+        statement = new.publication(plain.name, plain.content, *numbers)
+        return replace(plain, signature=self._sign(new, statement))
+
+    def committed(
+        self, plain: commands.CommitStage, file: FileRecord, after_ms: int
+    ) -> commands.CommitStage:
+        new = self._new(file.version, after_ms)
+        numbers = file.size, file.manifest_bytes, file.piece_bytes
+        signature = self._sign(new, new.publication(file.name, file.content, *numbers))
+        pointers = tuple(self._sign(new, new.pointer(file.name, tag)) for tag in plain.tags)
+        return replace(plain, signature=signature, pointers=pointers)
+
+
+class StagingCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for a push. Before cluster version
+    5 they raise :class:`Unsupported` or :class:`UnknownOperation`."""
+
+    call: Callable[..., Reply]
+    _deadline: Callable[..., Deadline]
+    _signed: PushSigner | None
+
+    def check_push(
+        self,
+        name: str,
+        tags: Sequence[str] = (),
+        copies: int = 2,
+        on: str = OMITTED,
+        *,
+        or_fewer: bool = False,
+        deadline_s: float | None = None,
+    ) -> int:
+        """Begin a push: raise what :meth:`stage` would raise for any content. Returns ``began``
+        for that call, the place of this push among others."""
+        operation = commands.CheckPush(name, b"", 0, _tags(tags), copies, _selector(on), or_fewer)
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(operation, reply, lambda body: count_of(body, "began"))
+
+    def stage(
+        self,
+        name: str,
+        *,
+        content: bytes | str,
+        size: int,
+        manifest_bytes: int,
+        piece_bytes: int,
+        tags: Sequence[str] = (),
+        copies: int = 2,
+        on: str = OMITTED,
+        apart: str = "",
+        or_fewer: bool = False,
+        anew: bool = False,
+        began: int = 0,
+        lease_s: float = STAGE_LEASE_MS / 1000,
+        deadline_s: float | None = None,
+    ) -> Staged:
+        """Have agents fetch ``content`` as the next version of ``name``, as :meth:`keep` does.
+        :meth:`copies` tells how far they are. Call :meth:`renew_stage` well within ``lease_s``.
+
+        ``began``: from :meth:`check_push`; 0: now.
+        ``anew``: it is no retry, even if an earlier push of this content is unfinished. Raises
+        :class:`TooFewHosts`, :class:`Forbidden`, :class:`LimitReached`, and :class:`Conflict` for
+        a retry that would take a tag or the name from a later push.
+        """
+        push, deadline = 1 + secrets.randbelow(INTEGER_MAX), self._deadline(deadline_s)
+        numbers, lease_ms = (size, manifest_bytes, piece_bytes), milliseconds("lease_s", lease_s)
+        wish = _tags(tags), copies, _selector(on), apart, or_fewer, anew, began
+        plain = commands.Stage(name, content_bytes(content), push, *numbers, *wish, lease_ms)
+
+        def signed(signer: PushSigner) -> Operation:
+            reply = self._within(plain.question, deadline)
+            return signer.staged(plain, read_reply(plain.question, reply, _version))
+
+        def read(body: dict[str, Any]) -> Staged:
+            flags = flag_of(body, "retry"), flag_of(body, "created")
+            file = FileRecord.from_wire(body["file"])
+            # The commit signs this record, so the trackers must not choose what it says.
+            said = file.name, file.content, file.size, file.manifest_bytes, file.piece_bytes
+            if said != (name, plain.content, *numbers):
+                raise ValueError("the record of another file")
+            return Staged(file, push, plain.tags, lease_s, *flags)
+
+        return read_reply(plain, self._sign_and_run(plain, signed, deadline), read)
+
+    def renew_stage(self, staged: Staged, *, deadline_s: float | None = None) -> None:
+        """Raises :class:`NotFound` if the lease has ended: :meth:`stage` it again."""
+        self.call(commands.RenewStage(*_lease(staged)), deadline_s=deadline_s)
+
+    def commit_stage(self, staged: Staged, *, deadline_s: float | None = None) -> Committed | None:
+        """Publish the version and move its tags, in one step. None: copies are missing.
+
+        Raises :class:`Conflict` if a later push has one of the tags, :class:`NotFound` if the
+        lease has ended, :class:`Forbidden` and :class:`LimitReached`. Nothing has changed then.
+        """
+        file, deadline = staged.file, self._deadline(deadline_s)
+        plain = commands.CommitStage(*_lease(staged), staged.tags)
+
+        def signed(signer: PushSigner) -> Operation:
+            renew = commands.RenewStage(*_lease(staged))
+            after_ms = read_reply(renew, self._within(renew, deadline), _after_ms)
+            return signer.committed(plain, file, after_ms)
+
+        def read(body: dict[str, Any]) -> Committed | None:
+            if not flag_of(body, "committed"):
+                return None
+            versions = (check_int("before", one, 0, VERSION_MAX) for one in body["before"])
+            before = dict(zip(staged.tags, versions, strict=True))
+            flags = flag_of(body, "newest"), flag_of(body, "created")
+            return Committed(FileRecord.from_wire(body["file"]), before, *flags)
+
+        done = read_reply(plain, self._sign_and_run(plain, signed, deadline), read)
+        if done is not None:
+            try:
+                self.call(commands.EndStage(*_lease(staged), True), deadline_s=FINISH_S)
+            except P2PError as error:
+                _log.info("another push of %s will count as a retry: %s", file.versioned, error)
+        return done
+
+    def abort_stage(self, staged: Staged, *, deadline_s: float | None = None) -> bool:
+        """End the lease now; no commit of it succeeds later. Idempotent. Returns whether it was
+        committed before, which is not undone."""
+        operation = commands.EndStage(*_lease(staged))
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(operation, reply, lambda body: flag_of(body, "committed"))
+
+    def _within(self, operation: Operation, deadline: Deadline) -> Reply:
+        return self.call(operation, deadline_s=max(deadline.left_s(), 0.001))
+
+    def _sign_and_run(
+        self, plain: Operation, signed: Callable[[PushSigner], Operation], deadline: Deadline
+    ) -> Reply:
+        """Signs again for as long as others are faster."""
+        if self._signed is None:
+            return self._within(plain, deadline)
+        while True:
+            try:
+                return self._within(signed(self._signed), deadline)
+            except Outdated:
+                if deadline.over:
+                    raise
+
+
+def _tags(tags: Sequence[str]) -> tuple[str, ...]:
+    return (tags,) if isinstance(tags, str) else tuple(dict.fromkeys(tags))
+
+
+def _selector(on: str) -> str:
+    return ordered_selector(narrowing("on", on, "for any agents"))
+
+
+def _lease(staged: Staged) -> tuple[str, bytes, int]:
+    return staged.file.name, bytes(staged.file.content), staged.push
+
+
+def _version(body: dict[str, Any]) -> int:
+    return check_int("version", body["version"], 1, VERSION_MAX)
+
+
+def _after_ms(body: dict[str, Any]) -> int:
+    return count_of(body, "after_ms")

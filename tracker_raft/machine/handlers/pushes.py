@@ -1,0 +1,38 @@
+"""Pushes: staged versions and their commit. Pure."""
+
+from tracker_raft.machine.handlers.dispatch import Call, handler
+from tracker_raft.machine.tables import Tables
+from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.operation import Reply
+
+
+@handler
+def check_push(op: ops.CheckPush, tables: Tables, call: Call) -> Reply:
+    if early := ops.too_early(ops.Stage.op, tables.version):
+        raise early
+    tables.namespaces.check(call.actor, (op.name,))
+    version = tables.pushes.check(op, call.actor, call.now_ms).version
+    return {"version": version, "began": tables.pushes.next_order(op.name, call.now_ms)}
+
+
+@handler
+def stage(op: ops.Stage, tables: Tables, call: Call) -> Reply:
+    return tables.pushes.stage(op, call.actor, call.time_ms)
+
+
+@handler
+def renew_stage(op: ops.RenewStage, tables: Tables, call: Call) -> Reply:
+    return tables.pushes.renew(op, call.time_ms)
+
+
+@handler
+def commit_stage(op: ops.CommitStage, tables: Tables, call: Call) -> Reply:
+    done = tables.pushes.commit(op, call.actor, call.time_ms)
+    if done["committed"]:
+        tables.origins.forget(op.name)
+    return done
+
+
+@handler
+def end_stage(op: ops.EndStage, tables: Tables, call: Call) -> Reply:
+    return tables.pushes.end(op, call.time_ms)

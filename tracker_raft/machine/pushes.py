@@ -1,0 +1,318 @@
+"""Pushes: a version is staged under a lease, and one operation publishes and tags it. Pure.
+
+Rules
+-----
+* A staged version has its number, which nothing else gets while the push is remembered. It is a
+  kept version for agents. Only look-ups by that number or by its content find it.
+* A push is *unfinished* until its publisher has seen the commit. Staging the content of an
+  unfinished push is a *retry*: it has the number of the first try, and its place in the order.
+* A commit takes no tag from a push that began later, or from a higher version. Then it changes
+  nothing. Below a higher version it adds an older one, and the bare name stays.
+* A push that finds only earlier ones above its number is staged again, with the next number.
+* When the lease ends without a commit, what was asked for the copies before applies again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import repeat
+from typing import Any, Final, NamedTuple
+
+from tracker_raft.errors import Conflict, LimitReached, NotFound, Outdated
+from tracker_raft.machine.names import record as naming
+from tracker_raft.machine.names.attempts import NEWEST, Attempt, Step
+from tracker_raft.machine.names.record import VersionHistory
+from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.part import TimedPart
+from tracker_raft.machine.placement.copies import CopyTable
+from tracker_raft.machine.snapshot.table import Table
+from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.signatures import time_of
+
+RUNNING_MAX: Final = 1_000
+"""Pushes with a lease in a cluster."""
+RUNNING_PER_KEY_MAX: Final = 250
+RUNNING_PER_NAME_MAX: Final = 16
+SHARING_MAX: Final = 16
+"""Processes that push the same content under one name. One more ends the lease of the first."""
+REMEMBERED_MS: Final = 30 * 86_400_000
+"""An unfinished push is remembered for so long after its last lease."""
+FINISHED_MS: Final = 86_400_000
+"""A finished one, for the pushes that began before it and are still hashing."""
+REMEMBERED_MAX: Final = 20_000
+REMEMBERED_PER_NAME_MAX: Final = 64
+"""Beyond these two, the one that is due first is forgotten."""
+ENDED_MAX: Final = 64
+"""Leases that one entry ends, and pushes that it forgets."""
+
+Leased = ops.RenewStage | ops.CommitStage
+
+
+class Plan(NamedTuple):
+    """What staging a content now would give."""
+
+    version: int
+    order: int
+    lost: tuple[str, ...]
+    able: list[str]
+    """The agents that may take it, in no order."""
+
+
+class PushTable(TimedPart):
+    """A method that raises has changed nothing."""
+
+    def __init__(self, registry: Registry, copies: CopyTable) -> None:
+        self._registry = registry
+        self._attempts = registry.attempts
+        self._copies = copies
+
+    # -- staging ----------------------------------------------------------------------------------
+
+    def next_order(self, name: str, now_ms: int) -> int:
+        """The place of a push that begins now."""
+        return max((1, now_ms, *(one.order + 1 for one in self._attempts.of_name(name))))
+
+    def check(self, wanted: ops.CheckPush, actor: Actor | None, now_ms: int) -> Plan:
+        """Raises what :meth:`stage` raises."""
+        name, history = wanted.name, self._registry.history(wanted.name)
+        earlier, order = self._earlier(wanted), self.next_order(name, now_ms)
+        if earlier is None:
+            order = min(wanted.began or order, order)
+            later = (one for one in self._attempts.of_name(name) if one.won_order > order)
+            lost = _present((tag for one in later for tag in one.won), history)
+        else:
+            order, lost = earlier.order, earlier.lost
+        if history.kept and history.kept[-1].content == wanted.content:
+            version = history.kept[-1].version
+        elif earlier is not None and not self._is_outnumbered(earlier, history):
+            version = earlier.version
+        else:
+            version = self._registry.next_version(name)[0]
+        _require_turn(name, history, version, wanted.tags, lost)
+        self._registry.require_tags(name, wanted.tags)
+        if wanted.content:
+            if not history.has(version):
+                self._registry.require_room(name, version, wanted.size, actor)
+            self._require_lease(name, wanted.content, _key_of(actor))
+            self._copies.require_room(f"{name}@v{version}")
+        return Plan(version, order, lost, self._copies.hosts_for.require(wanted))
+
+    def _is_outnumbered(self, attempt: Attempt, history: VersionHistory) -> bool:
+        """Whether there are higher versions, but only of pushes that began before this one."""
+        others = self._attempts.of_name(attempt.name)
+        before = {one.version for one in others if 0 < one.won_order < attempt.order}
+        higher = {one.version for one in history.kept if one.version > attempt.version}
+        return bool(higher) and higher <= before and NEWEST not in attempt.lost
+
+    def _earlier(self, wanted: ops.CheckPush) -> Attempt | None:
+        """The push that this one repeats."""
+        found = self._attempts.get(wanted.name, wanted.content)
+        return None if found is None or wanted.anew or found.step == Step.FINISHED else found
+
+    def _require_lease(self, name: str, content: bytes, key: str) -> None:
+        others = [self._attempts.get(*one[1:]) for one in self._attempts.leases]
+        running = [one for one in others if one is not None and one[:2] != (name, content)]
+        for count, limit, whose in (
+            (sum(one.name == name for one in running), RUNNING_PER_NAME_MAX, f"of {name!r}"),
+            (sum(one.key == key for one in running) if key else 0, RUNNING_PER_KEY_MAX, "of yours"),
+            (len(running), RUNNING_MAX, "in this cluster"),
+        ):
+            if count >= limit:
+                raise LimitReached(
+                    f"{count} pushes {whose} are running, limit {limit}; nothing was published. "
+                    f"Repeat this one when others have ended"
+                )
+
+    def stage(self, wanted: ops.Stage, actor: Actor | None, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`Conflict`, :class:`LimitReached`, :class:`TooFewHosts`, :class:`Outdated`
+        or :class:`BadRequest`."""
+        name, content, question = wanted.name, wanted.content, wanted.question
+        version, order, lost, able = self.check(question, actor, now_ms)
+        history, earlier = self._registry.history(name), self._earlier(question)
+        naming.require_signed(name, wanted.signature, version, 0)
+        for one in history.kept:
+            if one.version == version:
+                naming.require_same(one, wanted.file)
+        present = self._attempts.get(name, content)
+        if (
+            present is not None
+            and present.pushes
+            and (earlier is None or earlier.version != version)
+        ):
+            self._end(present, now_ms)
+            present = present._replace(pushes=())
+        self._copies.follow_names(now_ms)
+        versioned = f"{name}@v{version}"
+        kept = present.kept if present and present.is_running else self._copies.asked(versioned)
+        sharing = [one for one in (present.pushes if present else ()) if one != wanted.push]
+        attempt = Attempt(
+            *(name, content, version, wanted.size, wanted.manifest_bytes, wanted.piece_bytes),
+            signature=wanted.signature,
+            key=_key_of(actor),
+            order=order,
+            step=Step.OPEN.value,
+            lease_ms=wanted.lease_ms,
+            until_ms=now_ms + wanted.lease_ms,
+            pushes=(*sharing, wanted.push)[-SHARING_MAX:],
+            lost=lost,
+            won=present.won if present else (),
+            won_order=present.won_order if present else 0,
+            kept=kept,
+        )
+        self._attempts.put(attempt)
+        is_needed = not wanted.or_fewer and sum(one != wanted.apart for one in able) < wanted.copies
+        apart = "" if is_needed else wanted.apart
+        keep = ops.KeepVersion(versioned, wanted.copies, wanted.on, apart, wanted.or_fewer)
+        self._copies.demand(keep, able)
+        file = self._registry.by_name_or_staged(versioned).to_wire()
+        return {"file": file, "retry": earlier is not None, "created": not history.has(version)}
+
+    def renew(self, wanted: ops.RenewStage, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound`."""
+        attempt, history = self._leased(wanted), self._registry.history(wanted.name)
+        self._attempts.put(attempt._replace(until_ms=now_ms + attempt.lease_ms))
+        times_ms = (time_of(pointer) for _, pointer in history.pointers)
+        return {"after_ms": max((history.signed_ms, *times_ms))}
+
+    def _leased(self, wanted: Leased) -> Attempt:
+        attempt = self._attempts.get(wanted.name, wanted.content)
+        if attempt is None or wanted.push not in attempt.pushes:
+            raise NotFound(
+                f"the lease of this push of {wanted.name!r} has ended; nothing was changed. Repeat "
+                f"the push to continue"
+            )
+        return attempt
+
+    # -- committing -------------------------------------------------------------------------------
+
+    def commit(self, wanted: ops.CommitStage, actor: Actor | None, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound`, :class:`Conflict`, :class:`LimitReached`, :class:`Outdated` or
+        :class:`BadRequest`."""
+        name, registry = wanted.name, self._registry
+        attempt, history = self._leased(wanted), registry.history(name)
+        version = attempt.as_version()
+        number, is_new = version.version, not history.has(version.version)
+        registry.by_name_or_staged(attempt.versioned)  # raises if it was removed after a commit
+        if self._is_outnumbered(attempt, history):
+            raise NotFound(
+                f"an earlier push of {name!r} has got a higher number than v{number}; nothing was "
+                f"changed. Repeat this push to give it the next one"
+            )
+        _require_turn(name, history, number, wanted.tags, attempt.lost)
+        registry.require_tags(name, wanted.tags)
+        is_newest = not history.kept or history.kept[-1].version <= number
+        if is_new:
+            registry.require_room(name, number, version.size, actor)
+        if is_new and is_newest:  # an older one keeps the signature that precedes all others
+            if version.signature and not wanted.signature:
+                raise Outdated(f"{attempt.versioned!r} is signed, its commit is not. Sign again")
+            naming.require_signed(name, wanted.signature, number, history.signed_ms)
+            version = version._replace(signature=wanted.signature)
+        pairs = zip(wanted.tags, wanted.pointers or repeat(b""), strict=False)
+        tags = [ops.Tag(name, tag, number, None, pointer) for tag, pointer in pairs]
+        for one in tags:
+            after_ms = time_of(history.pointer(one.tag))
+            naming.require_signed(f"{name}@{one.tag}", one.pointer, number, after_ms)
+        if not self._copies.is_complete(attempt.versioned):
+            return {"committed": False}
+        registry.release(name, version if is_new else None, tags, _key_of(actor))
+        self._won(attempt, [*wanted.tags, *[NEWEST] * is_newest])
+        self._copies.follow_names(now_ms)
+        return {
+            "committed": True,
+            "file": registry.by_name(attempt.versioned).to_wire(),
+            "before": [history.tagged(tag) for tag in wanted.tags],
+            "newest": is_newest,
+            "created": is_new,
+        }
+
+    def _won(self, winner: Attempt, taken: Sequence[str]) -> None:
+        """The pushes that began before can no longer have these tags, while those exist."""
+        history = self._registry.history(winner.name)
+        won, step = _present((*winner.won, *taken), history), max(winner.step, Step.COMMITTED.value)
+        self._attempts.put(winner._replace(step=step, won=won, won_order=winner.order))
+        for one in self._attempts.of_name(winner.name):
+            if one.order < winner.order:
+                self._attempts.put(one._replace(lost=_present((*one.lost, *taken), history)))
+
+    # -- ending -----------------------------------------------------------------------------------
+
+    def end(self, wanted: ops.EndStage, now_ms: int) -> dict[str, Any]:
+        attempt = self._attempts.get(wanted.name, wanted.content)
+        if attempt is None:
+            return {"aborted": 0, "committed": False}
+        done = {"aborted": 0, "committed": attempt.step != Step.OPEN}
+        if wanted.finished and attempt.step == Step.COMMITTED:
+            attempt = attempt._replace(step=Step.FINISHED.value)
+        if others := tuple(one for one in attempt.pushes if one != wanted.push):
+            self._attempts.put(attempt._replace(pushes=others))
+            return done
+        if attempt.pushes or attempt.step == Step.FINISHED:
+            self._end(attempt, now_ms)
+        return done | {"aborted": attempt.version if attempt.is_running else 0}
+
+    def _end(self, attempt: Attempt, now_ms: int) -> None:
+        """End its lease."""
+        attempts = self._attempts
+        until_ms = now_ms + (FINISHED_MS if attempt.step == Step.FINISHED else REMEMBERED_MS)
+        attempts.put(attempt._replace(pushes=(), until_ms=until_ms, kept=None))
+        if attempt.is_running:
+            self._copies.ask_again(attempt.versioned, attempt.kept, now_ms)
+        idle = [one for one in attempts.of_name(attempt.name) if not one.pushes]
+        if len(idle) > REMEMBERED_PER_NAME_MAX:
+            attempts.drop(*min(idle, key=lambda one: (one.until_ms, one.order))[:2])
+        if len(attempts.remembered) > REMEMBERED_MAX:
+            attempts.drop(*attempts.remembered[0][1:])
+
+    def forget(self, name: str) -> None:
+        """The name was removed, and its numbers begin again. Pushes with a lease go on."""
+        for one in self._attempts.of_name(name):
+            if not one.pushes:
+                self._attempts.drop(name, one.content)
+
+    def expire(self, now_ms: int) -> None:
+        if not (attempts := self._attempts):
+            return
+        for until_ms, name, content in attempts.leases[:ENDED_MAX]:
+            if until_ms <= now_ms and (attempt := attempts.get(name, content)) is not None:
+                self._end(attempt, now_ms)
+        for _ in range(ENDED_MAX):
+            if not attempts.remembered or attempts.remembered[0][0] > now_ms:
+                break
+            attempts.drop(*attempts.remembered[0][1:])
+
+    def next_expiry_ms(self, time_ms: int) -> int | None:
+        ends = self._attempts.leases, self._attempts.remembered
+        return min((one[0][0] for one in ends if one), default=None)
+
+    def tables(self) -> tuple[Table, ...]:
+        return (self._attempts.table(),)
+
+
+def _present(tags: Iterable[str], history: VersionHistory) -> tuple[str, ...]:
+    return tuple(sorted({*tags} & {NEWEST, *dict(history.tags)}))
+
+
+def _key_of(actor: Actor | None) -> str:
+    return "" if actor is None else actor.key
+
+
+def _require_turn(
+    name: str, history: VersionHistory, version: int, tags: Sequence[str], lost: Sequence[str]
+) -> None:
+    """Raises :class:`Conflict` if ``version`` would take a tag or the bare name from a later
+    push."""
+    taken = [
+        (f"{name}@{tag}", at)
+        for tag, at in history.tags
+        if tag in tags and (at > version or (at != version and tag in lost))
+    ]
+    if history.kept and NEWEST in lost and history.kept[-1].version < version:
+        taken.append((name, history.kept[-1].version))
+    if taken:
+        reference, at = taken[0]
+        raise Conflict(
+            f"{reference} went to v{at} after the push of these files as v{version} had begun, and "
+            f"stays there; nothing was changed. To replace it on purpose, push with --anew"
+        )

@@ -1,0 +1,220 @@
+"""Operations of a push: a version is staged until its copies exist, and then committed. Pure.
+
+``name`` and ``content`` identify a push, also when it is repeated. ``push`` is a random number of
+the process that runs it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.copies import KEPT_COPIES_MAX, KeepVersion
+from tracker_raft.protocol.fields import (
+    INTEGER_MAX,
+    PIECE_BYTES_MIN,
+    brief,
+    check_bool,
+    check_content,
+    check_int,
+    check_name,
+    check_new_name,
+    check_tag,
+)
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, write
+from tracker_raft.protocol.roles import PUBLISHER
+from tracker_raft.protocol.signatures import check_signature, time_of
+
+PUSH_TAGS_MAX: Final = 64
+"""In one request. A name can have fewer."""
+STAGE_LEASE_MS: Final = 30_000
+STAGE_LEASE_MIN_MS: Final = 1_000
+STAGE_LEASE_MAX_MS: Final = 600_000
+STAGED_AT_MS: Final = 1
+"""The time in the signature of a staged version. A host refuses a name whose newest version is
+signed earlier than one that it has seen, so a version that may never appear must be the oldest."""
+
+
+def _check_tags(tags: object) -> None:
+    if not isinstance(tags, tuple) or len(tags) > PUSH_TAGS_MAX:
+        raise BadRequest(f"tags are {brief(tags)}, expected a list of {PUSH_TAGS_MAX} at most")
+    if len({*map(check_tag, tags)}) < len(tags):
+        raise BadRequest(f"tags are {brief(tags)}, expected each of them once")
+
+
+def _check_wish(name: str, tags: object, copies: int, on: str, apart: str, or_fewer: bool) -> None:
+    check_name(name)
+    _check_tags(tags)
+    check_int("copies", copies, 1, KEPT_COPIES_MAX)
+    KeepVersion(name, copies, on, apart, or_fewer)
+
+
+def _check_push(name: object, content: object, push: object) -> None:
+    check_name(name)
+    check_content("content", content)
+    check_int("push", push, 1, INTEGER_MAX)
+
+
+@read("check_push", role=PUBLISHER)
+class CheckPush(Operation):
+    """Refuse what ``stage`` would refuse now. Without ``content``, what depends on it is left out.
+
+    Reply: ``{"version": int, "began": int}``: the number to sign for, and the place of a push that
+    begins now. ``unsupported`` before cluster version 5.
+    """
+
+    name: str
+    content: bytes = b""
+    size: int = 0
+    tags: tuple[str, ...] = ()
+    copies: int = 2
+    on: str = ""
+    or_fewer: bool = False
+    anew: bool = False
+    began: int = 0
+
+    def __post_init__(self) -> None:
+        _check_wish(self.name, self.tags, self.copies, self.on, "", self.or_fewer)
+        if self.content != b"":
+            check_content("content", self.content)
+        check_int("size", self.size, 0, INTEGER_MAX)
+        check_bool("anew", self.anew)
+        check_int("began", self.began, 0, INTEGER_MAX)
+
+    def check_request(self) -> None:
+        check_new_name(self.name)
+
+
+@write("stage", since=5, role=PUBLISHER, names="name", phrase="began to push {name} {detail}")
+class Stage(Operation):
+    """Reserve a version number, and have agents make copies for as long as the lease lasts.
+
+    Reply: ``{"file": FileRecord, "retry": bool, "created": bool}``. ``created`` is false if the
+    name has this version already. ``too_few_hosts``; ``conflict`` if a later push has one of the
+    tags. The fields about copies are those of ``keep``.
+    """
+
+    name: str
+    content: bytes
+    push: int
+    size: int = 0
+    manifest_bytes: int = 1
+    piece_bytes: int = PIECE_BYTES_MIN
+    tags: tuple[str, ...] = ()
+    """Those that the commit will move. They are only checked."""
+    copies: int = 2
+    on: str = ""
+    apart: str = ""
+    or_fewer: bool = False
+    anew: bool = False
+    """It is no retry, even if an unfinished push of this content is remembered."""
+    began: int = 0
+    """From a ``check_push`` at the start of the push; 0: it begins now."""
+    lease_ms: int = STAGE_LEASE_MS
+    signature: bytes = b""
+    """With the time :data:`STAGED_AT_MS`. ``outdated`` if it is for another version."""
+
+    def __post_init__(self) -> None:
+        _check_push(self.name, self.content, self.push)
+        _check_wish(self.name, self.tags, self.copies, self.on, self.apart, self.or_fewer)
+        check_bool("anew", self.anew)
+        check_int("began", self.began, 0, INTEGER_MAX)
+        check_int("lease_ms", self.lease_ms, STAGE_LEASE_MIN_MS, STAGE_LEASE_MAX_MS)
+        if time_of(self.file.signature) != STAGED_AT_MS and self.signature:
+            raise BadRequest(f"signed at {time_of(self.signature)} ms, expected {STAGED_AT_MS}")
+
+    @property
+    def file(self) -> Publish:
+        numbers = self.size, self.manifest_bytes, self.piece_bytes
+        return Publish(self.name, self.content, *numbers, signature=self.signature)
+
+    @property
+    def question(self) -> CheckPush:
+        wish = self.tags, self.copies, self.on, self.or_fewer, self.anew, self.began
+        return CheckPush(self.name, self.content, self.size, *wish)
+
+    def check_request(self) -> None:
+        check_new_name(self.name)
+
+    def audit(self, ok: Reply) -> AuditRows:
+        yield 0, self.name, f"v{ok['file']['version']}"
+
+
+@write("renew_stage", since=5, role=PUBLISHER, names="name", phrase=None)
+class RenewStage(Operation):
+    """Extend the lease of a push.
+
+    Reply: ``{"after_ms": int}``; the signatures of a commit must be later. ``not_found`` if the
+    lease has ended.
+    """
+
+    name: str
+    content: bytes
+    push: int
+
+    def __post_init__(self) -> None:
+        _check_push(self.name, self.content, self.push)
+
+
+@write("commit_stage", since=5, role=PUBLISHER, names="name", phrase="pushed {name} {detail}")
+class CommitStage(Operation):
+    """Publish a staged version and move its tags: all of it, or nothing.
+
+    Reply: ``{"committed": false}`` while copies are missing. Otherwise ``{"committed": true,
+    "file": FileRecord, "before": [int...], "newest": bool, "created": bool}``; ``before`` has the
+    former version of each tag, or 0. ``conflict`` if a later push has one of the tags,
+    ``not_found`` if the lease has ended, ``outdated`` for an old signature.
+    """
+
+    name: str
+    content: bytes
+    push: int
+    tags: tuple[str, ...] = ()
+    signature: bytes = b""
+    """Replaces that of ``stage`` if the version becomes the newest."""
+    pointers: tuple[bytes, ...] = ()
+    """One for each tag, as in ``tag``; or none."""
+
+    def __post_init__(self) -> None:
+        _check_push(self.name, self.content, self.push)
+        _check_tags(self.tags)
+        if not isinstance(self.pointers, tuple) or len(self.pointers) not in (0, len(self.tags)):
+            raise BadRequest(f"pointers are {brief(self.pointers)}, expected one for each tag")
+        if self.signature != b"":
+            check_signature("signature", self.signature)
+        for pointer in self.pointers:
+            if time_of(check_signature("pointer", pointer)) != time_of(self.signature):
+                raise BadRequest("a pointer has another time than the signature")
+
+    def audit(self, ok: Reply) -> AuditRows:
+        if ok["committed"]:
+            version = ok["file"]["version"]
+            if ok["created"]:
+                yield 0, self.name, f"v{version}"
+            for at, (tag, before) in enumerate(zip(self.tags, ok["before"], strict=True), 1):
+                if before != version:
+                    yield at, self.name, f"v{version} as {tag}"
+
+
+@write("end_stage", since=5, role=PUBLISHER, names="name", phrase="gave up pushing {name} {detail}")
+class EndStage(Operation):
+    """End a lease.
+
+    Reply: ``{"aborted": int, "committed": bool}``. ``aborted``: the version that is no longer
+    staged, or 0.
+    """
+
+    name: str
+    content: bytes
+    push: int
+    finished: bool = False
+    """The sender has seen the commit succeed. The next push of this content is no retry."""
+
+    def __post_init__(self) -> None:
+        _check_push(self.name, self.content, self.push)
+        check_bool("finished", self.finished)
+
+    def audit(self, ok: Reply) -> AuditRows:
+        if ok["aborted"]:
+            yield 0, self.name, f"v{ok['aborted']}"
