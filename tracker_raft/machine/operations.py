@@ -22,6 +22,7 @@ from tracker_raft.protocol.commands import (
     too_early,
 )
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, Body, Entry, operation_name
+from tracker_raft.protocol.wide_tags import check_logged_tags
 from tracker_raft.versions import NEWEST, RAISE_VERSION, beyond
 
 _LOGGED: Final = {op: cls for op, cls in DECLARED.items() if cls.declared.since is not None}
@@ -84,6 +85,7 @@ def parse(body: Body, version: int) -> Operation:
     if version < NEWEST and (early := too_early(op, version)):
         raise early
     operation = _LOGGED[op].from_wire(body)
+    check_logged_tags(operation, version)
     check_labels_allowed(operation, version)
     return operation
 

@@ -14,6 +14,7 @@ from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
     NAME_BYTES_MAX,
+    check_bool,
     check_int,
     check_peer,
     check_text,
@@ -54,8 +55,9 @@ class AddPlacement(Operation):
     """Make the matching agents have ``name``, now and after each new version.
 
     Reply: ``{"placement": {"name", "on", "copies", "ttl_ms"}, "hosts": int}``. ``hosts``: how many
-    agents are to have it now. ``not_found`` when nothing has this name. Replaces a placement of the
-    same name with the same selector; ``conflict`` if only the new one would have an end.
+    agents are to have it now. ``not_found`` when nothing has this name, unless ``ahead``. Replaces
+    a placement of the same name with the same selector; ``conflict`` if only the new one would have
+    an end.
     """
 
     name: str
@@ -64,8 +66,11 @@ class AddPlacement(Operation):
     """The number of agents that are to have it; 0: all that match."""
     ttl_ms: int = 0
     """The placement ends after this time; 0: never."""
+    ahead: bool = False
+    """Also if the name, tag or version is yet to come. Needs cluster version 5."""
 
     def __post_init__(self) -> None:
+        check_bool("ahead", self.ahead)
         split_reference(self.name)
         check_labels("on", self.on)
         check_int("copies", self.copies, 0, COPIES_MAX)
@@ -106,7 +111,7 @@ class ReadPlacements(Operation):
     """The placements by name, then by selector.
 
     Reply: ``{"placements": [...], "more": bool}``, each as in the reply to ``place``, and with
-    ``hosts``.
+    ``hosts``. ``"pending": true`` says that nothing has the name now.
     """
 
     prefix: str = ""

@@ -57,7 +57,7 @@ class Attempt(NamedTuple):
     key: str
     """Of the publisher who staged it last; empty: the cluster has no identity."""
     order: int
-    """Higher than that of the pushes of this name that began before. It is near the logical time."""
+    """Higher than that of the pushes of this name that began before. Near the logical time."""
     step: int
     lease_ms: int
     until_ms: int

@@ -217,7 +217,9 @@ def not_found(name: str, wanted: int | str | None, history: VersionHistory) -> N
         return NotFound(f"no file is named {name!r}")
     if isinstance(wanted, str):
         words = ", ".join(tag for tag, _ in history.tags) or "none"
-        return NotFound(f"{name!r} has no tag {wanted!r}; its tags: {words}")
+        is_number = any(wanted == str(one.version) for one in history.kept)
+        hint = f". Version {wanted} is {name}@v{wanted}" if is_number else ""
+        return NotFound(f"{name!r} has no tag {wanted!r}; its tags: {words}{hint}")
     numbers = ", ".join(str(record.version) for record in history.kept)
     return NotFound(f"{name!r} has no version {wanted}; its versions: {numbers}")
 

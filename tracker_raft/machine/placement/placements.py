@@ -14,6 +14,7 @@ Rules
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import replace
 from hashlib import blake2b
 from itertools import accumulate, islice
 from operator import itemgetter
@@ -46,6 +47,7 @@ from tracker_raft.protocol.access import Actor, check_key
 from tracker_raft.protocol.agents import ReportAgent
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.copies import RegisterAgent, ready_mark
+from tracker_raft.protocol.fields import is_wide_tag
 from tracker_raft.protocol.namespaces import namespace_of
 from tracker_raft.protocol.placed_repos import is_repo, mark_of
 from tracker_raft.protocol.placements import (
@@ -207,7 +209,7 @@ class PlacementTable(TimedPart):
 
     def place(self, wanted: AddPlacement, actor: Actor | None, now_ms: int) -> dict[str, Any]:
         """Raises :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
-        if not self.is_bound(wanted.name):
+        if not self.is_bound(wanted.name) and not (wanted.ahead and self._may_come(wanted.name)):
             self._registry.by_name(wanted.name)  # raises if there is none
         key = wanted.name, wanted.on
         present = self._rows.get(key)
@@ -234,6 +236,13 @@ class PlacementTable(TimedPart):
             self.copies.repair(demand)
         hosts = self._chosen.count(key) if demand is None else min(len(demand.chosen), row.copies)
         return {"placement": _shown(row, now_ms), "hosts": hosts}
+
+    def _may_come(self, reference: str) -> bool:
+        """Not a version of the past, nor its number without the ``v``, which is a typing error."""
+        name, which = split_reference(reference)
+        if which is None or (isinstance(which, str) and not which.isdigit()):
+            return True
+        return not 0 < int(which) < self._registry.next_version(name)[0]
 
     def _require_room(self, actor: Actor | None) -> None:
         own = 0
@@ -434,6 +443,8 @@ class PlacementTable(TimedPart):
                 left -= self._cost(row[:2])
             hosts = min(possible[alike], row.copies or COPIES_MAX)
             rows.append({**_shown(row, now_ms), "hosts": hosts})
+            if self._file(row.name) is None and not self.is_bound(row.name):
+                rows[-1]["pending"] = True
         return {"placements": rows, "more": len(found) > len(rows)}
 
     def agents_after(self, peer: str, limit: int, now_ms: int) -> dict[str, Any]:
@@ -478,7 +489,16 @@ class PlacementTable(TimedPart):
         record = None if file is None else FileRecord.from_wire(file)
         is_bound, mark = file is None and self.is_bound(row.name), ready_mark(row.name, record)
         content = mark_of(row.name) if is_bound or is_repo(row.name) else _version_of(file)[1]
-        return DueVersion(file, is_bound, peers, unassigned, content, mark)
+        older_mark = self._older_mark(row.name, record)
+        return DueVersion(file, is_bound, peers, unassigned, content, mark, older_mark)
+
+    def _older_mark(self, reference: str, record: FileRecord | None) -> bytes | None:
+        """None if the version is placed too: then any agent may report its mark."""
+        if record is None or not is_wide_tag(reference.partition("@")[2]):
+            return None
+        if self._of(record.versioned):
+            return None
+        return ready_mark(record.versioned, replace(record, pointer=b""))
 
     # -- snapshot ---------------------------------------------------------------------------------
 

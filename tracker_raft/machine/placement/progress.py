@@ -28,6 +28,8 @@ class DueVersion(NamedTuple):
     """Under which agents report how far they are."""
     mark: bytes
     """What an agent reports once its jobs get this version."""
+    older_mark: bytes | None = None
+    """What an agent reports that is too old for the tag, and was assigned the version instead."""
 
 
 class AgentProgress:
@@ -69,7 +71,8 @@ class AgentProgress:
         if (holder := self._holders.get(agent.peer)) is not None:
             # A mark outlasts an eviction until the next report. The copy does not.
             counts = due.file is None or agent.peer in self._holders.of(due.content)
-            return holder.is_ready(due.mark) and (counts or self._holders.is_full(agent.peer))
+            is_ready = any(holder.is_ready(one) for one in (due.mark, due.older_mark) if one)
+            return is_ready and (counts or self._holders.is_full(agent.peer))
         # Without marks, an agent that has the content and refuses its signer reports a failure.
         has_all = not agent.gone and self._swarm.has_all(agent.peer, due.content)
         return bool(has_all) and not agent.has_failed(due.content)
