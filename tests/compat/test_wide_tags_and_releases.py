@@ -31,8 +31,9 @@ def new(tmp_path):
 @pytest.mark.parametrize("commit", PROGRAMS_OF)
 def test_a_released_client_lists_watches_and_fetches(commit, new, tmp_path):
     old = Release.of(commit, tmp_path)
-    with old.cluster("data"):  # without identity, if the release has none
-        pass
+    if commit == PROGRAMS_OF[0]:  # it needs a cluster without identity
+        with old.cluster("data"):
+            pass
     with new.cluster("data"):
         wait_for_version(new, NEWEST)
         with new.serving("share", "one", "--name", "m"):
@@ -57,6 +58,19 @@ def test_a_released_agent_fetches_the_version_of_a_placed_tag(commit, new, tmp_p
             assert "m@RC1" in old.run("placements")
         listed = json.loads(old.run("store", "ls", "--store", "store", "--json"))["contents"]
     assert [one["complete"] for one in listed] == [True]
+
+
+def test_trackers_of_0_3_0_refuse_what_they_cannot_do(new, tmp_path):
+    with Release.of("4ce05f42", tmp_path).cluster("data"):
+        with pytest.raises(AssertionError, match="error: no file is named 'm'"):
+            new.run("place", "m")
+        with pytest.raises(AssertionError, match=r"release 0\.4\.0"):
+            new.run("place", "m@1.0.3")
+        with (
+            new.serving("share", "one", "--name", "m"),
+            pytest.raises(AssertionError, match=r"release 0\.4\.0"),
+        ):
+            new.run("tag", "m", "1.0.3")
 
 
 def test_release_0_3_0_reads_and_keeps_the_bindings_of_such_a_name(new, tmp_path):

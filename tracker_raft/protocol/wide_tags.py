@@ -6,6 +6,8 @@ that does not name :data:`FEATURE` in its hello gets replies without them.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
 from tracker_raft.errors import BadRequest, Unsupported
@@ -21,15 +23,32 @@ def check_tags_allowed(operation: Operation, version: int) -> None:
     is too early."""
     if version >= WIDE_TAGS_SINCE:
         return
+    if tag := _wide_tag_of(operation):
+        raise _too_early(f"the cluster is at version {version}", tag)
+
+
+@contextmanager
+def explaining_older_trackers(operation: Operation) -> Iterator[None]:
+    """Around a call. An older tracker refuses a wide tag as malformed, which hides the cure."""
+    try:
+        yield
+    except BadRequest as error:
+        if error.message.startswith("tag is ") and (tag := _wide_tag_of(operation)):
+            raise _too_early("a tracker runs an older release", tag) from None
+        raise
+
+
+def _wide_tag_of(operation: Operation) -> str | None:
     in_names = (name.partition("@")[2] for name in names_written(operation))
-    for tag in getattr(operation, "tag", ""), *in_names:
-        if is_wide_tag(tag):
-            raise Unsupported(
-                f"the cluster is at version {version}, tags such as {tag!r} need "
-                f"{WIDE_TAGS_SINCE}; it rises when all trackers run release "
-                f"{SOFTWARE_SINCE[WIDE_TAGS_SINCE]} or later. Until then a tag begins with a "
-                f"letter and has no capitals. Nothing was done"
-            )
+    return next(filter(is_wide_tag, (getattr(operation, "tag", ""), *in_names)), None)
+
+
+def _too_early(cause: str, tag: str) -> Unsupported:
+    return Unsupported(
+        f"{cause}, and tags such as {tag!r} need cluster version {WIDE_TAGS_SINCE}; it rises when "
+        f"all trackers run release {SOFTWARE_SINCE[WIDE_TAGS_SINCE]} or later. Until then a tag "
+        f"begins with a letter and has no capitals. Nothing was done"
+    )
 
 
 def check_logged_tags(operation: Operation, version: int) -> None:

@@ -27,6 +27,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import check_labels, join_labels, parse_labels
 from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
+from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.values import labels_of
 
 PAGE = 500
@@ -77,7 +78,8 @@ class PlacementCalls:
         operation = commands.AddPlacement(name, selector, copies or 0, ttl_ms)
         if ahead:
             operation = replace(operation, ahead=True)
-        reply = self.call(operation, deadline_s=deadline_s)
+        with explaining_older_trackers(operation):
+            reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(
             operation,
             reply,

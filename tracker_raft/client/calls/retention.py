@@ -11,6 +11,7 @@ from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, Level
+from tracker_raft.protocol.wide_tags import explaining_older_trackers
 
 
 class RetentionCalls:
@@ -52,7 +53,8 @@ class RetentionCalls:
         not kept, :class:`LimitReached` for more than eight tags of one name.
         """
         operation = commands.Tag(name, tag, version, expected)
-        reply = self._write(operation, deadline_s)
+        with explaining_older_trackers(operation):
+            reply = self._write(operation, deadline_s)
 
         def read(body: dict[str, Any]) -> Tagged:
             record = FileRecord.from_wire(body["file"])
