@@ -224,6 +224,10 @@ placement_words = st.one_of(
     body("report_failures", peer=peers, failures=st.tuples(st.tuples(contents, st.just("full")))),
     body("release_copies", peer=peers, contents=st.tuples(contents)),
     body("keep", name=references, copies=st.integers(0, 2), on=selectors, or_fewer=st.booleans()),
+    body("stage", name=names, content=contents, push=st.just(1), or_fewer=st.booleans()),
+    body("renew_stage", name=names, content=contents, push=st.just(1)),
+    body("commit_stage", name=names, content=contents, push=st.just(1), tags=st.just(("a", "b"))),
+    body("end_stage", name=names, content=contents, push=st.just(1), finished=st.booleans()),
     body("drain", host=peers | st.just("h"), undo=st.booleans()),
     body("report_agent", peer=peers, host=st.just("h"), lease_ms=lease_ms),
     body(

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from tracker_raft.client.calls.copies import MissingCopies as MissingCopies
     from tracker_raft.client.calls.copies import VersionCopies as VersionCopies
     from tracker_raft.client.calls.membership import MemberState as MemberState
+    from tracker_raft.client.calls.staging import Committed as Committed
+    from tracker_raft.client.calls.staging import Staged as Staged
     from tracker_raft.client.calls.watch import Watch as Watch
     from tracker_raft.client.results import AgentRecord as AgentRecord
     from tracker_raft.client.results import Assignment as Assignment
@@ -53,6 +55,7 @@ else:
             "transport.call": "Reply",
             "calls.copies": "Draining MissingCopies VersionCopies",
             "calls.membership": "MemberState",
+            "calls.staging": "Committed Staged",
             "results": "AgentRecord Assignment Assignments AuditedChange AuthorityState KeyState "
             "NamespaceMember NamespaceState OpenJoinLine OriginState OriginUpdate Page "
             "PartClaim PeerPage Placement Published Quota QuotaUse RequestedRole "

@@ -193,7 +193,8 @@ class PushTable(TimedPart):
         attempt, history = self._leased(wanted), registry.history(name)
         version = attempt.as_version()
         number, is_new = version.version, not history.has(version.version)
-        registry.by_name_or_staged(attempt.versioned)  # raises if it was removed after a commit
+        if registry.by_name_or_staged(attempt.versioned).content != attempt.content:
+            raise NotFound(f"{attempt.versioned!r} was removed meanwhile; nothing was changed")
         if self._is_outnumbered(attempt, history):
             raise NotFound(
                 f"an earlier push of {name!r} has got a higher number than v{number}; nothing was "
