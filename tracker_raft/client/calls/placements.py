@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -75,9 +74,7 @@ class PlacementCalls:
             deprecated.warn('place(on=""), which means all agents,', "place() without on=")
             on = OMITTED
         selector = ordered_selector(narrowing("on", on, "for all agents"))
-        operation = commands.AddPlacement(name, selector, copies or 0, ttl_ms)
-        if ahead:
-            operation = replace(operation, ahead=True)
+        operation = commands.AddPlacement(name, selector, copies or 0, ttl_ms, ahead)
         with explaining_older_trackers(operation):
             reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(
