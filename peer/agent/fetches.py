@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -134,11 +135,12 @@ class Fetches:
         return fetched
 
     def _download(self, fetch: ContentFetch) -> Fetched:
-        try:
-            into = self._store.incoming(fetch.content)
-            return self._transfers.fetch(fetch, into, partial(self._make_room, fetch))
-        except AllHere:
-            return Fetched(self._store.directory, ContentId(fetch.content), 0, 0.0, 0)
+        # The fetch before may have stored it after the caller looked.
+        if self._store.find(fetch.content) is None:
+            with suppress(AllHere):
+                into = self._store.incoming(fetch.content)
+                return self._transfers.fetch(fetch, into, partial(self._make_room, fetch))
+        return Fetched(self._store.directory, ContentId(fetch.content), 0, 0.0, 0)
 
     def _check_right(self, content: bytes) -> None:
         """With identity, peers give a content only to those who may read a name of it. Raises

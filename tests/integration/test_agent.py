@@ -120,6 +120,20 @@ def test_eight_programs_get_a_content_once(
         assert fetch(0).already_there
 
 
+def test_a_fetch_that_begins_after_the_content_arrived_needs_no_peer(
+    trackers: MachineClient, socket: Path, tmp_path: Path
+) -> None:
+    """Broken: a program that asks just as the content is stored waits for a source."""
+    made(tmp_path / "a")
+    with running_agent(tmp_path / "store", trackers, socket) as agent:
+        with peer_of(trackers, agent=False) as giver, peer_of(trackers, agent=str(socket)) as peer:
+            content = giver.share(tmp_path / "a", "a").record.content
+            peer.fetch("a", tmp_path / "copy")
+        with impatient(agent.peer):
+            assert agent.agent.agent.core.fetches.join(content, "b").done.result().peers == 0
+        assert [one.names for one in agent.store.contents()] == [("a", "b")]
+
+
 def test_a_restarted_agent_serves_what_it_had(
     trackers: MachineClient, socket: Path, tmp_path: Path
 ) -> None:
