@@ -8,6 +8,7 @@ In the order to read it:
 * :mod:`core`: wires the loops below to a store and to the :mod:`interfaces` of its surroundings
 * :mod:`plan`: the next task for each name, and what must stay. Pure
 * :mod:`reconciler`: observes, carries the plan out, and hands over the reports
+* :mod:`signers`: the label that says whether this host has admitted signers
 * :mod:`assignments`: waits for the assignments, and verifies them
 * :mod:`fetches`: one fetch for each content, however many ask; :mod:`previous` chooses its base
 * :mod:`paths`: makes a placed name usable, and keeps it so

@@ -17,6 +17,7 @@ from peer.agent.interfaces import Origins
 from peer.agent.ownership import forget_peer_id
 from peer.agent.paths import ASK_S, PlacedPaths
 from peer.agent.reports import with_zone
+from peer.agent.signers import SignersLabel
 from peer.agent.transfers import PeerTransfers
 from peer.agent.watchdog import Watchdog
 from peer.node import Peer
@@ -25,6 +26,7 @@ from peer.store.local.directory import Readers
 from peer.store.local.location import advertised
 from peer.trackers import Trackers
 from tracker_raft.errors import LocalError
+from tracker_raft.system.user_dirs import user_state
 
 WATCH_S: Final = 1.0
 """Between two looks at what the agent needs."""
@@ -67,6 +69,7 @@ class Agent:
             ends.enter_context(advertised(store.directory, socket))
             peer.listen()
             self.scope = ends.enter_context(peer.scope.child())
+            labels = with_zone(labels or {}, peer.zone)
             self.core = AgentCore(
                 self.scope,
                 store,
@@ -74,10 +77,14 @@ class Agent:
                 PeerTransfers(peer, store),
                 self.paths,
                 peer_id=peer.id,
-                labels=with_zone(labels or {}, peer.zone),
+                labels=labels,
                 on_event=on_event,
             )
             ends.callback(self.core.close)
+            if trackers.identity is not None:
+                relabel = self.core.heartbeat.relabel
+                signers = SignersLabel(labels, trackers.identity, user_state(), relabel)
+                self.scope.every("agent-signers", signers.step, first_s=signers.step(0.0))
             ends.callback(Upkeep(store, self.scope).close)
             self._ends = ends.pop_all()
 

@@ -1,18 +1,20 @@
 """Waits for what the trackers assign to this host, and verifies it.
 
 Trackers decide what is placed here, but not what its name stands for: that is signed. Without
-trackers the last answer stays in force.
+trackers the last answer stays in force. The signer of a staged version is remembered only once that
+version is committed.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple
 
-from peer.agent.heartbeat import RETRY_S, Heartbeat
+from peer.agent.heartbeat import CALL_S, RETRY_S, Heartbeat
 from peer.agent.interfaces import Transfers
-from peer.agent.plan import Duty
+from peer.agent.plan import Duty, is_staged
 from peer.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.trackers import Trackers
@@ -26,6 +28,8 @@ REFUSED_POLL_S: Final = 3.0
 """While a signer is refused: this host may come to trust it."""
 VERIFIED_S: Final = 30.0
 """An accepted record is verified again after this time: its signer may be trusted no more."""
+STAGED_POLL_S: Final = 1.0
+"""While a version that was assigned here is staged."""
 GAP_S: Final = 0.5
 """At least between two questions, unless the first one had a new answer."""
 
@@ -68,7 +72,10 @@ class AssignmentWatch:
         self._heartbeat, self._on_assigned, self._on_revision = heartbeat, on_assigned, on_revision
         self._seen: str | None = None
         self._verdicts: dict[tuple[str, bool], _Verdict] = {}
+        self._staged: set[str] = set()
+        """Accepted versions, as ``NAME@vN``, that were staged when they were last seen."""
         self._now_s = scope.now_s
+        self._commits = scope.every("agent-commits", self._follow_staged, first_s=None)
         self.loop = scope.every("agent-assignments", self._step, first_s=None)
 
     def _step(self, now_s: float) -> float | None:
@@ -94,6 +101,28 @@ class AssignmentWatch:
         self._on_assigned(self._verified(found, answered_s))
         self._seen = found.revision
         return 0.0 if self._seen != before else max(0.0, now_s + GAP_S - answered_s)
+
+    def _follow_staged(self, _now_s: float) -> float | None:
+        for name in sorted(self._staged.copy()):
+            try:
+                record = self._trackers.lookup(name, deadline_s=CALL_S)
+                if is_staged(record):
+                    if all(one.version != record.version for one in self._versions(record)):
+                        continue
+                    # It was overtaken, and is an older version now.
+                else:
+                    self._transfers.verify(record, name)
+            except Unavailable:
+                return RETRY_S
+            except P2PError as error:  # as a rule, its push has failed
+                _log.info("%s was staged here, and is not remembered: %s", name, error)
+            self._staged.discard(name)
+        return STAGED_POLL_S if self._staged else None
+
+    def _versions(self, record: FileRecord) -> Sequence[FileRecord]:
+        with suppress(NotFound):
+            return self._trackers.versions(record.name, deadline_s=CALL_S)
+        return ()
 
     def _verified(self, found: Assignments, now_s: float) -> Assigned:
         placed = {one.name: one.record for one in found.assignments if not is_repo(one.name)}
@@ -134,4 +163,8 @@ class AssignmentWatch:
             if before is None or not before.duty.refusal:  # this is asked repeatedly
                 _log.warning("%s is placed here, and not fetched: %s", name, why)
             duty = duty._replace(refusal=str(why))
+        else:
+            if is_staged(record):
+                self._staged.add(record.versioned)
+                self._commits.wake(STAGED_POLL_S)
         return _Verdict(duty, now_s)

@@ -102,6 +102,10 @@ class Heartbeat:
         if reports != before:
             self._loop.wake(NEWS_S if failures_of(reports) == failures_of(before) else FAILURE_S)
 
+    def relabel(self, labels: Mapping[str, str]) -> None:
+        self._labels = dict(labels)
+        self._loop.wake()
+
     def lost(self) -> None:
         """The trackers do not know this agent any more."""
         with self._lock:

@@ -23,6 +23,8 @@ from peer.progress import Progress
 from tracker_raft.backoff import backoff_s
 from tracker_raft.protocol.agents import AgentReport
 from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.signatures import time_of
+from tracker_raft.protocol.staging import STAGED_AT_MS
 
 RETRY_MIN_S: Final = 5.0
 RETRY_MAX_S: Final = 60.0
@@ -134,6 +136,11 @@ class Plan:
     ready: dict[bytes, bytes] = field(default_factory=dict)
     """The marks of the placed names that a job gets now, each with its content."""
     reports: list[AgentReport] = field(default_factory=list)
+
+
+def is_staged(record: FileRecord) -> bool:
+    """Whether it is signed as a version that may never be published."""
+    return time_of(record.signature) == STAGED_AT_MS
 
 
 def task_for(duty: Duty, seen: Observed) -> Task | None:

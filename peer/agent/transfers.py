@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from peer.agent.fetches import ContentFetch
+from peer.agent.plan import is_staged
 from peer.agent.previous import previous_version
 from peer.content.manifest import Manifest
 from peer.files.scan import Scanned
@@ -46,4 +47,7 @@ class PeerTransfers:
         return self._peer.unlisted()
 
     def verify(self, record: FileRecord, reference: str) -> None:
-        self._peer.verify(record, reference)
+        if is_staged(record) and reference == record.versioned:
+            self._peer.verify_staged(record)
+        else:
+            self._peer.verify(record, reference)

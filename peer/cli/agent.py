@@ -139,6 +139,7 @@ def _run(
 ) -> None:
     # Imported here: they load libraries that other commands do not need.
     from peer.agent.ownership import listening, owned
+    from peer.agent.signers import with_signers
     from peer.gateways.host import HostAgent
     from peer.store import ContentStore
 
@@ -156,7 +157,7 @@ def _run(
             peer,
             peer.client,
             listener,
-            labels=labels,
+            labels=with_signers(labels, "own") if settings.get("signed_by") else labels,
             on_event=lambda line: echo(line, err=True),
             mirror=mirror,
             paths=paths,

@@ -14,8 +14,12 @@ import click
 from peer.cli.checks import check_path_names_it, check_shared_name, checked
 from peer.cli.display import JSON_INTERVAL_S, Update, progress
 from peer.cli.options import make_peer, peer_options
+from peer.cli.publishing import print_dry_run, selection_options
 from peer.files.scan import share_name
-from peer.pushing import COPIES, COPIES_MAX, Push, Pushed, PushRequest, described
+from peer.files.selection import Selection
+from peer.pushing import Push, Pushed, PushRequest
+from peer.pushing.decisions import described
+from peer.pushing.request import COPIES, COPIES_MAX
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.placements import on_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
@@ -33,9 +37,9 @@ from tracker_raft.system.stopping import stopped_by_signals
 @click.command(
     short_help="Publish a file or a directory, and leave it with agents.",
     help="""\
-    Publish PATH as the newest version of NAME, and end once agents hold it verified and synced.
-    Only then --tag moves. The trackers replace lost copies for as long as the version exists, so
-    this machine may go away.
+    Send PATH to agents. Once they hold it verified and synced, it becomes the newest version of
+    NAME and its tags move, in one step. A push that fails changes neither. The trackers replace
+    lost copies for as long as the version exists, so this machine may go away.
 
     By default two other hosts keep it, or as many as there are, or else the agent of this machine.
     An interrupted push can be repeated: it continues, and makes no second version.
@@ -56,7 +60,12 @@ from tracker_raft.system.stopping import stopped_by_signals
     "version, if PATH still holds it.",
 )
 @click.option(
-    "--tag", metavar="TAG", callback=checked(check_tag), help="Move this tag once the copies exist."
+    "--tag",
+    "tags",
+    multiple=True,
+    metavar="TAG",
+    callback=checked(lambda tags: [*map(check_tag, tags)]),
+    help="Move this tag once the copies exist. Repeatable.",
 )
 @click.option(
     "--copies",
@@ -68,18 +77,36 @@ from tracker_raft.system.stopping import stopped_by_signals
 @time_option("--timeout", "Fail after 90s, 15m, 2h or 7d. Default: only when the hosts fail.")
 @click.option("--follow-links", is_flag=True, help="Push the targets of links, not the links.")
 @click.option("--rehash", is_flag=True, help="Hash every file again, whatever the cache says.")
+@selection_options
+@click.option(
+    "--allow-empty", is_flag=True, help="Let a directory without files replace a placed version."
+)
+@click.option(
+    "--anew", is_flag=True, help="Push these files although a later push has overtaken them."
+)
+@click.option(
+    "--ask-hosts",
+    is_flag=True,
+    help="Let the hosts decide on a signer that they are expected to refuse.",
+)
 @peer_options
 @trackers_option
 @json_option
 def push(
     path: Path,
     name: str | None,
-    tag: str | None,
+    tags: tuple[str, ...],
     copies: int | None,
     on: str,
     timeout_s: float | None,
     follow_links: bool,
     rehash: bool,
+    include: tuple[str, ...],
+    exclude: tuple[str, ...],
+    dry_run: bool,
+    allow_empty: bool,
+    anew: bool,
+    ask_hosts: bool,
     trackers: str | None,
     as_json: bool,
     **settings: Any,
@@ -87,9 +114,13 @@ def push(
     check_path_names_it(path, name)
     try:
         name = name or share_name(path)
-        request = PushRequest(path, name, tag, copies, on or None, follow_links, rehash)
+        how = follow_links, rehash, Selection(include, exclude), allow_empty, anew, ask_hosts
+        request = PushRequest(path, name, tags, copies, on or None, *how)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
+    if dry_run:
+        print_dry_run(path, follow_links, request.selection, as_json)
+        return
     agent = cluster_meant(trackers).agent
     with stopped_by_signals(), make_peer(trackers, **settings) as peer:
         try:
@@ -128,7 +159,7 @@ class _Display:
     def copies(self, found: VersionCopies) -> None:
         if self._copying is None:
             self._ends.close()
-            bar = progress(f"pushing {found.file.versioned}", quiet=self._as_json)
+            bar = progress(f"pushing {found.file.name}", quiet=self._as_json)
             self._copying = self._ends.enter_context(bar)
         going = [one for one in found.hosts if one.state is not RolloutState.FAILED]
         total = found.file.size * found.wanted
@@ -154,6 +185,7 @@ def _as_json(pushed: Pushed) -> dict[str, Any]:
         "local": pushed.is_local,
         "tag": pushed.tag,
         "before": pushed.before,
+        "moved": dict(pushed.tags),
         "sent": pushed.bytes_sent,
     }
 
@@ -165,9 +197,9 @@ def lines(pushed: Pushed) -> Iterator[str]:
     yield f"{record.versioned}, {size(record.size)}: {copies} {where}, verified and synced"
     if 0 < pushed.bytes_sent < record.size:
         yield f"only {size(pushed.bytes_sent)} of it had to be sent"
-    if pushed.tag is not None:
-        before = f", before v{pushed.before}" if pushed.before not in (0, record.version) else ""
-        yield f"{record.name}@{pushed.tag} is v{record.version}{before}"
+    for tag, version in pushed.tags:
+        before = f", before v{version}" if version not in (0, record.version) else ""
+        yield f"{record.name}@{tag} is v{record.version}{before}"
 
 
 def too_few_hosts(pushed: Pushed) -> str:

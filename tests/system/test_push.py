@@ -15,10 +15,12 @@ from waiting import wait_until
 
 import peer
 from peer.cli.group import main
-from peer.pushing import is_held
+from peer.pushing import Push, PushRequest
+from peer.pushing.decisions import is_held
 from tracker_raft import BadRequest, Conflict, NotFound, TrackerClient
 from tracker_raft.client import RolloutHost
 from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.errors import UnknownOperation, Unsupported
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.testing import ChaosCluster, placeholder
 from tracker_raft.testing.agents import STORE_BYTES
@@ -85,10 +87,8 @@ def test_an_interrupted_push_moves_no_tag_and_is_repeated(cluster, client, sourc
     with pytest.MonkeyPatch.context() as patch, pytest.raises(peer.Cancelled):
         Gate().hold_all(patch)
         peer.push(source, "c", tag="stable", progress=lambda _: cancel.set(), cancel=cancel, **own)
-    assert (client.lookup("c").version, client.lookup("c@stable").version) == (2, 1)
-    assert "no copy, 0 of 2 copies" in run(cluster, "ls", "c").stdout
-    wait_until(lambda: "lack" in client.stats()["verdict"]["text"], "the headline says so")
-    assert "problem  copies: nobody has c@v2" in run(cluster, "doctor").stdout
+    assert (client.lookup("c").version, client.lookup("c@stable").version) == (1, 1)
+    assert not [*client.missing_copies("c")]
 
     pushed = peer.push(source, "c", tag="stable", **own)
     assert (pushed.record.version, pushed.before, len(pushed.holders)) == (2, 1, 2)
@@ -101,20 +101,126 @@ def test_hosts_without_room_are_named(cluster, client, source):
     failed = run(cluster, "push", source, "--name", "d", "--tag", "stable", "--timeout", "60s")
     assert failed.exit_code == 1
     assert len(re.findall(r"a\d: no room for 33.0 MB", failed.stderr)) >= 2, failed.stderr
+    assert "--limit" in failed.stderr and "Repeat" not in failed.stderr
     with pytest.raises(NotFound):
-        client.lookup("d@stable")
-    client.remove("d")
+        client.lookup("d")
 
 
 @pytest.mark.full
-def test_a_slow_push_does_not_take_the_tag_from_a_newer_one(cluster, client, source):
-    def overtake(_):
+def test_missing_copies_are_shown(cluster, client):
+    client.publish("c", **placeholder("lost"))
+    client.keep("c@v1")
+    assert "no copy, 0 of 2 copies" in run(cluster, "ls", "c").stdout
+    wait_until(lambda: "lack" in client.stats()["verdict"]["text"], "the headline says so")
+    assert "problem  copies: nobody has c@v1" in run(cluster, "doctor").stdout
+
+
+def once(action):
+    """A callback that runs ``action`` the first time."""
+    left = [action]
+    return lambda *_: left and left.pop()()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("phase", ["on_hashed", "on_copies"])
+def test_an_overtaken_push_takes_nothing_also_as_a_retry(cluster, client, source, phase):
+    own, fix = {"trackers": cluster.endpoints, "agent": False}, source.with_name("fix")
+    fix.write_text("fix")
+    overtake = once(lambda: peer.push(fix, "e", tag="stable", **own))
+    with peer.Peer(**own) as slow, pytest.raises(Conflict, match="--anew"):
+        Push(slow, PushRequest(source, "e", "stable"), "none").run(**{phase: overtake})
+    with pytest.raises(Conflict, match="--anew"):
+        peer.push(source, "e", tag="stable", **own)
+    assert (client.lookup("e").size, client.lookup("e@stable").size) == (3, 3)
+
+    assert run(cluster, "push", source, "--name", "e", "--tag", "stable", "--anew").exit_code == 0
+    assert (client.lookup("e").size, client.lookup("e@stable").size) == (600_000, 600_000)
+
+
+@pytest.mark.full
+def test_older_trackers_get_the_version_first_and_the_tags_last(
+    cluster, client, source, monkeypatch
+):
+    def unknown(*_, **__):
+        raise UnknownOperation("check_push")
+
+    def overtake():
+        assert client.lookup("e").size == 600_000
         client.publish("e", replace=True, **placeholder("newer"))
         client.tag("e", "stable", 2)
 
+    monkeypatch.setattr(TrackerClient, "check_push", unknown)
+    own = {"trackers": cluster.endpoints, "agent": False}
+    with pytest.raises(Unsupported, match=r"1\.0"):
+        peer.push(source, "e", tag="1.0", **own)
     with pytest.raises(Conflict, match="moved to the newer v2"):
-        peer.push(source, "e", tag="stable", progress=overtake, trackers=cluster.endpoints)
-    assert client.lookup("e@stable").version == 2
+        peer.push(source, "e", tag=["beta", "stable"], progress=once(overtake), **own)
+    assert dict(client.lookup("e").tags) == {"stable": 2}
+    assert peer.push(source, "e", tag=["a", "stable"], **own).tags == (("a", 0), ("stable", 2))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda top: (top / "c").write_text("c"),
+        lambda top: (top / "b").unlink(),
+        lambda top: (top / "b").write_text("longer"),
+    ],
+    ids=["gains", "loses", "changes"],
+)
+def test_a_directory_that_changes_is_not_published(cluster, client, tmp_path, change):
+    (top := tmp_path / "top").mkdir()
+    (top / "a").write_text("a")
+    (top / "b").write_text("b")
+    changed = once(lambda: change(top))
+    with pytest.raises(peer.NotPushed, match="when nothing writes to it"):
+        peer.push(top, tag="stable", progress=changed, trackers=cluster.endpoints, agent=False)
+    assert not client.list("top").files
+
+
+@pytest.mark.full
+def test_an_empty_directory_replaces_no_placed_files(cluster, client, tmp_path, caplog):
+    own = {"trackers": cluster.endpoints, "agent": False}
+    (top := tmp_path / "m").mkdir()
+    (top / "a").write_text("a")
+    peer.push(top, tag="stable", **own)
+    client.place("m@stable")
+    (top / "a").unlink()
+    with pytest.raises(peer.NotPushed, match="--allow-empty"):
+        peer.push(top, tag=["other", "stable"], **own)
+    assert client.lookup("m").version == 1
+
+    assert peer.push(top, tag="other", **own).record.size == 0
+    assert "has no files" in caplog.text
+    assert run(cluster, "push", top, "--tag", "stable", "--allow-empty").exit_code == 0
+    assert client.lookup("m@stable").size == 0
+
+
+@pytest.mark.full
+def test_selected_files_get_several_tags(cluster, client, tmp_path):
+    (top := tmp_path / "m").mkdir()
+    for name, text in (("a", "a"), ("b.log", "b"), ("c.tmp", "c"), (".p2pignore", "*.tmp")):
+        (top / name).write_text(text)
+    words = "push", top, "--exclude", "*.log", "--tag", "latest", "--tag", "1.0.3"
+    assert "2 files, 6 B" in run(cluster, *words, "--dry-run").stdout
+    assert not client.list("m").files
+    assert run(cluster, *words).stdout.splitlines()[-2:] == ["m@latest is v1", "m@1.0.3 is v1"]
+    assert client.lookup("m@1.0.3").size == 6
+
+
+@pytest.mark.full
+def test_a_push_whose_lease_has_ended_stages_again(cluster, client, source, monkeypatch):
+    stage, staged = TrackerClient.stage, []
+
+    def recorded(*arguments, **options):
+        staged.append(stage(*arguments, **options))
+        return staged[-1]
+
+    monkeypatch.setattr(TrackerClient, "stage", recorded)
+    ended = once(lambda: client.abort_stage(staged[0]))
+    pushed = peer.push(source, "l", progress=ended, trackers=cluster.endpoints, agent=False)
+    assert (pushed.record.version, len(staged), client.lookup("l").version) == (1, 2, 1)
 
 
 @pytest.mark.full
@@ -126,7 +232,7 @@ def test_a_slow_push_does_not_take_the_tag_from_a_newer_one(cluster, client, sou
     ],
 )
 def test_too_few_agents_publish_nothing(cluster, client, source, words, why, monkeypatch):
-    monkeypatch.setattr("peer.pushing.STARTING_S", 0)
+    monkeypatch.setattr("peer.pushing.run.STARTING_S", 0)
     failed = run(cluster, "push", source, "--name", "f", *words)
     assert (failed.exit_code, why in failed.stderr) == (1, True), failed.stderr
     assert not client.list("f").files
@@ -134,7 +240,7 @@ def test_too_few_agents_publish_nothing(cluster, client, source, words, why, mon
 
 @pytest.mark.full
 def test_without_an_agent_it_says_what_to_start(source, monkeypatch):
-    monkeypatch.setattr("peer.pushing.STARTING_S", 0)
+    monkeypatch.setattr("peer.pushing.run.STARTING_S", 0)
     with ChaosCluster.up(1) as bare, TrackerClient(bare.endpoints) as client:
         with pytest.raises(peer.NotPushed, match="Start 'p2p-cluster agent'"):
             peer.push(source, trackers=bare.endpoints)

@@ -6,24 +6,21 @@ is withdrawn.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
 
 from peer.content.manifest import Kind, Manifest, content_id, piece_bytes_for
-from peer.files import hash_cache
-from peer.files.scan import HashProgress, Scanned, scan
+from peer.files.scan import Scanned, scan
 from peer.files.shared_files import SharedFiles
 from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft import deprecated
 from tracker_raft.config import Address
-from tracker_raft.errors import BadRequest, Conflict
+from tracker_raft.errors import Conflict
 from tracker_raft.protocol.commands import (
-    BATCH_FILES_MAX,
     ContentId,
     FileRecord,
     NewFile,
@@ -85,24 +82,6 @@ class Shared:
         self.close()
 
 
-def hashed(
-    path: str | os.PathLike[str],
-    follow_links: bool,
-    rehash: bool,
-    progress: HashProgress | None,
-    piece_bytes: int | None = None,
-) -> Scanned:
-    """Scan ``path`` with the user's hash cache. See :func:`peer.files.scan.scan`."""
-    return scan(
-        path,
-        follow_links=follow_links,
-        piece_bytes=piece_bytes,
-        progress=progress,
-        cache=hash_cache.from_environment(),
-        rehash=rehash,
-    )
-
-
 def version_meant(trackers: Trackers, name: str) -> FileRecord | None:
     """The record of ``name@vN`` or ``name@tag``; None for a bare name, which may be new.
 
@@ -113,6 +92,16 @@ def version_meant(trackers: Trackers, name: str) -> FileRecord | None:
         return None
     split_reference(name)
     return checked_record(trackers.lookup(name), name)
+
+
+def check_holds(version: FileRecord, scanned: Scanned) -> None:
+    """Raises :class:`Conflict` unless ``scanned`` is the content of ``version``."""
+    found = content_id(scanned.manifest.encode())
+    if found != version.content:
+        raise Conflict(
+            f"the path does not hold {version.versioned}: its content is {found.hex()}, "
+            f"expected {version.content.hex()}; nothing was shared"
+        )
 
 
 def publish_one(
@@ -130,12 +119,7 @@ def publish_one(
     ``version``: an existing version that the content must match; else :class:`Conflict`.
     """
     if version is not None:
-        found = content_id(scanned.manifest.encode())
-        if found != version.content:
-            raise Conflict(
-                f"the path does not hold {version.versioned}: its content is {found.hex()}, "
-                f"expected {version.content.hex()}; nothing was shared"
-            )
+        check_holds(version, scanned)
         serving.serve(scanned, on_withdrawn)
         return version
     content = serving.serve(scanned, on_withdrawn)
@@ -189,21 +173,8 @@ def publish_each(
 def _named(prefix: str, tree: Scanned) -> list[tuple[str, Scanned]]:
     """Each file of a directory with its name: ``prefix`` and the path inside.
 
-    Raises :class:`BadRequest` for links, for invalid names, and for more files than one operation
-    publishes.
+    Raises :class:`BadRequest` for invalid names.
     """
-    manifest = tree.manifest
-    if manifest.kind is not Kind.TREE:
-        raise BadRequest("the path is a single file, expected a directory; nothing was shared")
-    if manifest.links:
-        raise BadRequest(
-            f"{manifest.links[0].path} is a link, which has no content of its own; nothing was "
-            f"shared. Use --follow-links to share the targets of links"
-        )
-    if not 1 <= len(manifest.files) <= BATCH_FILES_MAX:
-        raise BadRequest(
-            f"{len(manifest.files)} files, expected 1 to {BATCH_FILES_MAX}; nothing was shared"
-        )
     return [(check_new_name(prefix + path), alone) for path, alone in _alone(tree)]
 
 

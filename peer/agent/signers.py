@@ -1,0 +1,66 @@
+"""Tells the trackers, by a label, that this host accepts more signers than the first of each name.
+
+A push refuses a signer beforehand only if no host may know better.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+from tracker_raft.client.trust.known_signers import FILE_NAME
+from tracker_raft.errors import P2PError
+from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.signer_trust import SignerTrust
+from tracker_raft.protocol.agents import LABELS_MAX
+from tracker_raft.system.own_files import read_own
+
+SIGNERS_LABEL: Final = "signers"
+LOOK_S: Final = 1.0
+
+
+class SignersLabel:
+    """``state``: the directory of this user's known signers. ``on_change`` gets all labels."""
+
+    def __init__(
+        self,
+        labels: Mapping[str, str],
+        identity: Credentials,
+        state: Path | None,
+        on_change: Callable[[Mapping[str, str]], object],
+    ) -> None:
+        self._labels, self._identity, self._on_change = labels, identity, on_change
+        self._file = None if state is None else state / FILE_NAME
+        self._read: tuple[int, int] | None = None
+        """Inode and time of the file when it was last read."""
+        self._has_admitted = False
+        self._value = ""
+
+    def step(self, _now_s: float) -> float:
+        try:
+            is_wide = self._identity.signer_trust is SignerTrust.CLUSTER
+            value = "cluster" if is_wide else "own" if self._look() else ""
+        except (
+            OSError,
+            UnicodeDecodeError,
+            P2PError,
+        ):  # no file; a damaged one is reported with each name
+            value = ""
+        if value != self._value:
+            self._value = value
+            self._on_change(with_signers(self._labels, value))
+        return LOOK_S
+
+    def _look(self) -> bool:
+        """Whether the user has admitted a key: its line names a namespace."""
+        if self._file is not None:
+            status = self._file.stat()
+            if (now := (status.st_ino, status.st_mtime_ns)) != self._read:
+                self._has_admitted, self._read = "/\n" in read_own(self._file), now
+        return self._has_admitted
+
+
+def with_signers(labels: Mapping[str, str], value: str) -> dict[str, str]:
+    """A label of the user stays, and none is added beyond the limit."""
+    return {SIGNERS_LABEL: value, **labels} if value and len(labels) < LABELS_MAX else dict(labels)

@@ -1,0 +1,71 @@
+"""What a push finds out before it hashes. Each check only reads, and raises if the push is in
+vain."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final
+
+from peer.files.listing import Listing
+from peer.node import Peer
+from peer.pushing.decisions import NAMED_MAX, too_small
+from peer.pushing.request import NotPushed, PushRequest
+from tracker_raft.client import AgentRecord, TrackerClient
+from tracker_raft.errors import NotFound, Unavailable
+from tracker_raft.output.units import size
+from tracker_raft.protocol.commands import FileRecord
+
+MANIFEST_S: Final = 5.0
+
+_log = logging.getLogger(__name__)
+
+
+def check_empty(peer: Peer, request: PushRequest, listing: Listing) -> None:
+    """A volume that is not mounted looks like a directory without files."""
+    if listing.files:
+        return
+    if not request.allow_empty:
+        for reference, record in _replaced(peer.client, request):
+            if _has_files(peer, record):
+                raise NotPushed(
+                    f"{listing.top} has no files, and would replace v{record.version} "
+                    f"({size(record.size)}) on the hosts where {reference} is placed; nothing was "
+                    f"published. Is a volume not mounted? To empty it on purpose, use "
+                    f"--allow-empty (allow_empty=True)"
+                )
+    _log.warning("%s has no files, so this version of %s is empty", listing.top, request.bare_name)
+
+
+def _replaced(client: TrackerClient, request: PushRequest) -> Iterator[tuple[str, FileRecord]]:
+    """The placed references that the push would move, each with its version."""
+    moved = {request.name, *(f"{request.bare_name}@{tag}" for tag in request.tags)}
+    if "@" in request.name:
+        moved.remove(request.name)
+    for reference in sorted(moved & {one.name for one in client.placements(request.bare_name)}):
+        with suppress(NotFound):  # it was placed before its first push
+            yield reference, client.lookup(reference)
+
+
+def _has_files(peer: Peer, record: FileRecord) -> bool:
+    """In doubt it has."""
+    try:
+        return bool(record.size or peer.list_files(record.content, deadline_s=MANIFEST_S).files)
+    except Unavailable:
+        return True
+
+
+def check_room(able: Sequence[AgentRecord], request: PushRequest, listing: Listing) -> None:
+    """Only by the limits of the stores: agents make room when they need it."""
+    small = too_small(able, request.copies, listing.size)
+    if small:
+        hosts = "; ".join(
+            f"{one.host}: no room for {size(listing.size)} in a store of "
+            f"{size(one.store_limit_bytes or 0)}"
+            for one in small[:NAMED_MAX]
+        )
+        raise NotPushed(
+            f"too few hosts can keep {request.name} ({hosts}); nothing was published. Run agents "
+            f"with a larger --limit"
+        )

@@ -1,0 +1,172 @@
+"""Decides whether a push begins, waits, commits or gives up, and what it advises. Pure.
+
+Rules
+-----
+* A push commits only while its files are served and enough agents hold them.
+* A failure that a host reported before the push began ends nothing: the host tries again first.
+* Repeating is advised only where the same push can succeed with nothing else changed.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from tracker_raft.client import AgentRecord, RolloutHost
+from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.client.old_failures import OldFailures
+from tracker_raft.client.trust.decision import is_refusal
+from tracker_raft.protocol.agents import HOST_LABEL, AgentState
+from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.values import labels_of
+
+RENEWALS_PER_LEASE: Final = 4
+NAMED_MAX: Final = 10
+
+REPEAT: Final = "Repeat the push to continue"
+WHEN_WRITTEN: Final = "Push it when nothing writes to it any more"
+MORE_HOSTS: Final = "Start 'p2p-cluster agent' on more hosts, or ask for fewer copies"
+MORE_ROOM: Final = (
+    "Make room with 'p2p-cluster rm', 'unplace' or 'retention', or run agents with a larger --limit"
+)
+REACHABLE: Final = "The hosts must be able to reach this machine: see --listen and --advertise"
+SEE_HOSTS: Final = "Run 'p2p-cluster doctor' on these hosts, and push again once they are repaired"
+ADMIT: Final = "The hosts must first accept this signer: 'p2p-cluster trust --help' says how"
+
+
+class Step(Enum):
+    WAIT = auto()
+    COMMIT = auto()
+    ABORT = auto()
+
+
+class Decision(NamedTuple):
+    step: Step
+    why: str = ""
+    """Of an abort."""
+    cure: str = ""
+
+
+class Waiting:
+    """The wait for the copies, which were as ``found`` at its start. Times are monotonic."""
+
+    def __init__(self, found: VersionCopies, now_s: float, until_s: float = math.inf) -> None:
+        self._old = OldFailures(found.hosts, now_s)
+        self._until_s = until_s
+
+    def next(self, found: VersionCopies, now_s: float, broken: str = "") -> Decision:
+        """Call it with each answer. ``broken``: why the files are no longer served."""
+        if broken:
+            return Decision(Step.ABORT, f"it is no longer served: {broken}", WHEN_WRITTEN)
+        if is_held(found):
+            return Decision(Step.COMMIT)
+        if not found.wanted:
+            return Decision(Step.ABORT, "its copies are no longer kept", REPEAT)
+        hosts = self._old.as_waiting(found.hosts, now_s)
+        if why := replace(found, hosts=hosts).obstacle:
+            cures = cures_for(found.hosts) or [MORE_HOSTS]
+            return Decision(Step.ABORT, why, ". ".join(cures))
+        if now_s < self._until_s:
+            return Decision(Step.WAIT)
+        going = sum(one.state is not RolloutState.FAILED for one in found.hosts)
+        cures = cures_for(found.hosts) if going < found.wanted else []
+        return Decision(Step.ABORT, "the time limit has passed", ". ".join(cures) or REPEAT)
+
+
+def renewal_s(lease_s: float) -> float:
+    """The pause between two renewals of a staged version."""
+    return lease_s / RENEWALS_PER_LEASE
+
+
+def is_held(found: VersionCopies) -> bool:
+    """The copy on this machine does not stand in for one that another host is still fetching."""
+    others = [one.state for one in found.hosts if one.peer != found.apart]
+    possible = len(others) - others.count(RolloutState.FAILED)
+    return found.is_complete and others.count(RolloutState.HAS) >= min(found.wanted, possible)
+
+
+def cures_for(hosts: Iterable[RolloutHost]) -> list[str]:
+    """One for each kind of failure among ``hosts``."""
+    failures = (one.message for one in hosts if one.state is RolloutState.FAILED)
+    return [*dict.fromkeys(map(_cure_for, failures))]
+
+
+def _cure_for(failure: str) -> str:
+    if is_refusal(failure):
+        return ADMIT
+    if "no room" in failure or "No space" in failure:
+        return MORE_ROOM
+    return REACHABLE if "peer" in failure else SEE_HOSTS
+
+
+def takers(agents: Iterable[AgentRecord], on: str | None) -> list[AgentRecord]:
+    """The agents that may get a copy."""
+    return [one for one in _matching(agents, on) if not one.draining]
+
+
+def _matching(agents: Iterable[AgentRecord], on: str | None) -> list[AgentRecord]:
+    wanted = labels_of(on or "").items()
+    live = (one for one in agents if one.state is AgentState.LIVE)
+    return [one for one in live if wanted <= {**one.labels, HOST_LABEL: one.host}.items()]
+
+
+def too_few(agents: Sequence[AgentRecord], copies: int | None, on: str | None) -> str:
+    """Why a push does not begin, and what to do; empty: there are enough agents."""
+    matching, able = len(_matching(agents, on)), len(takers(agents, on))
+    if able >= (copies or 1):
+        return ""
+    if not _matching(agents, None):
+        return (
+            "no agent runs that could keep it; nothing was published. Start 'p2p-cluster agent' on "
+            "the hosts that should keep it, or on this one"
+        )
+    if not matching:
+        return (
+            f"no agent has the labels {on}; nothing was published. 'p2p-cluster agents' shows "
+            f"their labels"
+        )
+    there = "1 agent runs" if matching == 1 else f"{matching} agents run"
+    there += f" with {on}" * bool(on)
+    if matching >= (copies or 1):
+        return (
+            f"{_wanted(copies)}, and {there}, {matching - able} of them drained; nothing was "
+            f"published. Use 'p2p-cluster drain HOST --undo', or start agents on more hosts"
+        )
+    return f"{_wanted(copies)}, and {there}; nothing was published. {MORE_HOSTS}"
+
+
+def too_small(
+    able: Sequence[AgentRecord], copies: int | None, size_bytes: int
+) -> list[AgentRecord]:
+    """The agents whose whole stores are smaller than a content, if too few others are left."""
+    small = [one for one in able if size_bytes > (one.store_limit_bytes or math.inf)]
+    return small if len(able) - len(small) < (copies or 1) else []
+
+
+def _wanted(copies: int | None) -> str:
+    return "1 copy is wanted" if (copies or 1) == 1 else f"{copies} copies are wanted"
+
+
+def not_held(found: VersionCopies, decision: Decision, what: str, left: str) -> str:
+    """Why the push of ``what`` has failed, with the hosts that lack their copy. ``left``: the state
+    that it leaves."""
+    lacking = [one for one in found.hosts if one.state is not RolloutState.HAS]
+    hosts = f" ({described(lacking)})" if lacking else ""
+    return (
+        f"{what} has {found.held} of {found.wanted} copies: {decision.why}{hosts}; {left}. "
+        f"{decision.cure}"
+    )
+
+
+def described(hosts: Sequence[RolloutHost]) -> str:
+    """``gpu1: no room for 4 GB; gpu2: fetching, 45 %``. Failures come first."""
+    ordered = sorted(hosts, key=lambda one: one.state is not RolloutState.FAILED)
+    texts = [
+        f"{one.host}: {one.message or one.state}"
+        + f", {one.percent} %" * (one.state is RolloutState.FETCHING)
+        for one in ordered[:NAMED_MAX]
+    ]
+    return "; ".join([*texts, *[f"{len(hosts) - NAMED_MAX} more"] * (len(hosts) > NAMED_MAX)])

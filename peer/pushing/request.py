@@ -1,0 +1,97 @@
+"""What a push is asked to do, and how it ends."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from peer.files.selection import Selection
+from tracker_raft.client import RolloutHost
+from tracker_raft.errors import BadRequest, P2PError
+from tracker_raft.protocol.commands import (
+    FileRecord,
+    check_int,
+    check_new_name,
+    check_tag,
+    split_reference,
+)
+from tracker_raft.values import labels_of
+
+COPIES: Final = 2
+"""Without a number: on other hosts, or on as many as there are."""
+COPIES_MAX: Final = 100
+
+
+class NotPushed(P2PError):
+    """The push was refused or has failed, and no tag has moved. The message says what helps."""
+
+    code = "not_pushed"
+
+
+@dataclass(frozen=True, slots=True)
+class Pushed:
+    """A version that agents hold verified and synced."""
+
+    record: FileRecord
+    holders: tuple[RolloutHost, ...]
+    """The agents that keep a copy."""
+    failed: tuple[RolloutHost, ...]
+    """Those that could not, each with the reason. Others took their place."""
+    is_local: bool
+    """The agent of this machine has the only copy."""
+    tag: str | None = None
+    """The first of :attr:`tags`."""
+    before: int = 0
+    """The version that had that tag until now; 0: none."""
+    warning: str = ""
+    """That it was overtaken, or why hosts may refuse it; empty: neither."""
+    bytes_sent: int = 0
+    """By this process. Less than the size where agents had an earlier version."""
+    tags: tuple[tuple[str, int], ...] = ()
+    """Each tag that was given, with the version that had it until now."""
+
+
+@dataclass(frozen=True, slots=True)
+class PushRequest:
+    """The arguments of :func:`peer.push`. Raises :class:`BadRequest` for invalid ones."""
+
+    path: str | os.PathLike[str]
+    name: str
+    tag: str | Sequence[str] | None = None
+    copies: int | None = None
+    on: str | None = None
+    follow_links: bool = False
+    rehash: bool = False
+    selection: Selection = field(default_factory=Selection)
+    allow_empty: bool = False
+    anew: bool = False
+    ask_hosts: bool = False
+
+    def __post_init__(self) -> None:
+        if "@" not in self.name:
+            check_new_name(self.name)
+        elif not isinstance((parts := split_reference(self.name))[1], int):
+            raise BadRequest(
+                f"{self.name!r} has a tag; push the name {parts[0]!r} with the tag {parts[1]!r} "
+                f"(--tag)"
+            )
+        if not isinstance(self.tag, str | Sequence | None):
+            raise BadRequest(f"tag is {type(self.tag).__name__}, expected a text or a list of them")
+        for tag in self.tags:
+            check_tag(tag)
+        if self.copies is not None:
+            check_int("copies", self.copies, 1, COPIES_MAX)
+        if self.on is not None and not labels_of(self.on):
+            raise BadRequest("on is empty, expected labels such as zone=a, or None for all hosts")
+
+    @property
+    def tags(self) -> tuple[str, ...]:
+        """Each once, in the order given."""
+        given = (self.tag,) if isinstance(self.tag, str) else self.tag or ()
+        return tuple(dict.fromkeys(given))
+
+    @property
+    def bare_name(self) -> str:
+        return self.name.partition("@")[0]

@@ -1,0 +1,290 @@
+"""Runs one push: checks, hashes, serves, waits for the copies, and commits.
+
+All clock reads and pauses of a push are here, and it has no thread of its own.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final, Protocol
+
+from peer.agent.client.connection import AgentFailed, LocalAgent
+from peer.agent.client.location import sockets_of
+from peer.agent.signers import SIGNERS_LABEL
+from peer.content.manifest import content_id
+from peer.files.changes import change_since
+from peer.files.listing import Listing, list_path
+from peer.files.scan import HashProgress, hashed
+from peer.node import Peer
+from peer.pushing import checks
+from peer.pushing.decisions import (
+    ADMIT,
+    REPEAT,
+    WHEN_WRITTEN,
+    Step,
+    Waiting,
+    not_held,
+    takers,
+    too_few,
+)
+from peer.pushing.request import NotPushed, Pushed, PushRequest
+from peer.pushing.staged import Transaction
+from peer.pushing.unstaged import Unstaged
+from peer.tasks import Cancel
+from peer.transfer.announce.publishing import check_holds, version_meant
+from peer.transfer.delta import pushed_files
+from peer.transfer.download.downloader import Cancelled
+from peer.transfer.fetcher.cancelling import cancellable, reading_until
+from tracker_raft.client import AgentRecord
+from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.errors import (
+    LocalError,
+    OutcomeUnknown,
+    TooFewHosts,
+    Unavailable,
+    UnknownOperation,
+    Unsupported,
+)
+from tracker_raft.protocol.commands import FileRecord, NewFile, Tag
+from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.wide_tags import check_tags_allowed
+from tracker_raft.versions import WIDE_TAGS_SINCE
+
+POLL_S: Final = 0.2
+STARTING_S: Final = 3.0
+"""An agent that was started just before the push has reported by then."""
+CANCELLED: Final = "the push was cancelled; no tag was moved"
+
+_log = logging.getLogger(__name__)
+
+
+class Release(Protocol):
+    """The version that a push makes, at the trackers. Methods raise what trackers raise."""
+
+    @property
+    def what(self) -> str:
+        """Its name in messages."""
+
+    @property
+    def left(self) -> str:
+        """What a failure leaves, for messages."""
+
+    def check(self) -> None:
+        """Raise what :meth:`begin` would raise for any content."""
+
+    def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
+        """Make agents fetch it. ``apart``: one that gets a copy only if no other can."""
+
+    def poll(self, now_s: float) -> VersionCopies: ...
+
+    def commit(self) -> tuple[FileRecord, dict[str, int], str] | None:
+        """Returns its record, where each tag was before, and a warning or an empty text. None:
+        copies are missing again."""
+
+    def abort(self) -> None:
+        """Raises nothing."""
+
+
+class Push:
+    """One push by ``peer``. ``agent``: the setting that says where this machine's agent is."""
+
+    def __init__(
+        self,
+        peer: Peer,
+        request: PushRequest,
+        agent: str | None,
+        deadline_s: float | None = None,
+        cancel: threading.Event | None = None,
+    ) -> None:
+        self._peer = peer
+        self._client = peer.client
+        self._request = request
+        self._agent = agent
+        self._limit_s = math.inf if deadline_s is None else Deadline(deadline_s).seconds
+        self._began_s = time.monotonic()
+        self._event = cancel
+        self._cancel = cancel or Cancel()
+        self._withdrawn: list[str] = []
+        self._signer_refusal = ""
+        """Why hosts are expected to refuse the signer, with the cure."""
+
+    def run(
+        self,
+        on_hashed: HashProgress | None = None,
+        on_copies: Callable[[VersionCopies], object] | None = None,
+    ) -> Pushed:
+        """Raises as :func:`peer.push`."""
+        request = self._request
+        if not os.path.lexists(request.path):
+            raise LocalError(f"{os.fspath(request.path)} does not exist; nothing was published")
+        with self._interruptible():
+            self._check_cluster()
+            version = version_meant(self._client, request.name)
+            release = self._release(version)
+            able = self._find_agents()
+            release.check()
+            if version is None:  # else it keeps its signature
+                self._check_signer(able)
+            listing = list_path(request.path, request.follow_links, request.selection)
+            checks.check_empty(self._peer, request, listing)
+            checks.check_room(able, request, listing)
+        local = _local_agent(self._agent)
+        is_needed = len({one.peer for one in able} - {local}) < (request.copies or 0)
+        served = self._peer.bytes_served
+        file, change = self._serve(listing, version, on_hashed)
+        try:
+            first = release.begin(file, "" if is_needed else local, time.monotonic())
+            held, done = self._held(release, first, on_copies or (lambda _: None)), None
+            while done is None:
+                found = next(held)
+                if changed := change():
+                    raise NotPushed(f"during the push {changed}; {release.left}. {WHEN_WRITTEN}")
+                self._check_cancelled()
+                done = release.commit()
+        except BaseException:
+            release.abort()
+            raise
+        record, before, warning = done
+        holders = tuple(one for one in found.hosts if one.state is RolloutState.HAS)
+        failed = tuple(one for one in found.hosts if one.state is RolloutState.FAILED)
+        is_local = [one.peer for one in holders] == [local]
+        tags = tuple((tag, before.get(tag, 0)) for tag in request.tags)
+        named, sent = tags[0] if tags else (None, 0), self._peer.bytes_served - served
+        return Pushed(record, holders, failed, is_local, *named, warning, sent, tags)
+
+    @contextmanager
+    def _interruptible(self) -> Iterator[None]:
+        """For reads. A write is awaited, so that a cancelled push knows what it has done."""
+        with cancellable(self._event) as (cancel, _), reading_until(cancel, CANCELLED):
+            yield
+
+    def _check_cluster(self) -> None:
+        try:
+            next(self._client.missing_copies(self._request.bare_name), None)
+        except (UnknownOperation, Unsupported):
+            raise Unsupported(
+                "push needs release 0.3.0 on all trackers; nothing was published. Until then use "
+                "'share' and 'place'"
+            ) from None
+
+    def _release(self, version: FileRecord | None) -> Release:
+        request = self._request
+        if not self._can_stage():
+            for tag in request.tags:  # that version is too old for wide tags as well
+                check_tags_allowed(Tag(request.bare_name, tag, 1), WIDE_TAGS_SINCE - 1)
+        elif version is None:
+            return Transaction(self._client, request)
+        return Unstaged(self._client, request, version)
+
+    def _can_stage(self) -> bool:
+        try:
+            self._client.check_push(self._request.bare_name, or_fewer=True)
+        except (UnknownOperation, Unsupported):
+            return False
+        except TooFewHosts:
+            pass  # they may be starting
+        return True
+
+    def _find_agents(self) -> list[AgentRecord]:
+        """Those that may get a copy. Raises :class:`NotPushed` if they are too few."""
+        request = self._request
+        while True:
+            agents = [*self._client.agents()]
+            if not (why := too_few(agents, request.copies, request.on)):
+                return takers(agents, request.on)
+            if time.monotonic() >= self._began_s + STARTING_S or self._is_late():
+                raise NotPushed(why)
+            self._cancel.wait(POLL_S)
+
+    def _check_signer(self, able: Sequence[AgentRecord]) -> None:
+        """The trackers cannot know whom the owner of a host has admitted. If a host says that it
+        has admitted somebody, the hosts decide. That may have happened a moment ago."""
+        request = self._request
+        self._signer_refusal = self._client.signer_refusal(request.name, request.tags) or ""
+        while self._signer_refusal and not request.ask_hosts:
+            if any(SIGNERS_LABEL in one.labels for one in able):
+                return
+            if time.monotonic() >= self._began_s + STARTING_S or self._is_late():
+                raise NotPushed(
+                    f"nothing was published: {self._signer_refusal.rstrip('.')}. If the hosts "
+                    f"accept this key already, push with --ask-hosts (ask_hosts=True)"
+                )
+            self._cancel.wait(POLL_S)
+            able = takers(self._client.agents(), request.on)
+
+    def _serve(
+        self, listing: Listing, version: FileRecord | None, on_hashed: HashProgress | None
+    ) -> tuple[NewFile, Callable[[], str]]:
+        """Hash and serve. Returns the content, and a call that says how its files have changed."""
+
+        def progress(done: int, total: int) -> None:
+            if self._is_late():
+                raise NotPushed(
+                    f"not hashed after {self._limit_s:g} s; nothing was published. Give the push "
+                    f"more time"
+                )
+            if on_hashed is not None:
+                on_hashed(done, total)
+
+        self._peer.listen()  # fail before hashing, which takes long
+        piece_bytes = version.piece_bytes if version else None
+        scanned = hashed(listing, self._request.rehash, progress, piece_bytes)
+        manifest = scanned.manifest
+        if version is not None:
+            check_holds(version, scanned)
+        encoded = scanned.encoded or manifest.encode()
+        content = content_id(encoded)
+        self._peer.serve(scanned, self._withdrawn.append)
+        pushed_files.remember(content, scanned)
+        numbers = manifest.size, len(encoded), manifest.piece_bytes
+        file = NewFile(self._request.bare_name, content, *numbers)
+        return file, lambda: change_since(listing, manifest)
+
+    def _held(
+        self, release: Release, found: VersionCopies, show: Callable[[VersionCopies], object]
+    ) -> Iterator[VersionCopies]:
+        """Wait, and yield each time the copies exist. Ends only by an error."""
+        waiting = Waiting(found, time.monotonic(), self._began_s + self._limit_s)
+        while True:
+            show(found)
+            self._check_cancelled()
+            decision = waiting.next(found, time.monotonic(), "".join(self._withdrawn[:1]))
+            if decision.step is Step.COMMIT:
+                yield found
+                if self._is_late():
+                    raise NotPushed(f"the time limit has passed; {release.left}. {REPEAT}")
+            if decision.step is Step.ABORT:
+                cure = decision.cure.replace(ADMIT, self._signer_refusal or ADMIT)
+                decision = decision._replace(cure=cure)
+                raise NotPushed(not_held(found, decision, release.what, release.left))
+            self._cancel.wait(POLL_S)
+            try:
+                found = release.poll(time.monotonic())
+            except (Unavailable, OutcomeUnknown) as error:
+                _log.info("cannot ask the trackers for copies: %s", error)
+
+    def _is_late(self) -> bool:
+        """Raises :class:`Cancelled`."""
+        self._check_cancelled()
+        return time.monotonic() >= self._began_s + self._limit_s
+
+    def _check_cancelled(self) -> None:
+        if self._cancel.is_set():
+            raise Cancelled(CANCELLED)
+
+
+def _local_agent(named: str | None) -> str:
+    """The peer id of this machine's agent; empty: none answers."""
+    for place in sockets_of(named):
+        try:
+            return str(LocalAgent(place).about().get("peer", ""))
+        except AgentFailed:
+            continue
+    return ""

@@ -1,0 +1,103 @@
+"""A push as a transaction: its version is staged under a lease, and one commit publishes it."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from typing import Any, Final
+
+from peer.pushing.decisions import REPEAT, renewal_s
+from peer.pushing.request import COPIES, NotPushed, PushRequest
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.client.calls.staging import Staged
+from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, TooFewHosts, Unavailable
+from tracker_raft.protocol.commands import FileRecord, NewFile
+
+ASK_S: Final = 5.0
+ABORT_S: Final = 2.0
+
+_log = logging.getLogger(__name__)
+
+
+class Transaction:
+    """A :class:`~peer.pushing.run.Release`. Needs cluster version 5."""
+
+    left = "nothing was published"
+
+    def __init__(self, client: TrackerClient, request: PushRequest) -> None:
+        self._client, self._request, self.what = client, request, request.name
+        self._wish: dict[str, Any] = {
+            "tags": request.tags,
+            "copies": request.copies or COPIES,
+            "or_fewer": request.copies is None,
+            **({} if request.on is None else {"on": request.on}),
+        }
+        self._staged: Staged | None = None
+        self._renew_at_s = 0.0
+
+    def check(self) -> None:
+        try:
+            self._wish["began"] = self._client.check_push(self._request.name, **self._wish)
+        except TooFewHosts as error:
+            raise NotPushed(error.message) from None
+
+    def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
+        self._wish |= {
+            "content": file.content,
+            "size": file.size,
+            "manifest_bytes": file.manifest_bytes,
+            "piece_bytes": file.piece_bytes,
+            "apart": apart,
+        }
+        self._stage(now_s, anew=self._request.anew)
+        return self.poll(now_s)
+
+    def _stage(self, now_s: float, *, anew: bool = False) -> None:
+        try:
+            self._staged = self._client.stage(self._request.name, **self._wish, anew=anew)
+        except TooFewHosts as error:
+            raise NotPushed(error.message) from None
+        self._renew_at_s = now_s + renewal_s(self._staged.lease_s)
+
+    def poll(self, now_s: float) -> VersionCopies:
+        """A lease that has ended, as in an outage, is opened again. The push keeps its place in
+        the order."""
+        assert self._staged is not None
+        with suppress(NotFound):
+            if now_s >= self._renew_at_s:
+                self._client.renew_stage(self._staged, deadline_s=ASK_S)
+                self._renew_at_s = now_s + renewal_s(self._staged.lease_s)
+            return self._client.copies(self._staged.file.versioned, deadline_s=ASK_S)
+        self._stage(now_s)
+        return self._client.copies(self._staged.file.versioned, deadline_s=ASK_S)
+
+    def commit(self) -> tuple[FileRecord, dict[str, int], str] | None:
+        assert self._staged is not None
+        try:
+            done = self._client.commit_stage(self._staged)
+        except NotFound:
+            self._renew_at_s = 0.0
+            return None
+        except (OutcomeUnknown, Unavailable) as error:
+            raise type(error)(
+                f"{self._staged.file.versioned} has its copies, and the trackers did not confirm "
+                f"the commit: {error.message}. {REPEAT}; it makes no second version"
+            ) from error
+        if done is None:
+            return None
+        if not done.is_newest:
+            overtaken = (
+                f"a push that began later has overtaken this one, so {done.file.name} does not "
+                f"mean v{done.file.version}. To make these files the newest, push them with --anew"
+            )
+            return done.file, dict(done.before), overtaken
+        return done.file, dict(done.before), ""
+
+    def abort(self) -> None:
+        if self._staged is None:
+            return
+        try:
+            self._client.abort_stage(self._staged, deadline_s=ABORT_S)
+        except P2PError as error:
+            _log.info("%s stays staged until its lease ends: %s", self.what, error)

@@ -1,0 +1,88 @@
+"""A push that publishes first: to trackers before release 0.4.0, and of ``NAME@vN``."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from peer.pushing.request import COPIES, PushRequest
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.client.calls.omitted import OMITTED
+from tracker_raft.errors import Conflict
+from tracker_raft.protocol.commands import FileRecord, NewFile
+
+ASK_S: Final = 5.0
+
+
+class Unstaged:
+    """A :class:`~peer.pushing.run.Release`. ``version``: it exists already."""
+
+    def __init__(
+        self, client: TrackerClient, request: PushRequest, version: FileRecord | None
+    ) -> None:
+        self._client, self._request, self._record = client, request, version
+        self._at_start: dict[str, int] = {}
+
+    @property
+    def what(self) -> str:
+        return self._request.name if self._record is None else self._record.versioned
+
+    @property
+    def left(self) -> str:
+        tags = self._request.tags
+        if len(tags) == 1:
+            return f"the tag {tags[0]} was not moved"
+        return "no tag was moved" if tags else "the version stays published"
+
+    def check(self) -> None:
+        """These trackers answer no such question."""
+
+    def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
+        request = self._request
+        if self._record is None:
+            self._record = self._client.publish(
+                file.name,
+                content=file.content,
+                size=file.size,
+                manifest_bytes=file.manifest_bytes,
+                piece_bytes=file.piece_bytes,
+                replace=True,
+            ).file
+        self._at_start = self._tagged()
+        return self._client.keep(
+            self._record.versioned,
+            request.copies or COPIES,
+            OMITTED if request.on is None else request.on,
+            apart=apart,
+            or_fewer=request.copies is None,
+        )
+
+    def poll(self, now_s: float) -> VersionCopies:
+        return self._client.copies(self.what, deadline_s=ASK_S)
+
+    def commit(self) -> tuple[FileRecord, dict[str, int], str]:
+        """Moves no tag if a newer release has overtaken this one at any of them."""
+        record, client = self._record, self._client
+        assert record is not None
+        now = self._tagged()
+        for tag, version in now.items():
+            if version != self._at_start[tag] and version > record.version:
+                raise Conflict(
+                    f"{record.versioned} is held, but {record.name}@{tag} was moved to the newer "
+                    f"v{version} meanwhile and stays there"
+                )
+        warnings = [client.tag_warning(record.name, tag, record.version) for tag in now]
+        before = {
+            tag: client.tag(record.name, tag, record.version, expected=version).before
+            for tag, version in now.items()
+        }
+        return record, before, next(filter(None, warnings), "")
+
+    def abort(self) -> None:
+        """The version stays, and a repeat continues with it."""
+
+    def _tagged(self) -> dict[str, int]:
+        """The version that has each tag; 0: none."""
+        tags = self._request.tags
+        found = dict(self._client.lookup(self._request.bare_name).tags) if tags else {}
+        return {tag: found.get(tag, 0) for tag in tags}
