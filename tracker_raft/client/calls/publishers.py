@@ -208,7 +208,7 @@ class PublisherCalls:
         """
         if self.identity is None or self._signed is None:
             return None
-        end, records = self._deadline(deadline_s), []
+        end, records = self._deadline(deadline_s), list[FileRecord]()
         with suppress(NotFound):
             records += self.versions(name, deadline_s=_left_s(end))
         for tag in tags if records else ():
