@@ -35,6 +35,7 @@ class Transaction:
         }
         self._staged: Staged | None = None
         self._renew_at_s = 0.0
+        self._is_void = False
 
     def check(self) -> None:
         try:
@@ -58,12 +59,14 @@ class Transaction:
             self._staged = self._client.stage(self._request.name, **self._wish, anew=anew)
         except TooFewHosts as error:
             raise NotPushed(error.message) from None
-        self._renew_at_s = now_s + renewal_s(self._staged.lease_s)
+        self._renew_at_s, self._is_void = now_s + renewal_s(self._staged.lease_s), False
 
     def poll(self, now_s: float) -> VersionCopies:
         """A lease that has ended, as in an outage, is opened again. The push keeps its place in
         the order."""
         assert self._staged is not None
+        if self._is_void:
+            self._stage(now_s)
         with suppress(NotFound):
             if now_s >= self._renew_at_s:
                 self._client.renew_stage(self._staged, deadline_s=ASK_S)
@@ -76,8 +79,8 @@ class Transaction:
         assert self._staged is not None
         try:
             done = self._client.commit_stage(self._staged)
-        except NotFound:
-            self._renew_at_s = 0.0
+        except NotFound:  # its lease has ended, or it needs another number
+            self._is_void = True
             return None
         except (OutcomeUnknown, Unavailable) as error:
             raise type(error)(
