@@ -141,7 +141,8 @@ class TrackerClient(
         self._requester = Requester(
             given, self.config, random or random_module.Random(), clock, tls
         )
-        self._signed = None if self.identity is None else PushSigner(self.identity, self.call)
+        signer = None if self.identity is None else PushSigner(self.identity, self.call)
+        self._signed = self._push_signer = signer
         self._renewal = None
         self.tickets: Tickets | None = None
         """What :meth:`join`, :meth:`renew` and :meth:`peers` learned about tickets

@@ -85,7 +85,7 @@ class StagingCalls:
 
     call: Callable[..., Reply]
     _deadline: Callable[..., Deadline]
-    _signed: PushSigner | None
+    _push_signer: PushSigner | None
 
     def check_push(
         self,
@@ -132,7 +132,8 @@ class StagingCalls:
         push, deadline = 1 + secrets.randbelow(INTEGER_MAX), self._deadline(deadline_s)
         numbers, lease_ms = (size, manifest_bytes, piece_bytes), milliseconds("lease_s", lease_s)
         wish = _tags(tags), copies, _selector(on), apart, or_fewer, anew, began
-        plain = commands.Stage(name, content_bytes(content), push, *numbers, *wish, lease_ms)
+        fields = (name, content_bytes(content), push, *numbers, *wish, lease_ms)
+        plain = commands.Stage(*fields)
 
         def signed(signer: PushSigner) -> Operation:
             reply = self._within(plain.question, deadline)
@@ -197,11 +198,11 @@ class StagingCalls:
         self, plain: Operation, signed: Callable[[PushSigner], Operation], deadline: Deadline
     ) -> Reply:
         """Signs again for as long as others are faster."""
-        if self._signed is None:
+        if self._push_signer is None:
             return self._within(plain, deadline)
         while True:
             try:
-                return self._within(signed(self._signed), deadline)
+                return self._within(signed(self._push_signer), deadline)
             except Outdated:
                 if deadline.over:
                     raise

@@ -186,7 +186,7 @@ def _check_attempt(name: str, content: bytes, packed: bytes) -> None:
         raise ValueError("a signature of another version")
     if one.key != "":
         check_key(one.key)
-    if not type(one.pushes) is type(one.lost) is type(one.won) is tuple:
+    if {*map(type, (one.pushes, one.lost, one.won))} != {tuple}:
         raise ValueError("a push with invalid lists")
     for push in one.pushes:
         check_int("push", push, 1, INTEGER_MAX)

@@ -399,8 +399,8 @@ class CopyTable:
     def ask_again(self, versioned: str, before: Kept | None, now_ms: int) -> None:
         """Go back to what :meth:`asked` returned, as far as the version still exists."""
         key = versioned, KEPT
-        if before is not None and self.demands.resolve(demand := Demand(key, *before))[0]:
-            self.repair(self.demands.put(demand))
+        if before is not None and self.demands.resolve(versioned)[0]:
+            self.repair(self.demands.put(Demand(key, *before)))
         else:
             self.demands.drop(key)
         self.reconsider(now_ms)
@@ -421,9 +421,8 @@ class CopyTable:
         touched, self._touched = self._touched, {}
         for name in touched:
             for one in self.demands.of_name(name):
-                content, size, is_staged = self.demands.resolve(one)
-                if (content, size) == (one.content, one.size):
-                    self.demands.set_staged(one, is_staged=is_staged)
+                if self.demands.resolve(one.name, staged=one.is_kept) == (one.content, one.size):
+                    self.demands.follow_stage(one)
                     continue
                 if one.is_kept:
                     self.demands.drop(one.key)

@@ -167,7 +167,8 @@ class DemandTable:
         if demand.is_kept:
             self.kept += 1
             self._digest.add("kept", *demand.row)
-        demand.content, demand.size, demand.is_staged = self.resolve(demand)
+        demand.content, demand.size = self.resolve(demand.name, staged=demand.is_kept)
+        demand.is_staged = demand.is_kept and self._registry.is_staged(demand.name)
         self._by_content.setdefault(demand.content, {})[demand.key] = None
         self.choose(demand, chosen)
         if before is not None and before.content == demand.content:
@@ -175,20 +176,19 @@ class DemandTable:
                 self.mark(demand, peer, Mark.LOST if mark is Mark.MISSED else mark)
         return demand
 
-    def resolve(self, demand: Demand) -> tuple[bytes, int, bool]:
-        """The content and size that its name stands for, and whether that is staged; empty: none.
-        No placement refers to a staged version."""
-        registry = self._registry
+    def resolve(self, reference: str, *, staged: bool = False) -> tuple[bytes, int]:
+        """The content and size that a reference stands for; empty: none. ``staged``: it may be a
+        staged version."""
+        find = self._registry.by_name_or_staged if staged else self._registry.by_name
         try:
-            record = (registry.by_name_or_staged if demand.is_kept else registry.by_name)(
-                demand.name
-            )
+            record = find(reference)
         except NotFound:
-            return b"", 0, False
-        return record.content, record.size, demand.is_kept and registry.is_staged(demand.name)
+            return b"", 0
+        return record.content, record.size
 
-    def set_staged(self, demand: Demand, *, is_staged: bool) -> None:
-        demand.is_staged = is_staged
+    def follow_stage(self, demand: Demand) -> None:
+        """Its version may have been committed."""
+        demand.is_staged = demand.is_kept and self._registry.is_staged(demand.name)
         self._index(demand)
 
     def drop(self, key: PlacementKey) -> None:
