@@ -156,8 +156,9 @@ class Push:
         failed = tuple(one for one in found.hosts if one.state is RolloutState.FAILED)
         is_local = [one.peer for one in holders] == [local]
         tags = tuple((tag, before.get(tag, 0)) for tag in request.tags)
-        named, sent = tags[0] if tags else (None, 0), self._peer.bytes_served - served
-        return Pushed(record, holders, failed, is_local, *named, warning, sent, tags)
+        tag, former = tags[0] if tags else (None, 0)
+        sent = self._peer.bytes_served - served
+        return Pushed(record, holders, failed, is_local, tag, former, warning, sent, tags)
 
     @contextmanager
     def _interruptible(self) -> Iterator[None]:
