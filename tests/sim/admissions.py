@@ -39,7 +39,7 @@ LEAVES_NO_TRACE = (
     *(commands.BeginRollover, commands.AdvanceRollover, commands.SetIdentity),
     *(commands.ClaimPart, commands.DescribeOrigin, commands.ReportPart, commands.ReleasePart),
     *(commands.BindHash, commands.RegisterAgent, commands.ReportCopies, commands.ReleaseCopies),
-    commands.ReportFailures,
+    *(commands.ReportFailures, commands.RenewStage),
 )
 """Operations that the audit trail does not list."""
 
@@ -200,6 +200,12 @@ def _changes(operation: Operation, ok: dict[str, Any]) -> int:
             return int(ok["created"])
         case commands.Tag():
             return int(ok["changed"])
+        case commands.CommitStage() if ok["committed"]:
+            return ok["created"] + sum(one != ok["file"]["version"] for one in ok["before"])
+        case commands.CommitStage():
+            return 0
+        case commands.EndStage():
+            return int(bool(ok["aborted"]))
         case _:
             return int(not isinstance(operation, LEAVES_NO_TRACE))
 

@@ -1,6 +1,7 @@
 """What simulated clients ask, drawn by chance: every operation of the protocol.
 
-Those on origins follow from each other, so :mod:`tests.sim.origins` draws them.
+Those on origins and of a push follow from each other: :mod:`tests.sim.origins` and
+:mod:`tests.sim.pushes` draw them.
 :data:`NOT_DRAWN` lists what clients do not ask, and why.
 """
 
@@ -33,6 +34,11 @@ def content_of(text: str) -> bytes:
 def newest(client: str) -> str:
     """The name of which ``client`` publishes one version after the other."""
     return f"{client}/newest"
+
+
+def pushed(client: str) -> str:
+    """The name that ``client`` pushes."""
+    return f"{client}/pushed"
 
 
 def draw_write(random: Random, client: str, step: int) -> Operation:
@@ -181,8 +187,9 @@ def draw_rare_read(random: Random, client: str, name: str) -> Operation:
     reads = commands.Retention(), commands.Origins(), commands.NextVersions((name, newest(client)))
     placed = commands.ReadAgents(), commands.ReadPlacements(), commands.ReadRollout(newest(client))
     copies = commands.ReadCopies(newest(client)), commands.ReadMissingCopies()
+    push = commands.CheckPush(pushed(client), copies=1), commands.Lookup(pushed(client))
     drawn = random.choice((*reads, *placed, commands.AwaitAssignments(client)))
-    return (drawn, drawn, *copies)[content_of(name)[0] % 4]
+    return (*[drawn] * 4, *copies, *push)[content_of(name)[0] % 8]
 
 
 _BY_ITSELF = "a tracker answers it by itself, in :mod:`tracker_raft.server`, which is not simulated"
@@ -200,7 +207,6 @@ NOT_DRAWN: dict[type[Operation], str] = {
     commands.RotateAuthorities: "logged as :class:`BeginRollover`, with --identity",
     commands.ObtainIdentity: "it makes files and TLS connections, which are not simulated",
     commands.Drain: _OF_STORES,
-    commands.ReportCopies: _OF_STORES,
     commands.ReportFailures: _OF_STORES,
     commands.ReadHeldCopies: _OF_STORES,
     commands.ReadNeededCopies: _OF_STORES,

@@ -16,6 +16,7 @@ from tests.sim.operations import (
     draw_write,
 )
 from tests.sim.origins import OriginReader
+from tests.sim.pushes import Pusher
 from tracker_raft.protocol.commands import BY_NAME, Operation
 from tracker_raft.versions import NEWEST, RAISE_VERSION
 
@@ -24,20 +25,26 @@ STEPS = 1_000
 Kinds = set[type[Operation]]
 
 
+def _did(reply) -> bool:
+    """A commit that lacks its copies is no refusal, and changes nothing."""
+    return "ok" in reply and reply["ok"] != {"committed": False}
+
+
 def play() -> tuple[Kinds, Kinds]:
     """What a client without a certificate asks that is alone, and what of it succeeds."""
     random, driver, bound = Random(1), Driver(), dict[str, bytes]()
     driver.entry((0, 0, 0, {"op": RAISE_VERSION, "version": NEWEST}))
-    reader = OriginReader(CLIENT, bound)
+    reader, pusher = OriginReader(CLIENT, bound), Pusher(CLIENT, 1)
     asked, done = Kinds(), Kinds()
     for step in range(STEPS):
-        write = reader.draw(random, step) or draw_write(random, CLIENT, step)
+        write = reader.draw(random, step) or pusher.draw(step) or draw_write(random, CLIENT, step)
         reply = driver.run(write.to_wire())
         reader.told(write, reply)
+        pusher.told(write, reply)
         _, read = draw_read(random, CLIENT, step, bound)
         found = msgpack.unpackb(result_of(driver.machine, read, None))
         asked |= {type(write), type(read)}
-        done |= {type(one) for one, ended in ((write, reply), (read, found)) if "ok" in ended}
+        done |= {type(one) for one, ended in ((write, reply), (read, found)) if _did(ended)}
     return asked, done
 
 

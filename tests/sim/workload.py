@@ -21,6 +21,7 @@ from tests.sim.operations import (
     draw_write,
 )
 from tests.sim.origins import OriginReader
+from tests.sim.pushes import Pusher
 from tests.sim.violations import Rule, Violation
 from tests.sim.world import Process
 from tracker_raft.client.transport.deadline import Deadline
@@ -79,6 +80,7 @@ class SimClient:
         self._published = 0
         """Versions of its newest file that it asked for."""
         self._origins = OriginReader(name, watch.bound)
+        self._pusher = Pusher(name, self.world.seed)
         self._calls: set[Call] = set()
         self.world.after(self.world.random.uniform(0, 0.05), None, self._next)
 
@@ -112,8 +114,10 @@ class SimClient:
         return self._draw_file_write(random)
 
     def _draw_file_write(self, random: Random) -> Operation:
-        about_origins = self._origins.draw(random, self._step)
-        return about_origins or draw_write(random, self.name, self._step)
+        if about_origins := self._origins.draw(random, self._step):
+            return about_origins
+        drawn = draw_write(random, self.name, self._step)
+        return self._pusher.draw(self._step) or drawn
 
     # -- writes ------------------------------------------------------------------------------------
 
@@ -151,6 +155,7 @@ class SimClient:
             self.world.counts["a write in a session that was closed"] += 1
         self.outcomes["ok" if "ok" in reply else "refused"] += 1
         self._origins.told(operation, reply)
+        self._pusher.told(operation, reply)
         number = 0 if session is None else session.session
         asked, what = (number, call.seq, operation.op), f"{self.name} {operation}"
         self.watch.acknowledged.append(

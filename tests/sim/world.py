@@ -35,6 +35,7 @@ class World:
     """The only clock and the only source of chance of one run."""
 
     def __init__(self, seed: int) -> None:
+        self.seed = seed
         self.random = random.Random(seed)
         self.now_s = 0.0
         self.events = 0

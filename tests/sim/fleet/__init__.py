@@ -6,6 +6,8 @@
 * :mod:`promises` and :mod:`checks`: what must hold.
 * :mod:`sweep`, :mod:`stories`, :mod:`random_runs`: what happens.
 * :mod:`mutants`: the code without its safeguards.
+* :mod:`pushes`: publishers that run ``push``, with :mod:`push_checks`, :mod:`push_stories` and
+  :mod:`push_mutants`.
 
 ``python -m tests.sim.fleet --help`` explores more, and replays a failure.
 """

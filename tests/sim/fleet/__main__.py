@@ -6,16 +6,18 @@ import logging
 import tempfile
 import time
 from contextlib import nullcontext
+from functools import partial
 from itertools import count, product
 from pathlib import Path
 
 import click
 
-from tests.sim.fleet import random_runs, sweep
-from tests.sim.fleet.mutants import MUTANTS
+from tests.sim.fleet import mutants, push_mutants, push_stories, pushes, random_runs, sweep
 from tests.sim.fleet.promises import Broken
 from tests.sim.fleet.stories import STORIES
 from tests.sim.fleet.world import Fleet
+
+MUTANTS = mutants.MUTANTS | push_mutants.MUTANTS
 
 
 @click.group()
@@ -36,10 +38,10 @@ class Runs:
         self._directory, self._began_s = directory, time.monotonic()
         self._played = self.failed = 0
 
-    def play(self, title, play, *arguments):
+    def play(self, title, play, *arguments, world=Fleet):
         """The result of ``play``; True if it broke a promise."""
         self._played += 1
-        with Fleet(self._directory) as fleet:
+        with world(self._directory) as fleet:
             try:
                 return play(fleet, *arguments)
             except Broken as broken:
@@ -91,6 +93,25 @@ def stories(runs, names):
     """Play these stories, or all."""
     for name in names or STORIES:
         runs.play(name, STORIES[name])
+
+
+@main.command("push")
+@click.option("--first", default=0, show_default=True, help="The first seed.")
+@click.option("--seeds", default=20, show_default=True, help="How many seeds.")
+@click.option("--only", type=click.Choice(["races", *push_stories.STORIES, *pushes.FAULTS]))
+@click.pass_obj
+def push_command(runs, first, seeds, only):
+    """Play the stories of pushes, fail each of their calls in turn, and let them race."""
+    play = partial(runs.play, world=pushes.PushFleet)
+    for name, story in push_stories.STORIES.items():
+        if only in (None, name):
+            play(name, story)
+    for fault in pushes.FAULTS:
+        for at in count() if only in (None, fault) else ():
+            if not play(f"{fault} at call {at}", push_stories.sweep, fault, at):
+                break
+    for seed in range(first, first + seeds) if only in (None, "races") else ():
+        play(f"seed {seed}", push_stories.race, seed)
 
 
 if __name__ == "__main__":

@@ -42,6 +42,7 @@ class Mutant(NamedTuple):
     breaks: Promise
     caught_by: Callable | str
     """A story, or a fault of the sweep."""
+    world: type[Fleet] = Fleet
 
     @contextmanager
     def applied(self):
@@ -57,7 +58,7 @@ class Mutant(NamedTuple):
         with self.applied():
             try:
                 for at in count():
-                    with Fleet(directory) as fleet:
+                    with self.world(directory) as fleet:
                         if callable(self.caught_by):
                             return self.caught_by(fleet)
                         if not sweep.play(fleet, "release", self.caught_by, at):

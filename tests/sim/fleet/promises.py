@@ -16,6 +16,13 @@ class Promise(Enum):
     LAST_COPY = "the last copy stays"
     SUCCESSOR = "a holder lets go only after its successor has it"
     FREES = "eviction frees space"
+    STAGED = "push 1: a staged version is not seen, and counts for no retention"
+    WHOLE = "push 2: one entry publishes a version that has its copies, with all its tags"
+    ENDS_CLEAN = "push 3: a lease after a failure, nothing alarms, retries or reserves room"
+    RESUMES = "push 4: a repeat resumes"
+    ORDER = "push 5: no push takes a tag or the name from one that began later"
+    BEFOREHAND = "push 6: what can be known is refused before anything is staged"
+    TRUE = "push 7: a push says what happened, and advises only what can help"
     SOUND = "replicas agree, and no task fails or spins"
 
 

@@ -41,6 +41,8 @@ class Trackers:
         self.machine = self._driver.machine
         self.late = []
         """Writes that are on their way."""
+        self.after_entry = lambda operation: None
+        """Called with the write of a client that the entry holds, or with None."""
         self.load_snapshot()
 
     @property
@@ -78,7 +80,7 @@ class Trackers:
             return self.machine.query(operation, None, self._now_ms())
         driver.seq += 1
         numbers = driver.session, driver.seq, driver.seq
-        (reply,) = self._apply([pack_operation(*numbers, operation.to_wire())])
+        (reply,) = self._apply([pack_operation(*numbers, operation.to_wire())], operation)
         if "error" in reply:
             raise from_wire(reply)
         return reply["ok"]
@@ -86,13 +88,14 @@ class Trackers:
     def _now_ms(self):
         return round(self._now_s() * 1000)
 
-    def _apply(self, operations):
+    def _apply(self, operations, write=None):
         self._driver.index += 1
         entry = self._driver.index, pack_entry(self._now_ms(), operations)
         replies = self.machine.apply(*entry).replies
         agree = self._replica.apply(*entry).replies == replies
         agree = agree and self._replica.state_hash == self.machine.state_hash
         require(agree, Promise.SOUND, f"the replicas differ at entry {entry[0]}")
+        self.after_entry(write)
         return replies
 
 

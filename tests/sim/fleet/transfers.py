@@ -29,6 +29,7 @@ class Transfers:
         self._host, self._fleet = host, host.fleet
         self._lease = PeerLease(host.client, host.peer, "127.0.0.1:1", scope=scope, zone=host.zone)
         self._whole, self._arriving = {}, {}
+        self.fetching = set()
 
     # -- as a source ------------------------------------------------------------------------------
 
@@ -83,6 +84,13 @@ class Transfers:
         self._lease.close()
 
     def fetch(self, fetch, into, on_manifest):
+        self.fetching.add(fetch.content)
+        try:
+            return self._fetch(fetch, into, on_manifest)
+        finally:
+            self.fetching.discard(fetch.content)
+
+    def _fetch(self, fetch, into, on_manifest):
         content, began_s = fetch.content, self._fleet.now_s()
         version, store = self._fleet.contents[content], self._host.store
         if store.pieces.damaged_manifest(content) is None:

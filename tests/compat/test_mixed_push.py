@@ -1,0 +1,50 @@
+"""A push works between this release and 0.3.0, in both directions. All are real processes."""
+
+import json
+import random
+
+import pytest
+from releases import ROOT, Release
+from waiting import succeeding
+
+from tracker_raft.versions import NEWEST
+
+pytestmark = [pytest.mark.full, pytest.mark.seconds(30)]
+
+NAME, TAGGED = "team/m", "team/m@stable"
+
+
+@pytest.mark.parametrize("older", ["agent", "push"])
+def test_a_push_with_an_older(older, tmp_path):
+    old, new = Release.of("4ce05f42", tmp_path), Release(ROOT, tmp_path)
+    host, publisher = (old, new) if older == "agent" else (new, old)
+
+    def is_raised():
+        assert json.loads(new.run("status", "--json"))["cluster_version"] == NEWEST
+
+    with new.cluster("data"):
+        succeeding(is_raised)
+        with host.serving("agent", "--store", "store", "--label", "gpu=a"):
+            for version in (1, 2):
+                data = random.Random(version).randbytes(700_000)
+                (tmp_path / "model").write_bytes(data)
+                said = publisher.run("push", "model", "--name", NAME, "--tag", "stable", "--json")
+                result = json.loads(said.splitlines()[-1])
+                assert (result["version"], result["copies"], result["tag"]) == (
+                    version,
+                    1,
+                    "stable",
+                )
+
+                # The publisher has left, so the agent has the only copy.
+                for reader, reference in ((old, NAME), (new, TAGGED)):
+                    copy = tmp_path / f"{version}-{reference.replace('/', '-')}"
+                    reader.run("get", reference, "-o", copy, "--no-agent")
+                    assert copy.read_bytes() == data
+
+                if version == 1:
+                    new.run("place", TAGGED, "--on", "gpu=a")
+                new.run("rollout", TAGGED, "--wait", "--timeout", "60s")
+                assert (
+                    tmp_path / host.run("path", TAGGED, "--offline").strip()
+                ).read_bytes() == data

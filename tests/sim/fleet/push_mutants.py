@@ -1,0 +1,113 @@
+"""A push without one of its safeguards. The simulation must catch each, for the right reason."""
+
+from __future__ import annotations
+
+from unittest.mock import patch
+
+from peer.pushing import decisions, run
+from peer.pushing.staged import Transaction
+from peer.pushing.unstaged import Unstaged
+from tests.sim.fleet import push_stories as stories
+from tests.sim.fleet.mutants import Mutant, returns
+from tests.sim.fleet.promises import Promise
+from tests.sim.fleet.pushes import PushFleet
+from tracker_raft.errors import OutcomeUnknown
+from tracker_raft.machine import pushes
+from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.placement.copies import CopyTable
+from tracker_raft.machine.placement.hosts_for import HostsFor
+from tracker_raft.machine.pushes import PushTable
+
+
+def publishes_first(real, push, version):
+    return Unstaged(push._client, push._request, version)
+
+
+def staging_trims(real, table, wanted, *more):
+    """The staged version takes one of the places that retention keeps."""
+    reply, registry = real(table, wanted, *more), table._registry
+    if (history := registry.history(wanted.name)).kept:
+        after = registry._staying(wanted.name, history, reply["file"]["version"])
+        registry._replace(wanted.name, history, history.highest, after)
+    return reply
+
+
+def moves_the_first_tag(real, registry, name, version, tags, key):
+    return real(registry, name, version, tags[:1], key)
+
+
+def doubt_is_failure(real, transaction):
+    try:
+        return real(transaction)
+    except OutcomeUnknown:
+        raise run.NotPushed(transaction.left) from None
+
+
+def lease_goes_on(real, table, attempt, now_ms):
+    if attempt.is_running:
+        table._attempts.put(attempt._replace(until_ms=now_ms + attempt.lease_ms))
+    else:
+        real(table, attempt, now_ms)
+
+
+def never_stages_again(real, transaction, now_s):
+    transaction._client.renew_stage(transaction._staged)
+    return real(transaction, now_s)
+
+
+def counts_no_hosts(real, push):
+    with (
+        patch.object(run, "too_few", returns("")),
+        patch.object(HostsFor, "require", returns([])),
+    ):
+        return real(push)
+
+
+# fmt: off
+_BY_PROMISE = {
+    Promise.STAGED: {
+        "publishes-first": (run.Push, "_release", publishes_first, stories.a_first_push_fails),
+        "staged-versions-count": (
+            PushTable, "stage", staging_trims, stories.failed_pushes_drop_no_version),
+    },
+    Promise.WHOLE: {
+        "one-tag-moves": (
+            Registry, "release", moves_the_first_tag, stories.a_push_moves_the_name_and_its_tags),
+        "commit-without-copies": (
+            CopyTable, "is_complete", returns(True), stories.a_copy_is_lost_before_the_commit),
+    },
+    Promise.ENDS_CLEAN: {
+        "lease-never-ends": (
+            PushTable, "_end", lease_goes_on, stories.a_repeat_resumes_after_the_lease),
+        "fetches-go-on": (
+            PushTable, "expire", returns(None), stories.a_publisher_dies_while_hosts_fetch),
+    },
+    Promise.RESUMES: {
+        "no-second-lease": (
+            Transaction, "poll", never_stages_again, stories.a_push_outlasts_its_lease),
+    },
+    Promise.ORDER: {
+        "any-push-takes-the-tag": (
+            pushes, "_require_turn", returns(None), stories.a_push_is_overtaken_before_its_commit),
+        "each-try-is-new": (
+            PushTable, "_earlier", returns(None), stories.a_retry_comes_after_a_fix),
+        "hashing-is-no-beginning": (
+            Transaction, "check", returns(None), stories.a_push_is_overtaken_while_it_hashes),
+    },
+    Promise.BEFOREHAND: {
+        "hosts-not-counted": (run.Push, "run", counts_no_hosts, stories.too_few_hosts_may_take_it),
+    },
+    Promise.TRUE: {
+        "always-repeat": (
+            decisions, "_cure_for", returns(decisions.REPEAT),
+            stories.failed_pushes_drop_no_version),
+        "doubt-is-failure": (
+            Transaction, "commit", doubt_is_failure, stories.the_reply_to_a_commit_is_lost),
+    },
+}
+# fmt: on
+MUTANTS = {
+    title: Mutant(owner, name, wrong, promise, caught_by, PushFleet)
+    for promise, mutants in _BY_PROMISE.items()
+    for title, (owner, name, wrong, caught_by) in mutants.items()
+}

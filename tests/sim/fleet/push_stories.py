@@ -1,0 +1,259 @@
+"""What happens to pushes: stories, a sweep over their calls, and seeded races."""
+
+from __future__ import annotations
+
+import errno
+from random import Random
+
+from tests.sim.fleet.promises import Promise, require
+from tests.sim.fleet.push_checks import BARE, NAME
+from tests.sim.fleet.pushes import FAULTS, LEASE_S
+from tests.sim.fleet.stories import join
+from tracker_raft.errors import NotFound
+
+STORIES = {}
+GOOD, OLD, FIX, LATER = range(4)
+"""Numbers of :func:`~tests.sim.fleet.versions.version`."""
+
+
+def story(play):
+    STORIES[play.__name__] = play
+    return play
+
+
+def _begin(fleet, *peers):
+    """There is a release, and retention keeps one version."""
+    hosts = join(fleet, *(peers or ["x1"]))
+    fleet.keep_versions(1)
+    _succeeds(fleet.start(GOOD, tags=()).finish())
+    return hosts
+
+
+def _succeeds(push, promise=Promise.RESUMES):
+    require(push.pushed, promise, f"{push} ended with: {push.error}")
+    return push
+
+
+def _is_released(push):
+    found = push.fleet.names.seen.references
+    is_there = all(found.get(one) == push.content for one in (BARE, *push.tags))
+    require(is_there, Promise.WHOLE, f"{push} is not the release")
+
+
+def _nothing_is_left(fleet):
+    fleet.run(LEASE_S)
+    fleet.run(10, lambda: not any(fleet.names.leftovers()))
+    for left in fleet.names.leftovers():
+        require(False, Promise.ENDS_CLEAN, f"a lease after the push, {left}")
+
+
+def _dies_before_its_commit(fleet, number, **options):
+    push = fleet.start(number, **options)
+    push.fault = lambda operation: push.commits(operation) and "killed"
+    return push.finish()
+
+
+@story
+def a_push_moves_the_name_and_its_tags(fleet):
+    _begin(fleet, "x1", "y1")
+    _is_released(_succeeds(fleet.start(FIX, tags=("stable", "1.0.3"), copies=2).finish()))
+
+
+@story
+def failed_pushes_drop_no_version(fleet):
+    (host,) = _begin(fleet)
+    host.disk.fail(errno.ENOSPC)
+    for number in (OLD, FIX, LATER):
+        push = fleet.start(number).finish()
+        require(push.error, Promise.TRUE, f"{push} succeeded on a full disk")
+        is_wrong = "Repeat the push" in str(push.error)
+        require(not is_wrong, Promise.TRUE, f"on a full disk: {push.error}")
+    fleet.heal()
+    _nothing_is_left(fleet)
+
+
+@story
+def a_publisher_dies_while_hosts_fetch(fleet):
+    _begin(fleet)
+    push = fleet.start(OLD)
+    fleet.run(10, lambda: push.content in fleet.hosts["x1"].transfers.fetching)
+    push.kill()
+    _nothing_is_left(fleet)
+
+
+@story
+def a_repeat_resumes_after_the_lease(fleet):
+    (host,) = _begin(fleet)
+    _dies_before_its_commit(fleet, OLD)
+    _nothing_is_left(fleet)
+    host.received.clear()
+    _is_released(_succeeds(fleet.start(OLD).finish()))
+    require(not host.received, Promise.RESUMES, f"the pieces {host.received} were sent again")
+
+
+@story
+def a_push_outlasts_its_lease(fleet):
+    _begin(fleet)
+    push = fleet.start(OLD)
+    push.is_paused = push.commits
+    fleet.run(2 * LEASE_S)
+    push.is_paused = lambda operation: False
+    _is_released(_succeeds(push.finish()))
+
+
+@story
+def a_copy_is_lost_before_the_commit(fleet):
+    (host,) = _begin(fleet)
+    push = fleet.start(OLD)
+    push.is_paused = push.commits
+    fleet.run(10, lambda: push.is_waiting)
+    fleet.operator.drain(host.peer)
+    fleet.lose(host)
+    fleet.operator.leave(host.peer)
+    push.is_paused = lambda operation: False
+    join(fleet, "y1")
+    _is_released(_succeeds(push.finish()))
+
+
+@story
+def the_reply_to_a_commit_is_lost(fleet):
+    _begin(fleet)
+    push = fleet.start(OLD)
+    push.fault = lambda operation: push.commits(operation) and "unanswered"
+    push.finish()
+    _is_released(_succeeds(fleet.start(OLD).finish()))
+
+
+def _overtaken(fleet, slow):
+    fix = _succeeds(fleet.start(FIX).finish(), Promise.ORDER)
+    slow.is_paused = lambda operation: False
+    slow.finish()
+    _is_released(fix)
+    is_wrong = "Repeat the push" in str(slow.error)
+    require(not is_wrong, Promise.TRUE, f"though it was overtaken: {slow.error}")
+
+
+@story
+def a_push_is_overtaken_before_its_commit(fleet):
+    _begin(fleet)
+    slow = fleet.start(OLD)
+    slow.is_paused = slow.commits
+    fleet.run(10, lambda: slow.is_waiting)
+    _overtaken(fleet, slow)
+
+
+@story
+def a_push_is_overtaken_while_it_hashes(fleet):
+    _begin(fleet)
+    slow = fleet.start(OLD)
+    slow.is_paused = lambda operation: operation == "hash"
+    fleet.run(2)
+    _overtaken(fleet, slow)
+
+
+@story
+def a_push_that_was_overtaken_while_it_hashed_is_retried(fleet):
+    a_push_is_overtaken_while_it_hashes(fleet)
+    before = fleet.names.seen.references
+    fleet.start(OLD).finish()
+    require(fleet.names.seen.references == before, Promise.ORDER, "the retry replaced the fix")
+
+
+@story
+def a_retry_comes_after_a_fix(fleet):
+    _begin(fleet)
+    _dies_before_its_commit(fleet, OLD)
+    fix = _succeeds(fleet.start(FIX).finish())
+    for _ in range(2):  # within the lease, and after it
+        fleet.start(OLD).finish()
+        _is_released(fix)
+        _nothing_is_left(fleet)
+    _is_released(_succeeds(fleet.start(OLD, anew=True).finish()))
+
+
+@story
+def a_retry_does_not_know_of_its_commit(fleet):
+    _begin(fleet)
+    push = fleet.start(OLD, tags=("stable", "old"))
+    push.fault = lambda operation: push.commits(operation) and "killed-after"
+    push.finish()
+    fix = _succeeds(fleet.start(FIX).finish())
+    fleet.start(OLD, tags=("stable", "old")).finish()
+    _is_released(fix)
+
+
+@story
+def a_first_push_fails(fleet):
+    join(fleet, "x1")
+    _dies_before_its_commit(fleet, OLD)
+    listed = [one.name for one in fleet.operator.files()]
+    require(NAME not in listed, Promise.STAGED, "the name is listed")
+    try:
+        fleet.operator.lookup(NAME)
+    except NotFound:
+        _nothing_is_left(fleet)
+    else:
+        require(False, Promise.STAGED, "the name is found")
+
+
+@story
+def too_few_hosts_may_take_it(fleet):
+    _begin(fleet, "x1", "x2", "y1")
+    fleet.operator.drain("x2")
+    for wish in ({"copies": 4}, {"copies": 3}, {"on": "zone=z"}, {"copies": 2, "on": "zone=x"}):
+        push = fleet.start(OLD, **wish).finish()
+        require(push.error, Promise.BEFOREHAND, f"{wish} succeeded")
+        require(not push.writes, Promise.BEFOREHAND, f"{wish} was refused after {push.writes}")
+
+
+def sweep(fleet, fault, at):
+    """A push meets ``fault`` at its call number ``at``. Then it is repeated: in turn at once, after
+    its lease, and after a fix. Returns that call; nothing if there are fewer."""
+    join(fleet, "x1")
+    fleet.keep_versions(1)
+    _succeeds(fleet.start(GOOD).finish())
+    hits = []
+    for number, then in enumerate(("at once", "lease", "fix"), start=LATER):
+        push = fleet.start(number, tags=("stable", f"n{number}"))
+        push.fail_at(at, fault)
+        push.finish()
+        hits += push.hits
+        if then == "lease":
+            fleet.trackers.deliver()
+            _nothing_is_left(fleet)
+        fix = _succeeds(fleet.start(FIX).finish()) if then == "fix" else None
+        retry = fleet.start(number, tags=push.tags).finish()
+        fleet.trackers.deliver()
+        if fix is None:
+            _is_released(_succeeds(retry))
+            same = [*fleet.names.seen.versions.values()].count(push.content)
+            require(same == 1, Promise.RESUMES, f"{push} made {same} versions")
+    fleet.trackers.load_snapshot()
+    return hits and hits[0]
+
+
+def race(fleet, seed):
+    """Publishers start, pause, fail and retry as a seed draws it. Then a last push must succeed."""
+    random = Random(seed)
+    hosts = join(fleet, "x1", "y1")
+    fleet.keep_versions(random.choice((1, 3)))
+    fresh = 0
+    for _ in range(12):
+        ended = [one for one in fleet.pushes if one.has_ended and not one.pushed]
+        if ended and random.random() < 0.4:
+            failed = random.choice(ended)
+            push = fleet.start(failed.number, tags=failed.tags, copies=failed.copies)
+        else:
+            tags = random.sample(("stable", "canary"), random.randint(0, 2))
+            push = fleet.start(fresh := fresh + 1, tags=tags, copies=random.randint(1, 2))
+        push.is_paused = lambda operation: random.random() < 0.2
+        if random.random() < 0.6:
+            push.fail_at(random.randrange(12), random.choice(FAULTS))
+        others = fleet.trackers.deliver, fleet.trackers.load_snapshot, random.choice(hosts).stop
+        random.choice(others)()
+        fleet.run(random.choice((0, 0.5, 1, 2, 2, 4, 4, LEASE_S + 5)))
+    for push in fleet.pushes:
+        push.finish()
+    fleet.heal()
+    _nothing_is_left(fleet)
+    _is_released(_succeeds(fleet.start(fresh + 1, copies=2).finish()))
