@@ -89,7 +89,8 @@ class PushTable(TimedPart):
             version = earlier.version
         else:
             version = self._registry.next_version(name)[0]
-        _require_turn(name, history, version, wanted.tags, lost)
+        if earlier is not None:  # a first try must reach the log, to be remembered
+            _require_turn(name, history, version, wanted.tags, lost)
         self._registry.require_tags(name, wanted.tags)
         if wanted.content:
             if not history.has(version):
@@ -160,6 +161,11 @@ class PushTable(TimedPart):
             won_order=present.won_order if present else 0,
             kept=kept,
         )
+        try:
+            _require_turn(name, history, version, wanted.tags, lost)
+        except Conflict as error:
+            self._end(attempt._replace(pushes=()), now_ms)
+            return {"overtaken": error.message}
         self._attempts.put(attempt)
         is_needed = not wanted.or_fewer and sum(one != wanted.apart for one in able) < wanted.copies
         apart = "" if is_needed else wanted.apart

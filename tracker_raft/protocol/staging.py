@@ -91,8 +91,9 @@ class Stage(Operation):
     """Reserve a version number, and have agents make copies for as long as the lease lasts.
 
     Reply: ``{"file": FileRecord, "retry": bool, "created": bool}``. ``created`` is false if the
-    name has this version already. ``too_few_hosts``; ``conflict`` if a later push has one of the
-    tags. The fields about copies are those of ``keep``.
+    name has this version already. ``too_few_hosts``; ``conflict`` for a retry if a later push has
+    one of the tags. A first try is then remembered but not staged, and gets ``{"overtaken":
+    text}``. The fields about copies are those of ``keep``.
     """
 
     name: str
@@ -138,7 +139,8 @@ class Stage(Operation):
         check_new_name(self.name)
 
     def audit(self, ok: Reply) -> AuditRows:
-        yield 0, self.name, f"v{ok['file']['version']}"
+        if "file" in ok:
+            yield 0, self.name, f"v{ok['file']['version']}"
 
 
 @write("renew_stage", since=5, role=PUBLISHER, names="name", phrase=None)

@@ -14,7 +14,7 @@ from tracker_raft.client.calls.placements import ordered_selector
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.signed_writes import SignedWrites
-from tracker_raft.errors import Outdated, P2PError
+from tracker_raft.errors import Conflict, Outdated, P2PError
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
     INTEGER_MAX,
@@ -127,7 +127,7 @@ class StagingCalls:
         ``began``: from :meth:`check_push`; 0: now.
         ``anew``: it is no retry, even if an earlier push of this content is unfinished. Raises
         :class:`TooFewHosts`, :class:`Forbidden`, :class:`LimitReached`, and :class:`Conflict` for
-        a retry that would take a tag or the name from a later push.
+        a push that would take a tag or the name from a later push.
         """
         push, deadline = 1 + secrets.randbelow(INTEGER_MAX), self._deadline(deadline_s)
         numbers, lease_ms = (size, manifest_bytes, piece_bytes), milliseconds("lease_s", lease_s)
@@ -148,7 +148,10 @@ class StagingCalls:
                 raise ValueError("the record of another file")
             return Staged(file, push, plain.tags, lease_s, *flags)
 
-        return read_reply(plain, self._sign_and_run(plain, signed, deadline), read)
+        reply = self._sign_and_run(plain, signed, deadline)
+        if "overtaken" in reply.body:
+            raise Conflict(str(reply.body["overtaken"]))
+        return read_reply(plain, reply, read)
 
     def renew_stage(self, staged: Staged, *, deadline_s: float | None = None) -> None:
         """Raises :class:`NotFound` if the lease has ended: :meth:`stage` it again."""

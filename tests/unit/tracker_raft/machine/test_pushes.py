@@ -145,7 +145,8 @@ def test_the_order_is_that_of_the_beginning(site):
     began = site.query(ops.CheckPush("m", copies=1))["began"]
     site.tick(site.machine.time_ms + 5)
     site.push("later")
-    assert site.stage("slow", began=began)["error"] == "conflict"
+    assert "m went to v2" in site.stage("slow", began=began)["ok"]["overtaken"]
+    assert (site.stage("slow")["error"], site.assigned()) == ("conflict", [])
 
 
 def test_a_later_push_with_a_lower_number_gets_the_next(site):

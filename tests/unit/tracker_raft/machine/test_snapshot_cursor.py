@@ -279,7 +279,8 @@ def test_tables_that_are_written_are_remembered_no_more() -> None:
     cursor = driver.machine.begin_snapshot()
     read = b"".join(cursor.next(1) or b"" for _ in range(6))
     left = "leases+members+sessions+replies+settings+marks+sweep+tokens+keys+namespaces"
-    left += "+role_requests+quotas+audit+rollover+agents+placements+drains+holders+copies+kept"
+    left += "+role_requests+quotas+audit+rollover+pushes+agents+placements+drains+holders"
+    left += "+copies+kept"
     left += (
         "+chosen+choice_marks+repair+review+away+failures+pressed+origins+origin_parts+publishers"
     )
