@@ -278,6 +278,7 @@ class TrackerMachine:
             self.placements.count_copies()
         if version >= CONVERGES_SINCE:
             self.placements.copies.converge()
+            self.placements.shows_pending = True
         self._tables.access.keeps_long = version >= KEYS_RENEWABLE_SINCE
 
     def on_changes(self, changed: Callable[[], None] | None) -> None:

@@ -94,6 +94,8 @@ class PlacementTable(TimedPart):
         self.is_bound: Callable[[str], bool] = lambda name: False
         """Whether a name that is not published is bound to an origin. It may then be placed, and is
         assigned without a record."""
+        self.shows_pending = False
+        """Whether the cluster is at version 5."""
         self._limits = limits
         self._digest = digest
         self._changes = changes
@@ -443,7 +445,7 @@ class PlacementTable(TimedPart):
                 left -= self._cost(row[:2])
             hosts = min(possible[alike], row.copies or COPIES_MAX)
             rows.append({**_shown(row, now_ms), "hosts": hosts})
-            if self._file(row.name) is None and not self.is_bound(row.name):
+            if self.shows_pending and self._file(row.name) is None and not self.is_bound(row.name):
                 rows[-1]["pending"] = True
         return {"placements": rows, "more": len(found) > len(rows)}
 
