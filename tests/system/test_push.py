@@ -203,7 +203,7 @@ def test_selected_files_get_several_tags(cluster, client, tmp_path):
     for name, text in (("a", "a"), ("b.log", "b"), ("c.tmp", "c"), (".p2pignore", "*.tmp")):
         (top / name).write_text(text)
     words = "push", top, "--exclude", "*.log", "--tag", "latest", "--tag", "1.0.3"
-    assert "2 files, 6 B" in run(cluster, *words, "--dry-run").stdout
+    assert "2 files, 6 bytes" in run(cluster, *words, "--dry-run").stdout
     assert not client.list("m").files
     assert run(cluster, *words).stdout.splitlines()[-2:] == ["m@latest is v1", "m@1.0.3 is v1"]
     assert client.lookup("m@1.0.3").size == 6
