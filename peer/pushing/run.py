@@ -262,7 +262,8 @@ class Push:
                 if self._is_late():
                     raise NotPushed(f"the time limit has passed; {release.left}. {REPEAT}")
             if decision.step is Step.ABORT:
-                cure = decision.cure.replace(ADMIT, self._signer_refusal or ADMIT)
+                admit = self._signer_refusal or ADMIT
+                cure = decision.cure.replace(ADMIT, admit[0].upper() + admit[1:])
                 decision = decision._replace(cure=cure)
                 raise NotPushed(not_held(found, decision, release.what, release.left))
             self._cancel.wait(POLL_S)
