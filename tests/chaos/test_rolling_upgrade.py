@@ -133,6 +133,7 @@ def test_an_upgraded_cluster_gets_an_identity_under_load(
 ) -> None:
     """Broken: a cluster of the release before can only get an identity by a new start, or clients
     notice that it does."""
+    monkeypatch.setattr("tracker_raft.client.calls.introduction.SETTLES_S", READY_S)
     monkeypatch.setenv("P2P_IDENTITY", "none")
     with machines(tmp_path) as there:
         cluster = there.cluster
