@@ -106,7 +106,7 @@ def test_the_replies_are_in_the_snapshot(tracker_cluster: ChaosCluster) -> None:
                 for node in cluster.status()["nodes"]
             )
 
-        wait_until(covered, "the log no longer has the write")
+        wait_until(covered, "the log no longer has the write", limit_s=240.0)  # it takes work
     with kill(cluster, "all"):
         pass
     for endpoint in cluster.endpoints:

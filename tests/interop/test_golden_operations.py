@@ -22,6 +22,8 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 
 GOLDEN = Path(__file__).with_name("golden_operations.json")
+LATER_FIELDS = {"place": " ahead=False"}
+"""Trackers refuse any value but the default until the cluster version says that all know it."""
 ROLES = {"olga": "operator", "ann": "publisher", "bob": "publisher", "n1": "tracker"}
 KEYS = {name: sha256(name.encode()).hexdigest() for name in (*ROLES, "eve", "fay")}
 ACTORS = [None, *(Actor(ROLES[name], name, KEYS[name], "h") for name in ("olga", "ann", "bob"))]
@@ -228,7 +230,8 @@ def replay():
 
 def test_operations_are_declared_as_released(golden):
     """Broken: an operation has other fields, rights or another version gate than before."""
-    assert {op: declared(op) for op in golden["operations"]} == golden["operations"]
+    expected = {op: line + LATER_FIELDS.get(op, "") for op, line in golden["operations"].items()}
+    assert {op: declared(op) for op in expected} == expected
 
 
 def test_the_log_has_every_operation_succeed(golden, replay):
