@@ -1,6 +1,7 @@
-"""Tells the trackers, by a label, that this host accepts more signers than the first of each name.
+"""Tells the trackers, by a label, whether this host accepts only the first signer of each name.
 
-A push refuses a signer beforehand only if no host may know better.
+A push refuses a signer beforehand only if every host says so. Without the label nothing is known:
+agents of release 0.3.0 have none, whatever they accept.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from tracker_raft.protocol.agents import LABELS_MAX
 from tracker_raft.system.own_files import read_own
 
 SIGNERS_LABEL: Final = "signers"
+FIRST_ONLY: Final = "first"
 LOOK_S: Final = 1.0
 
 
@@ -40,12 +42,10 @@ class SignersLabel:
     def step(self, _now_s: float) -> float:
         try:
             is_wide = self._identity.signer_trust is SignerTrust.CLUSTER
-            value = "cluster" if is_wide else "own" if self._look() else ""
-        except (
-            OSError,
-            UnicodeDecodeError,
-            P2PError,
-        ):  # no file; a damaged one is reported with each name
+            value = "cluster" if is_wide else "own" if self._look() else FIRST_ONLY
+        except FileNotFoundError:
+            value = FIRST_ONLY
+        except (OSError, UnicodeDecodeError, P2PError):  # that is reported with each name
             value = ""
         if value != self._value:
             self._value = value

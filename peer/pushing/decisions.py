@@ -4,17 +4,19 @@ Rules
 -----
 * A push commits only while its files are served and enough agents hold them.
 * A failure that a host reported before the push began ends nothing: the host tries again first.
+* A signer is refused beforehand only if every host is known to refuse it.
 * Repeating is advised only where the same push can succeed with nothing else changed.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from peer.agent.signers import FIRST_ONLY, SIGNERS_LABEL
 from tracker_raft.client import AgentRecord, RolloutHost
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.old_failures import OldFailures
@@ -105,6 +107,12 @@ def _cure_for(failure: str) -> str:
 def takers(agents: Iterable[AgentRecord], on: str | None) -> list[AgentRecord]:
     """The agents that may get a copy."""
     return [one for one in _matching(agents, on) if not one.draining]
+
+
+def all_refuse_strangers(able: Iterable[AgentRecord], holders: Collection[str]) -> bool:
+    """Whether each agent is known to refuse a new signer of a name. ``holders``: the agents that
+    hold a version of it; any other one may take the new signer for the first."""
+    return all(one.labels.get(SIGNERS_LABEL) == FIRST_ONLY and one.peer in holders for one in able)
 
 
 def _matching(agents: Iterable[AgentRecord], on: str | None) -> list[AgentRecord]:

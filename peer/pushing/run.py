@@ -11,12 +11,11 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final, Protocol
 
 from peer.agent.client.connection import AgentFailed, LocalAgent
 from peer.agent.client.location import sockets_of
-from peer.agent.signers import SIGNERS_LABEL
 from peer.content.manifest import content_id
 from peer.files.changes import change_since
 from peer.files.listing import Listing, list_path
@@ -29,6 +28,7 @@ from peer.pushing.decisions import (
     WHEN_WRITTEN,
     Step,
     Waiting,
+    all_refuse_strangers,
     not_held,
     takers,
     too_few,
@@ -46,6 +46,7 @@ from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     LocalError,
+    NotFound,
     OutcomeUnknown,
     TooFewHosts,
     Unavailable,
@@ -205,12 +206,12 @@ class Push:
             self._cancel.wait(POLL_S)
 
     def _check_signer(self, able: Sequence[AgentRecord]) -> None:
-        """The trackers cannot know whom the owner of a host has admitted. If a host says that it
-        has admitted somebody, the hosts decide. That may have happened a moment ago."""
+        """The trackers cannot know whom the owner of a host has admitted, so the hosts decide
+        unless all are known to refuse. One may have admitted the key a moment ago."""
         request = self._request
         self._signer_refusal = self._client.signer_refusal(request.name, request.tags) or ""
         while self._signer_refusal and not request.ask_hosts:
-            if any(SIGNERS_LABEL in one.labels for one in able):
+            if not all_refuse_strangers(able, self._holders()):
                 return
             if time.monotonic() >= self._began_s + STARTING_S or self._is_late():
                 raise NotPushed(
@@ -219,6 +220,14 @@ class Push:
                 )
             self._cancel.wait(POLL_S)
             able = takers(self._client.agents(), request.on)
+
+    def _holders(self) -> set[str]:
+        """Agents that hold the newest version, or one that a tag of this push names."""
+        name, found = self._request.bare_name, set[str]()
+        for reference in name, *(f"{name}@{tag}" for tag in self._request.tags):
+            with suppress(NotFound):
+                found.update(self._client.copies(reference).holders)
+        return found
 
     def _serve(
         self, listing: Listing, version: FileRecord | None, on_hashed: HashProgress | None
