@@ -8,8 +8,9 @@ in the kernel: ``SO_RCVTIMEO`` and ``SO_SNDTIMEO``. Files go out by ``sendfile``
 
 * OpenSSL allows one thread at a time on a connection, for both directions together. Each call takes
   a lock. A thread that waits for requests waits without it, so that another one can send.
-* The time limits of the kernel do nothing, and ``sendfile`` would send clear text. Files are read
-  into a buffer, which is sent with one call: that costs much less than one call for each record.
+* The socket never blocks. :mod:`peer.transfer.protocol.records` moves all records that it can, and
+  ``poll`` waits for the rest within the time limit.
+* ``sendfile`` would send clear text, so files are read into a buffer.
 * ``pending`` bytes were received and decrypted already: no poll reports them.
 """
 
@@ -23,16 +24,18 @@ import ssl
 import struct
 import threading
 import time
-from collections.abc import Iterator
 
+from peer.limits import HELLO_TIMEOUT_S
+from peer.transfer.protocol import records
+from peer.transfer.protocol.records import RECORD_BYTES
 from tracker_raft.identity.principal import Principal
 from tracker_raft.net.same_machine import stays_here
 from tracker_raft.system import syscalls
 
 FILE_BYTES = 256 * 1024
 """Read from a file and encrypted with one call."""
-RECORD_BYTES = 16 * 1024
-"""The most that TLS sends at once without blocking."""
+WAKE_BYTES = 256 * 1024
+"""A thread that waits for a piece sleeps until this much has arrived, not just one record."""
 _TIMEVAL = struct.Struct("@ll")
 
 
@@ -155,46 +158,62 @@ class TlsChannel(Channel):
         self, connection: socket.socket, secure: ssl.SSLSocket, principal: Principal
     ) -> None:
         super().__init__(connection, principal)
+        secure.setblocking(False)
         self._secure = secure
         self._lock = threading.Lock()
         """Held during every call into OpenSSL."""
-        self._receive_s = self._send_s = 0.0
+        self._receive_s = self._send_s = HELLO_TIMEOUT_S
         self._buffer = memoryview(b"")
 
     def set_timeouts(self, receive_s: float, send_s: float) -> None:
-        """The second limit is also that of each record in :meth:`receive_into`."""
-        self._receive_s = receive_s
-        if send_s != self._send_s:
-            self._send_s = send_s
-            self._secure.settimeout(send_s)
+        """The second limit is that of each record."""
+        self._receive_s, self._send_s = receive_s, send_s
 
     def receive(self, size: int, *, wait: bool = True) -> bytes:
-        poll = select.poll()
-        poll.register(self._secure.fileno(), select.POLLIN)
         until_s = time.monotonic() + (self._receive_s if wait else 0.0)
         while True:
             try:
-                with self._at_once():
-                    return self._secure.recv(size)
+                with self._lock:
+                    return self._open().recv(size)
             except ssl.SSLWantReadError:
-                left_s = until_s - time.monotonic()
-                if left_s <= 0 or not poll.poll(left_s * 1000):
+                if not self._wait(select.POLLIN, until_s):
                     raise BlockingIOError("nothing came within the time limit") from None
 
     def receive_into(self, view: memoryview) -> int:
-        filled, until_s = 0, time.monotonic() + self._receive_s
+        filled, size, until_s = 0, len(view), time.monotonic() + self._receive_s
         with self._lock:
-            while filled < len(view) and time.monotonic() < until_s:
-                try:
-                    got = self._secure.recv_into(view[filled:])
-                except TimeoutError:
-                    break
-                if not got:
+            while filled < size:
+                got = records.read(self._open(), view[filled:])
+                if got == 0:
                     return filled
-                filled += got
+                filled += got or 0
+                if filled == size or time.monotonic() >= until_s:
+                    break
+                if got is None:
+                    self._wait_for_bytes(size - filled, until_s)
         if not filled:
             raise BlockingIOError("nothing came within the time limit")
         return filled
+
+    def _wait_for_bytes(self, missing: int, until_s: float) -> None:
+        # OpenSSL may hold nearly a record of what is missing.
+        enough = min(missing - RECORD_BYTES, WAKE_BYTES)
+        if enough <= RECORD_BYTES:
+            self._wait(select.POLLIN, until_s)
+            return
+        self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, enough)
+        try:
+            self._wait(select.POLLIN, until_s)
+        finally:
+            self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
+
+    def _wait(self, event: int, until_s: float) -> bool:
+        """Whether the socket became ready in time."""
+        if (left_s := until_s - time.monotonic()) <= 0:
+            return False
+        poll = select.poll()
+        poll.register(self._open(), event)
+        return bool(poll.poll(left_s * 1000))
 
     @property
     def pending(self) -> bool:
@@ -202,13 +221,19 @@ class TlsChannel(Channel):
             return self._secure.pending() > 0
 
     def send(self, data: bytes | memoryview, *, more: bool = False) -> None:
+        rest = memoryview(data)
         with self._lock:
-            self._secure.sendall(data)
+            until_s = time.monotonic() + self._send_s
+            while rest:
+                if sent := records.write(self._open(), rest):
+                    rest, until_s = rest[sent:], time.monotonic() + self._send_s
+                elif not self._wait(select.POLLOUT, until_s):
+                    raise BlockingIOError("the other side accepted no data within the time limit")
 
     def send_now(self, data: bytes) -> int:
         try:
-            with self._at_once():
-                return self._secure.send(data[:RECORD_BYTES])
+            with self._lock:
+                return self._open().send(data[:RECORD_BYTES])
         except ssl.SSLWantWriteError:
             raise BlockingIOError("the other side accepts no data now") from None
 
@@ -220,17 +245,10 @@ class TlsChannel(Channel):
             self.send(self._buffer[:got])
         return got
 
-    @contextlib.contextmanager
-    def _at_once(self) -> Iterator[None]:
-        """Inside the ``with``, calls into OpenSSL do not wait."""
-        with self._lock:
-            if self._is_closed:
-                raise ConnectionAbortedError("this connection was closed")
-            self._secure.settimeout(0)
-            try:
-                yield
-            finally:
-                self._secure.settimeout(self._send_s)
+    def _open(self) -> ssl.SSLSocket:
+        if self._is_closed:
+            raise ConnectionAbortedError("this connection was closed")
+        return self._secure
 
     def moved(self) -> Channel:
         assert self.principal is not None
