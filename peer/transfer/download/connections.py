@@ -6,6 +6,7 @@ by the lock of the download, ``task.changed``.
 
 from __future__ import annotations
 
+import os
 import threading
 import time
 from collections.abc import Callable
@@ -20,7 +21,7 @@ from peer.transfer.download.peer_table import Entry, PeerTable
 from peer.transfer.download.task import Task
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import Lost, PeerConnection
-from peer.transfer.swarm import brain
+from peer.transfer.swarm import brain, widening
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX
 from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.config import Address
@@ -28,7 +29,8 @@ from tracker_raft.errors import LocalError, P2PError
 
 THREADS_MAX = 256
 CONNECTIONS_PER_PEER = 2
-"""Two overlap hashing with receiving; in a crowd one to each peer is enough."""
+"""Two overlap hashing with receiving; in a crowd one to each peer is enough. More are added where
+they pay (:mod:`peer.transfer.swarm.widening`)."""
 JOIN_S = 0.1
 """For all threads that still connect; they see the end before they do anything else."""
 
@@ -44,6 +46,10 @@ class DownloadConnections:
         self._limits = limits
         self._trackers_local = trackers_local
         self._threads: dict[DownloadConnection, threading.Thread] = {}
+        self._widenings: dict[str, widening.Widening] = {}
+        self._added: set[DownloadConnection] = set()
+        """Those beyond the usual ones. A peer need not accept them."""
+        self._cores = _cores()
         self._ended_counts = DownloadCounts()
         """Of the connections that are over."""
         self._rechoose_at_s = time.monotonic() + limits.rechoose_s
@@ -54,7 +60,7 @@ class DownloadConnections:
         """Dial the peers that are wanted and may be tried now."""
         peers = self.peers
         candidates, usable = peers.usable(now_s)
-        wanted = _connections_wanted(usable, self._task.swarm.former) if self._task.store else 1
+        usual = _connections_wanted(usable, self._task.swarm.former) if self._task.store else 1
         places = peers.free_places(now_s, any_payload=self._ended_counts.received_bytes > 0)
         places = min(places, THREADS_MAX - len(self._threads))
         for entry in peers.choose(candidates, places, now_s):
@@ -64,10 +70,13 @@ class DownloadConnections:
             connections = entry.connections
             if any(connection.was_invited for connection in connections):
                 continue  # the peer cannot be dialled: this connection is all there is
+            wanted = self._widen(entry, usual, usable, now_s) if connections else usual
             while connections and len(connections) < wanted and now_s >= entry.retry_at_s:
-                self._start(entry, usable)
+                started = self._start(entry, usable)
+                if len(connections) > usual:
+                    self._added.add(started)
             if len(connections) > wanted:
-                # Started before there was a crowd. Which of them end makes no difference.
+                # A crowd has formed, or they did not pay. Which of them end makes no difference.
                 for connection in list(connections)[wanted:]:
                     connection.retire()
         waiting = [one for one in candidates if not one.connected]
@@ -80,6 +89,32 @@ class DownloadConnections:
             if waiting and places <= 0 and (released := peers.release(waiting, now_s)) is not None:
                 for connection in released.connections:
                     connection.abort()
+
+    def _widen(self, entry: Entry, usual: int, peers: int, now_s: float) -> int:
+        """The connections that a connected peer is to have now."""
+        swarm, store = self._task.swarm, self._task.store
+        is_fixed = (
+            "connections_per_peer" in swarm.former or "requests_in_flight_max" in swarm.former
+        )
+        if store is None or usual == 1 or is_fixed or swarm.in_crowd:
+            self._widenings.pop(entry.peer, None)
+            swarm.widened(entry.peer, 0)
+            return usual
+        if (state := self._widenings.get(entry.peer)) is None:
+            state = widening.Widening(usual, store.manifest.piece_bytes)
+            self._widenings[entry.peer] = state
+        if state.wanted > usual and entry.peer in swarm.busy_peers(now_s):
+            state.step_back(now_s)
+        sizes = [connection.bytes_verified for connection in entry.connections]
+        wanted = state.update(
+            now_s,
+            received=entry.bytes_received + sum(sizes),
+            delivering=sum(map(bool, sizes)),
+            left=swarm.bytes_left,
+            most=widening.connections_max(self._cores, peers),
+        )
+        swarm.widened(entry.peer, wanted - usual)
+        return wanted
 
     def wake(self) -> None:
         """Let idle connections ask again what to do."""
@@ -96,7 +131,9 @@ class DownloadConnections:
         """What the connections brought so far."""
         return sum(map(_counts, self._threads), self._ended_counts)
 
-    def _start(self, entry: Entry, peers: int, link: PeerConnection | None = None) -> None:
+    def _start(
+        self, entry: Entry, peers: int, link: PeerConnection | None = None
+    ) -> DownloadConnection:
         """``peers``: how many the download can use; in a crowd a connection does it all."""
         connection = DownloadConnection(self._task, entry.record, self._limits, link)
         if link is None:
@@ -114,6 +151,7 @@ class DownloadConnections:
             raise LocalError(f"this machine has no thread for a connection: {error}") from error
         entry.connections.add(connection)
         self._threads[connection] = thread
+        return connection
 
     def _note_dial(self, connection: DownloadConnection, address: str) -> None:
         if address not in connection.places:
@@ -230,6 +268,12 @@ class DownloadConnections:
         entry.bytes_received += connection.bytes_verified
         if not entry.connections:
             self._task.swarm.lost(entry.peer)
+            self._widenings.pop(entry.peer, None)
+        if connection in self._added:
+            self._added.remove(connection)
+            if trouble and not (connection.bytes_verified or outcome.banned or outcome.refused):
+                self._turned_away(entry, connection, now_s)
+                return
         if connection.bytes_verified:
             peers.delivered(entry)
         fruitless = outcome.fruitless and not connection.bytes_verified
@@ -244,6 +288,15 @@ class DownloadConnections:
         elif connection.rested and not connection.missed_work:
             peers.rest(entry, now_s)
         self._decide(entry, connection, outcome)
+
+    def _turned_away(self, entry: Entry, connection: DownloadConnection, now_s: float) -> None:
+        """An added connection brought nothing. That is not held against a peer that delivers on
+        the others."""
+        for address in connection.places:
+            self.peers.dials.ended(address, now_s, failed=False, fruitless=False)
+        entry.retry_at_s = max(entry.retry_at_s, now_s + widening.MEASURE_S)
+        if (state := self._widenings.get(entry.peer)) is not None:
+            state.step_back(now_s)
 
     def _decide(self, entry: Entry, connection: DownloadConnection, outcome: Outcome) -> None:
         """Ban or leave the peer, if the outcome says so."""
@@ -272,6 +325,13 @@ def _counts(connection: DownloadConnection) -> DownloadCounts:
         other_bytes=0 if is_same else received,
         wrong_pieces=connection.wrong_pieces,
     )
+
+
+def _cores() -> int:
+    """Those that this process may use."""
+    if hasattr(os, "sched_getaffinity"):
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
 
 
 def _connections_wanted(peers: int, former: Former) -> int:

@@ -6,5 +6,6 @@ passed in.
 * :mod:`requests`: what was requested from each peer. :mod:`rates`: how fast it delivers.
 * :mod:`stealing`: takes over pieces from slow peers.
 * :mod:`known_peers`, :mod:`peer_selection`: which peers to connect to.
+* :mod:`widening`: how many connections each of them gets.
 * :mod:`reach`: which addresses may be dialled, and how often.
 """

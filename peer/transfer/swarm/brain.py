@@ -25,6 +25,8 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_brain.p
   delivers in :data:`AHEAD_S`.
 * **more to a far peer**: outside a crowd, both limits grow with the round trip once the peer's rate
   is known. A rate alone would not do: a first burst makes a near, limited peer look fast.
+* **more over more connections**: outside a crowd, each connection beyond the usual two adds half of
+  the requests in flight, and a run is what one connection delivers.
 * **late choice**: a request that would have to wait in the queue of a peer ends at once, and its
   pieces are free. The next piece is chosen when the peer says that it can send, one at a time.
 * **receivers take turns, too**: while :data:`DELIVERING_MAX` crowded peers deliver, another one of
@@ -245,6 +247,11 @@ class Swarm:
         if (state := self._peers.get(peer)) is not None:
             state.busy_until_s = max(state.busy_until_s, until_s)
 
+    def widened(self, peer: str, added: int) -> None:
+        """``peer`` has ``added`` connections beyond the usual two."""
+        if (state := self._peers.get(peer)) is not None:
+            state.added = added
+
     def queued(self, peer: str, run: Run) -> None:
         """``peer`` sends to others now, and will say when it can send to this one. Until then the
         pieces of the request are free."""
@@ -374,6 +381,8 @@ class Swarm:
             return not state.outstanding and self._may_take_turn(state, now_s)
         rate = state.rate.bytes_s(now_s)
         times = 1 if rate is None or self.in_crowd else state.distance
+        if state.added and not self.in_crowd:  # shorter runs limit the time ahead
+            return bool(2 * len(state.outstanding) < (2 + state.added) * times * flight_max)
         if len(state.outstanding) >= times * flight_max:
             return False
         if len(state.outstanding) < 2 or rate is None:
@@ -394,7 +403,10 @@ class Swarm:
         return delivering < DELIVERING_MAX
 
     def _pick(self, state: PeerState, now_s: float, pieces: PieceMap) -> OutstandingRequest | None:
-        bytes_max = run_bytes(state.rate.bytes_s(now_s), self.former)
+        rate = state.rate.bytes_s(now_s)
+        if rate is not None and state.added:
+            rate /= 2 + state.added
+        bytes_max = run_bytes(rate, self.former)
         pieces_max = self.former.get("run_pieces_max", RUN_PIECES_MAX)
         asked = PickerPeer(state.has, state.go_on_at, state.start_at, bytes_max, pieces_max)
         preferred = [Ranges((preferred.first, preferred.end)) for preferred in self._preferred]
@@ -447,6 +459,12 @@ class Swarm:
     def free_count(self) -> int:
         """Pieces without an outstanding request."""
         return self._free.count
+
+    @property
+    def bytes_left(self) -> int:
+        """Of the missing pieces; too many where the last pieces of files are short."""
+        piece_bytes = self._pieces.piece_bytes if self._pieces else 0
+        return (self._wanted.count - self._verified.count) * piece_bytes
 
     def missing(self) -> Ranges:
         """The wanted pieces that are not verified; empty until the manifest has arrived."""

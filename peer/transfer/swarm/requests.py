@@ -53,6 +53,8 @@ class PeerState:
     bytes: int = 0
     distance: int = 1
     """See :func:`~peer.transfer.swarm.rates.distance`."""
+    added: int = 0
+    """Its connections beyond the usual two (:mod:`peer.transfer.swarm.widening`)."""
 
     def has_all(self, first: int, end: int) -> bool:
         return self.has is None or self.has.covers(first, end)

@@ -239,7 +239,7 @@ class Seeder:
         """Whether it is the turn of the connection now; otherwise it is in the queue."""
         with self._turn_lock:
             upload.may_go.clear()
-            return self._send_queue.ask(upload, time.monotonic(), _share_of(upload))
+            return self._send_queue.ask(upload, time.monotonic(), _share_of(upload), upload.peer)
 
     def wait_turn(self, upload: UploadConnection) -> None:
         """Wait until the connection in the queue may send."""

@@ -551,3 +551,13 @@ def test_busy_peers_are_named() -> None:
     swarm.busy("b", NOW_S + 1.0)
     assert swarm.busy_peers(NOW_S) == ["b"]
     assert swarm.busy_peers(NOW_S + 1.0) == []
+
+
+def test_more_over_more_connections() -> None:
+    """Broken if added connections get no requests, or keep them in a crowd."""
+    swarm = swarm_of(1000, "a")
+    swarm.widened("a", 6)
+    assert len(ask_all(swarm, "a")) == 4 * REQUESTS_IN_FLIGHT_MAX
+    crowd = swarm_of(1000, "a", "b", "c", "d")
+    crowd.widened("a", 6)
+    assert len(ask_all(crowd, "a")) == REQUESTS_IN_FLIGHT_CROWD

@@ -91,3 +91,15 @@ def test_a_turn_is_kept_until_the_run_is_sent() -> None:
     assert turns.next(0.1) == "c"
     assert turns.ask("c", 0.2), "its turn has come"
     assert turns.next(0.3) is None, "and it holds one place, not two"
+
+
+def test_runs_to_one_peer_do_not_wait_until_another_asks() -> None:
+    """Broken if only four flows to a lone receiver carry bytes, or if it keeps out the next one."""
+    queue: SendQueue[int] = SendQueue()
+    assert all(queue.ask(holder, 0.0, "key", "a") for holder in range(12))
+    assert queue.ask(20, 0.0, "other key", "b")
+    queue.leave(0)
+    assert not queue.ask(0, 0.0, "key", "a")
+    assert queue.next(0.0) is None
+    queue.leave(20)
+    assert queue.next(0.0) == 0
