@@ -6,10 +6,11 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import astuple, dataclass
+from dataclasses import astuple
 from typing import Final, Protocol
 
 from tracker_raft.errors import P2PError
+from tracker_raft.structs import dataclass
 
 COMPLETE, ALREADY_THERE, FAILED = "complete", "already_there", "failed"
 FETCH_OUTCOMES: Final = (COMPLETE, ALREADY_THERE, "no_source", "cancelled", FAILED)

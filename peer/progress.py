@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass
 from pathlib import Path
 
 from tracker_raft import deprecated
 from tracker_raft.protocol.commands import ContentId
+from tracker_raft.structs import dataclass
 
 RATE_WINDOW_S = 3.0
 

@@ -21,8 +21,8 @@ The map, in the order to read it:
 * :mod:`tracker_raft.backup`: backup, restore and recovery; :mod:`tracker_raft.cli`: the commands
 * :mod:`tracker_raft.testing`: chaos testing
 * :mod:`tracker_raft.boundary`, :mod:`tracker_raft.versions`, :mod:`tracker_raft.exports`,
-  :mod:`tracker_raft.net`, :mod:`tracker_raft.output`, :mod:`tracker_raft.system`: used by all of
-  them
+  :mod:`tracker_raft.net`, :mod:`tracker_raft.output`, :mod:`tracker_raft.structs`,
+  :mod:`tracker_raft.system`: used by all of them
 
 The package does not depend on ``peer``.
 """

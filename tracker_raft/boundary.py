@@ -22,10 +22,10 @@ import secrets
 import time
 import traceback
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Final
 
 from tracker_raft.errors import Internal
+from tracker_raft.structs import dataclass
 
 log = logging.getLogger(__name__)
 

@@ -10,10 +10,11 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.structs import dataclass
 
 KIB = 1024
 MIB = 1024 * KIB

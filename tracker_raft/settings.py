@@ -14,7 +14,6 @@ import os
 import re
 import tomllib
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final, Self
@@ -24,6 +23,7 @@ from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.protocol.fields import brief
+from tracker_raft.structs import dataclass
 from tracker_raft.system.own_files import read_own
 from tracker_raft.system.user_dirs import APP, user_config, user_state
 from tracker_raft.values import decoded, rate_of, switch_of, text_of

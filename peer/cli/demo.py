@@ -15,7 +15,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +28,7 @@ from tracker_raft.cluster import Cluster
 from tracker_raft.errors import LocalError
 from tracker_raft.output.printing import echo
 from tracker_raft.output.units import size
+from tracker_raft.structs import dataclass
 from tracker_raft.system.stopping import stopped_by_signals
 
 RANDOM_BYTES = 256 * 1024 * 1024

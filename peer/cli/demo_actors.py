@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
@@ -18,6 +17,7 @@ from peer.tasks import Scope, interrupted_by
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.command_process import CommandProcess
 from tracker_raft.errors import P2PError
+from tracker_raft.structs import dataclass
 
 PIECE_BYTES = 512 * 1024
 WRITES = "demo/writes/"

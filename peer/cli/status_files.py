@@ -16,7 +16,7 @@ import json
 import logging
 import os
 import time
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Self
 
@@ -25,6 +25,7 @@ import psutil
 from peer.progress import Progress
 from tracker_raft.cluster.state import ProcessMark
 from tracker_raft.errors import LocalError
+from tracker_raft.structs import dataclass
 from tracker_raft.system.own_files import open_own
 
 INTERVAL_S = 0.5

@@ -14,11 +14,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink
 from peer.content.ranges import Ranges
 from tracker_raft.errors import BadRequest
+from tracker_raft.structs import dataclass
 
 PATTERNS_MAX = 100
 SHOWN_MAX = 5

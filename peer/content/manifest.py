@@ -31,7 +31,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import Any, NoReturn
 
@@ -41,6 +41,7 @@ from peer.content.pieces import HASH_BYTES, PieceMap
 from peer.limits import ManifestLimits
 from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.protocol.commands import check_int
+from tracker_raft.structs import dataclass
 
 FORMAT = 1
 LIMITS = ManifestLimits()

@@ -14,12 +14,12 @@ import threading
 from collections.abc import Callable, Hashable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Generic, TypeVar
 
 from peer.tasks.scope import Closing, Loop, Scope
 from tracker_raft.errors import Busy, P2PError
+from tracker_raft.structs import dataclass
 from tracker_raft.system.cancel import Cancel
 
 T = TypeVar("T")

@@ -17,7 +17,6 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -33,6 +32,7 @@ from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.backup_format import MAGIC, BackupHead
 from tracker_raft.protocol.signatures import Signature
+from tracker_raft.structs import dataclass
 from tracker_raft.system.durable import sync_directory
 from tracker_raft.system.own_files import write_whole
 

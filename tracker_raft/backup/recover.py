@@ -16,7 +16,7 @@ import shutil
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -33,6 +33,7 @@ from tracker_raft.raft.log.segments import PREFIX
 from tracker_raft.raft.membership.known_identities import NAME as MEMBERS_NAME
 from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
 from tracker_raft.raft.startup.bootstrap import LastState, bootstrap, last_state, next_era
+from tracker_raft.structs import dataclass
 from tracker_raft.system.durable import sync_directory
 
 KEPT_PREFIX = "before-recovery-"

@@ -18,7 +18,7 @@ import os
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -39,6 +39,7 @@ from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
 from tracker_raft.raft.snapshot.file import IncomingSnapshot, Snapshot
 from tracker_raft.raft.startup.bootstrap import bootstrap, next_era
+from tracker_raft.structs import dataclass
 
 CHUNK_BYTES = 1024 * 1024
 

@@ -11,8 +11,9 @@ Rules
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from itertools import pairwise
+
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,6 @@ import os
 import stat
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -41,6 +40,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.backup_format import HASH_BYTES, MAGIC, BackupHead
+from tracker_raft.structs import dataclass
 from tracker_raft.system.durable import sync_directory
 
 log = logging.getLogger(__name__)

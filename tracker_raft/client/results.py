@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from tracker_raft import deprecated
 from tracker_raft.protocol.commands import (
     AccessRole,
@@ -14,6 +12,7 @@ from tracker_raft.protocol.commands import (
     RequestState,
     RolloutState,
 )
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final
 
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.structs import dataclass
 
 CONTENTS_MAX: Final = 2_000
 """For :func:`unserved`, which sends one request for each."""

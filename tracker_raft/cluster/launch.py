@@ -17,7 +17,6 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -41,6 +40,7 @@ from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.output.log_format import FORMATS, LOG_LEVELS
 from tracker_raft.settings import NO_IDENTITY
+from tracker_raft.structs import dataclass
 from tracker_raft.system.locks import lock_within
 from tracker_raft.system.own_files import write_whole
 

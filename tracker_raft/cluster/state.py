@@ -21,7 +21,6 @@ from __future__ import annotations
 
 import errno
 import json
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +28,7 @@ import psutil
 
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest, Damaged, LocalError
+from tracker_raft.structs import dataclass
 from tracker_raft.system.own_files import (
     make_directories,
     read_own,

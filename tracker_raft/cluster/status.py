@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 from tracker_raft.client import TrackerClient
@@ -21,6 +21,7 @@ from tracker_raft.errors import P2PError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.settings import NO_IDENTITY
+from tracker_raft.structs import dataclass
 from tracker_raft.versions import OLDEST
 
 ASK_TIMEOUT_S = 1.0

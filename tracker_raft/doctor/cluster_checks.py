@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
@@ -18,6 +17,7 @@ from tracker_raft.cluster.status import (
 from tracker_raft.config import is_loopback
 from tracker_raft.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.output.units import duration
+from tracker_raft.structs import dataclass
 from tracker_raft.versions import NEWEST, SOFTWARE
 
 CLOCK_S: Final = 5.0

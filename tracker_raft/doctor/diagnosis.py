@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from tracker_raft.output.severity import Severity
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

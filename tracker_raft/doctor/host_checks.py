@@ -5,12 +5,12 @@ The limits are those that ``docs/operations.md`` names.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from tracker_raft.config import WireLimits
 from tracker_raft.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.output.units import size
+from tracker_raft.structs import dataclass
 
 OPEN_FILES: Final = 16_384
 OPEN_FILES_MIN: Final = 256

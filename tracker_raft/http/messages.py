@@ -5,11 +5,12 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qs, unquote
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.structs import dataclass
 
 if TYPE_CHECKING:
     from tracker_raft.http.streams import EventStream

@@ -7,11 +7,11 @@ have few values, which nobody outside of the cluster can choose.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Generic, TypeVar
 
 from tracker_raft.histogram import Histogram
+from tracker_raft.structs import dataclass
 
 State = TypeVar("State", contravariant=True)
 Reading = float | Histogram | Mapping[str, float] | None

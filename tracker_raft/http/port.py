@@ -15,7 +15,6 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Final
 
 from tracker_raft.boundary import Boundary
@@ -25,6 +24,7 @@ from tracker_raft.http.messages import Request, Response, said
 from tracker_raft.net.acceptor import Acceptor
 from tracker_raft.net.admission import Admission, AdmissionLimits, Place, is_local
 from tracker_raft.net.handshakes import HandshakeQueue
+from tracker_raft.structs import dataclass
 
 CONNECTIONS_MAX: Final = 64
 PENDING_MAX: Final = 32

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
@@ -16,6 +15,7 @@ from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

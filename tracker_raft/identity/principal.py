@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Self
 
 from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.access import AccessRole as AccessRole
+from tracker_raft.structs import dataclass
 
 SCHEME = "p2p://"
 SERVER_NAME = "tracker.p2p-cluster"

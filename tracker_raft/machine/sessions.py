@@ -39,7 +39,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from operator import itemgetter
 from typing import Any, Final
 
@@ -65,6 +65,7 @@ from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.access import Actor, check_actor
 from tracker_raft.protocol.commands import INTEGER_MAX, OpenSession
 from tracker_raft.protocol.entries import Body
+from tracker_raft.structs import dataclass
 
 TOUCHED_MAX: Final = 1_024
 """Sessions that may wait to be reported, which takes some milliseconds."""

@@ -11,7 +11,6 @@ import json
 import time
 from collections import Counter
 from collections.abc import Callable, Generator, Sequence
-from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any, Final
 
@@ -19,6 +18,7 @@ from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.placement.progress import DueVersion
 from tracker_raft.machine.placement.rendezvous import PlacementKey
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.structs import dataclass
 from tracker_raft.system.tasks import Slices
 
 SLICE: Final = 100

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, fields
 from typing import Final
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import INTEGER_MAX, check_bool, check_int, check_text
 from tracker_raft.protocol.fields import brief
+from tracker_raft.structs import dataclass
 from tracker_raft.wire import Message
 
 TEXT_BYTES_MAX: Final = 300

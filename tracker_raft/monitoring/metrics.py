@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
@@ -19,6 +18,7 @@ from tracker_raft.monitoring.unseeded import UnseededNames
 from tracker_raft.net.budgets import BudgetUse
 from tracker_raft.raft.election.leader_changes import Reason
 from tracker_raft.raft.status import ReplicaStatus
+from tracker_raft.structs import dataclass
 from tracker_raft.versions import SOFTWARE
 
 

@@ -10,10 +10,10 @@ from __future__ import annotations
 import hashlib
 import secrets
 import ssl
-from dataclasses import dataclass
 from typing import Final
 
 from tracker_raft.identity.principal import Principal
+from tracker_raft.structs import dataclass
 
 TOP: Final = "link"
 """``/link`` makes one, and ``/link/SECRET/PATH`` shows ``/PATH``."""

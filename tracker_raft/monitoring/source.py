@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
 from tracker_raft.config import NodeConfig
@@ -17,6 +17,7 @@ from tracker_raft.raft.snapshot import file as snapshots
 from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.server import Server
+from tracker_raft.structs import dataclass
 from tracker_raft.versions import SOFTWARE
 
 

@@ -9,7 +9,7 @@ import json
 import math
 import time
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, field
 from typing import Any, Final
 
 from tracker_raft.histogram import Histogram
@@ -25,6 +25,7 @@ from tracker_raft.monitoring.unseeded import UnseededNames
 from tracker_raft.monitoring.verdict import judge
 from tracker_raft.protocol import commands
 from tracker_raft.raft.status import ReplicaStatus
+from tracker_raft.structs import dataclass
 from tracker_raft.system.tasks import Slices
 from tracker_raft.versions import SOFTWARE
 

@@ -14,12 +14,13 @@ the data.
 from __future__ import annotations
 
 import struct
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from datetime import datetime
 
 import msgpack
 
 from tracker_raft.errors import Damaged, Unsupported
+from tracker_raft.structs import dataclass
 
 MAGIC = b"P2PBACK1"
 HASH_BYTES = 32

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
 from typing import Any, ClassVar, Final, NamedTuple, Self, TypeVar, dataclass_transform
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.roles import AccessRole
+from tracker_raft.structs import dataclass
 from tracker_raft.versions import NEWEST, OLDEST
 
 Reply = dict[str, Any]
@@ -59,7 +59,6 @@ class Declaration(NamedTuple):
     """Whether a connection without a certificate may send it."""
 
 
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
 class Operation:
     """Base of all requests: a frozen dataclass that checks its fields when it is made.
 
@@ -67,6 +66,8 @@ class Operation:
     of the sender's.
     """
 
+    __slots__ = ()
+    __dataclass_fields__: ClassVar[dict[str, dataclasses.Field[Any]]]
     op: ClassVar[str] = ""
     declared: ClassVar[Declaration]
 

@@ -10,7 +10,6 @@ A list is a signature (:mod:`~tracker_raft.protocol.signatures`), then the msgpa
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Final, Self
 
 import msgpack
@@ -21,6 +20,7 @@ from tracker_raft.protocol.namespaces import check_namespace
 from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, write
 from tracker_raft.protocol.roles import PUBLISHER, READER
 from tracker_raft.protocol.signatures import CLUSTER_BYTES, SIGNATURE_BYTES, Signature
+from tracker_raft.structs import dataclass
 
 LISTED_MAX: Final = 512
 """Keys in a list, including the former ones."""

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from tracker_raft import deprecated
@@ -28,6 +27,7 @@ from tracker_raft.protocol.fields import (
     parse_content_hex,
 )
 from tracker_raft.protocol.signatures import check_signature
+from tracker_raft.structs import dataclass
 
 ADDRESS_BYTES_MAX = 300
 TAGS_MAX = 1_000

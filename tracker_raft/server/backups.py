@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol
@@ -24,6 +23,7 @@ from tracker_raft.raft.proposals.pending import NOWHERE, Reply, ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.snapshot import file as snapshots
 from tracker_raft.raft.snapshot.file import Snapshot
+from tracker_raft.structs import dataclass
 from tracker_raft.system import syscalls
 
 PART_BYTES: Final = 256 * 1024

@@ -6,7 +6,6 @@ They have fair limits, like watches (:mod:`tracker_raft.net.budgets`).
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
-from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from tracker_raft.boundary import Boundary
@@ -15,6 +14,7 @@ from tracker_raft.net.budgets import Reservation, Reservations
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.raft.proposals.pending import Reply
 from tracker_raft.server.long_polls import LongPolls
+from tracker_raft.structs import dataclass
 
 STOPPING: Final = "this tracker is stopping; try another one"
 

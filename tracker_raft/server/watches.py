@@ -29,7 +29,7 @@ What to re-check when you change it: every watch in a group must have examined a
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -48,6 +48,7 @@ from tracker_raft.protocol.commands import WatchChanges
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.raft.proposals.pending import Reply, ReplyCallback
 from tracker_raft.server.long_polls import LongPolls
+from tracker_raft.structs import dataclass
 
 TURN_S: Final = 0.001
 """Time for examining changes in one turn."""

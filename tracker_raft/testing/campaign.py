@@ -6,12 +6,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
 
 from tracker_raft.errors import Damaged, NotFound, P2PError
+from tracker_raft.structs import dataclass
 from tracker_raft.testing.chaos import Chaos
 from tracker_raft.testing.cluster import ChaosCluster
 from tracker_raft.testing.directories import remove_leftovers

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import random
-from dataclasses import dataclass
+
+from tracker_raft.structs import dataclass
 
 RETRANSMISSION_S = 0.2
 """The least retransmission time-out of Linux."""

@@ -9,13 +9,14 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, field
 from itertools import pairwise
 from typing import Any, NamedTuple, Self
 
 from tracker_raft.config import ClientConfig
 from tracker_raft.output.units import first_few
 from tracker_raft.protocol.changes import NOWHERE, Place
+from tracker_raft.structs import dataclass
 from tracker_raft.testing.linearizability import (
     FaultInterval,
     History,

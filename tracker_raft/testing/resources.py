@@ -12,11 +12,11 @@ all processes alone show it: ``--nemesis isolate-leader --nemesis slow-disk``.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from statistics import median
 from typing import Final, NamedTuple
 
 from tracker_raft.config import MIB
+from tracker_raft.structs import dataclass
 
 JUDGED_S: Final = 20 * 60.0
 GROWTH: Final = 0.1

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import mmap
 import struct
-from dataclasses import astuple, dataclass
+from dataclasses import astuple
 from pathlib import Path
+
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -17,6 +16,7 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import AgentState, FileRecord, RolloutState, check_content
+from tracker_raft.structs import dataclass
 
 PAGE = 500
 

@@ -12,7 +12,6 @@ import hashlib
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 
 from tracker_raft.client.calls.leadership import find_leader
@@ -25,6 +24,7 @@ from tracker_raft.identity.credentials import der_of
 from tracker_raft.identity.join_line import SECRET_BYTES, JoinLine, token_of
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import AccessRole, IdentityMode, Operation
+from tracker_raft.structs import dataclass
 
 INTRODUCTION_S = 60.0
 STATUS_S = 5.0

@@ -7,7 +7,6 @@ the first time. So after an interruption, the same call continues the change.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
 from tracker_raft.client.calls.decode import address_of, count_of, flag_of
@@ -27,6 +26,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import Operation
+from tracker_raft.structs import dataclass
 
 CHANGE_S = 60.0
 """Default deadline of a change, including catching up."""

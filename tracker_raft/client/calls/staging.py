@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import secrets
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final
 
 from tracker_raft.client.calls.decode import count_of, flag_of, milliseconds, read_reply
@@ -26,6 +26,7 @@ from tracker_raft.protocol.commands import (
     check_int,
     content_bytes,
 )
+from tracker_raft.structs import dataclass
 
 FINISH_S: Final = 5.0
 """For telling the trackers that a commit was seen."""

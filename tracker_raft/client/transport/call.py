@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from tracker_raft import wire
@@ -27,6 +27,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.envelope import request_id
+from tracker_raft.structs import dataclass
 
 ANSWER_MARGIN_S = 0.1
 """The tracker's deadline is this much before the client's, or 1/4 of the time left if that is

@@ -21,12 +21,13 @@ import math
 import random as random_module
 import threading
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from tracker_raft.client.transport.breaker import Breaker
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest
 from tracker_raft.net.dialling import is_number
+from tracker_raft.structs import dataclass
 
 ENDPOINTS_MAX = 16
 

@@ -8,12 +8,12 @@ the namespaces of the declared names. A read's handler hides the names of closed
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import Any, Final, TypeVar, get_type_hints
 
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol.commands import DECLARED, Actor
 from tracker_raft.protocol.operation import Kind, Operation, Reply
+from tracker_raft.structs import dataclass
 
 
 @dataclass(slots=True)

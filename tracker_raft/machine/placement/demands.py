@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from operator import itemgetter
 from typing import Any, Final
@@ -26,6 +26,7 @@ from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.copies import KeepVersion
 from tracker_raft.protocol.fields import check_int, split_reference
+from tracker_raft.structs import dataclass
 
 KEPT: Final = "*"
 """The key of a kept version is ``NAME@vN`` and this, which is no selector."""

@@ -20,13 +20,14 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from hashlib import blake2b
 from heapq import nlargest
 from math import inf
 from typing import Final
 
 from tracker_raft.protocol.agents import parse_labels
+from tracker_raft.structs import dataclass
 
 PlacementKey = tuple[str, str]
 """The name and the selector of a placement."""

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from tracker_raft.machine.snapshot.digest import Item
+from tracker_raft.structs import dataclass
 
 Row = tuple[Any, ...]
 Key = Any

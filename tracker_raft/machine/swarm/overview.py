@@ -6,12 +6,12 @@ them in slices (:meth:`Overview.sizes_after`), and asks for the rows that it wan
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any, Final
 
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.swarm.swarm_table import SwarmSize, SwarmTable
 from tracker_raft.protocol.commands import Peers
+from tracker_raft.structs import dataclass
 
 PEERS_MAX: Final = 100
 """Peers of all versions of one name that are examined for a row, which takes about 0.3 ms."""

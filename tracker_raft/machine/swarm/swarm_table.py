@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -44,6 +44,7 @@ from tracker_raft.protocol.commands import (
     Peers,
 )
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, check_peer, check_text
+from tracker_raft.structs import dataclass
 
 _COMPLETE: Final = b"\x00"
 _PARTIAL: Final = b"\x01"

@@ -7,8 +7,9 @@ out.
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
 from typing import Any
+
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True, order=True)

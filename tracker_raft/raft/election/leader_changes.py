@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter, deque
-from dataclasses import dataclass
 from enum import StrEnum
+
+from tracker_raft.structs import dataclass
 
 RECENT_S = 900.0
 FLAPPING = 4

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
 from tracker_raft.raft.election.leader_changes import Changes
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,12 +33,12 @@ from __future__ import annotations
 
 import struct
 import zlib
-from dataclasses import dataclass
 
 import msgpack
 
 from tracker_raft.errors import Damaged, Unsupported
 from tracker_raft.raft.log.directory import Storage
+from tracker_raft.structs import dataclass
 
 FORMAT = 1
 NAME = "journal"

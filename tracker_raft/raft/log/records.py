@@ -30,11 +30,12 @@ from __future__ import annotations
 import struct
 import zlib
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, NamedTuple
 
 import msgpack
+
+from tracker_raft.structs import dataclass
 
 FORMAT = 1
 RECORD_BYTES_MAX = 4 * 1024 * 1024

@@ -9,7 +9,6 @@ from __future__ import annotations
 import errno
 import struct
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
 from tracker_raft.errors import Damaged, LocalError, Unsupported
@@ -18,6 +17,7 @@ from tracker_raft.raft.log import records
 from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.log.head import ADVICE, Head
 from tracker_raft.raft.log.records import Body, Record, RecordKind, Scan
+from tracker_raft.structs import dataclass
 
 PREFIX = "log-"
 RECORD_OVERHEAD_BYTES = 32

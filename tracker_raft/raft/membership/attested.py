@@ -20,7 +20,6 @@ the storage id was never known. ``settled``: the list is known to be committed.
 from __future__ import annotations
 
 import hmac
-from dataclasses import dataclass
 from typing import Any
 
 import msgpack
@@ -34,6 +33,7 @@ from tracker_raft.raft.membership.configuration import (
     ClusterMember,
     Configuration,
 )
+from tracker_raft.structs import dataclass
 from tracker_raft.wire import Message
 
 SEAL_BYTES = 16

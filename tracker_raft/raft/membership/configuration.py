@@ -25,12 +25,13 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 import msgpack
 
 from tracker_raft.errors import BadRequest, LimitReached, NotFound, Unsupported
+from tracker_raft.structs import dataclass
 
 KIND = b"\x10"
 """First byte of a configuration entry. The library's own kinds are 0 to 3."""

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from tracker_raft.config import NODE_ID, PROTOCOL_VERSION, Address
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol.entries import INDEX_MAX
+from tracker_raft.structs import dataclass
 from tracker_raft.versions import NEWEST, OLDEST, SOFTWARE
 from tracker_raft.wire import Message
 

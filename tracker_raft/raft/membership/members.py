@@ -33,7 +33,7 @@ Whom a node believes (``docs/architecture.md`` has the argument)
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.raft.log.journal import LogEntry, SegmentJournal
@@ -47,6 +47,7 @@ from tracker_raft.raft.membership.configuration import (
     read_command,
 )
 from tracker_raft.raft.membership.identity import NodeHello
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

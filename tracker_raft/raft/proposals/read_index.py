@@ -13,7 +13,7 @@ index, with one question for all reads of a turn.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from heapq import heapify, heappop, heappush
 from typing import Protocol
@@ -23,6 +23,7 @@ from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Busy, NoLeader, P2PError
 from tracker_raft.net.budgets import Reservation, Reservations
 from tracker_raft.protocol.commands import Level
+from tracker_raft.structs import dataclass
 
 READS_RETRY_S = 0.1
 """One round answers all reads that wait, so there is room soon or not at all."""

@@ -22,7 +22,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
 from tracker_raft.config import NodeConfig
@@ -47,6 +46,7 @@ from tracker_raft.raft.membership.configuration import (
     is_majority,
 )
 from tracker_raft.raft.membership.members import Membership
+from tracker_raft.structs import dataclass
 from tracker_raft.versions import MEMBERS
 
 log = logging.getLogger(__name__)

@@ -18,7 +18,6 @@ Rules
 from __future__ import annotations
 
 import zlib
-from dataclasses import dataclass
 
 from tracker_raft.errors import Damaged, LocalError, Unsupported
 from tracker_raft.machine import TrackerMachine
@@ -30,6 +29,7 @@ from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.snapshot.file import Snapshot
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.raft.startup.verify import ReadOnly, identity_of
+from tracker_raft.structs import dataclass
 
 ERA_BITS = 36
 """2**36 entries: two years at a thousand a second. The old cluster may have continued for so long

@@ -7,8 +7,6 @@ snapshot: entries would be missing, and the node neither votes nor leads.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from tracker_raft.errors import Damaged, LocalError
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.raft.log.directory import Storage
@@ -18,6 +16,7 @@ from tracker_raft.raft.log.segments import Identity
 from tracker_raft.raft.membership.members import IndexedConfiguration
 from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.snapshot.file import Snapshot
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

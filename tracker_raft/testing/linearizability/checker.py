@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from tracker_raft.structs import dataclass
 from tracker_raft.testing.linearizability.counterexample import Counterexample, explain
 from tracker_raft.testing.linearizability.models import Model
 from tracker_raft.testing.linearizability.operations import TimedOperation

@@ -6,8 +6,9 @@ Times never go back: seconds since the history began, or line numbers of a log.
 from __future__ import annotations
 
 from collections.abc import Hashable
-from dataclasses import dataclass
 from typing import Any, Final
+
+from tracker_raft.structs import dataclass
 
 
 class _Unknown:

@@ -13,11 +13,12 @@ from __future__ import annotations
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from html import escape
 from typing import Final
 
 from tracker_raft.output.escape import shown
+from tracker_raft.structs import dataclass
 from tracker_raft.testing.linearizability.checker import Result, Verdict
 from tracker_raft.testing.linearizability.counterexample import (
     state_text,

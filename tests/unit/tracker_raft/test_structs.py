@@ -1,0 +1,101 @@
+"""Dataclasses with deferred methods behave as those of the standard library."""
+
+import copy
+import dataclasses
+import inspect
+import itertools
+from typing import ClassVar
+
+import pytest
+
+from tracker_raft import structs
+
+FLAGS = ("frozen", "slots", "eq", "repr", "kw_only")
+OPTIONS = [
+    *(dict(zip(FLAGS, on, strict=True)) for on in itertools.product((False, True), repeat=5)),
+    {},
+    {"frozen": True, "order": True},
+    {"unsafe_hash": True},
+]
+
+
+def outcome(call):
+    try:
+        return call()
+    except (TypeError, AttributeError, ValueError) as error:
+        return type(error), str(error)
+
+
+def behaviour(decorator, options):
+    @decorator(**options)
+    class Point:
+        """A point."""
+
+        kind: ClassVar[str] = "point"
+        x: int
+        y: tuple = dataclasses.field(default_factory=tuple)
+        note: str = dataclasses.field(default="", compare=False, repr=False)
+        fixed: int = dataclasses.field(default=7, init=False)
+
+        def __post_init__(self):
+            if self.x < 0:
+                raise ValueError("negative")
+
+    @dataclasses.dataclass(frozen=options.get("frozen", False))
+    class Child(Point):
+        z: int = 0
+
+    one, same, other = Point(x=1), Point(x=1, note="n"), Point(x=2)
+    calls = [
+        lambda: str(inspect.signature(Point)),
+        lambda: [(field.name, field.kw_only) for field in dataclasses.fields(Point)],
+        lambda: (Point.__match_args__, repr(Point.__dataclass_params__), sorted(vars(Point))),
+        lambda: repr(one).partition(" at 0x")[0],
+        lambda: (one == same, one == other, one == 1, one != same),
+        lambda: hash(one) == hash(same),
+        lambda: (one < other, one >= other),
+        lambda: dataclasses.astuple(Point(3, (4,))),
+        lambda: Point(),
+        lambda: Point(x=-1),
+        lambda: dataclasses.asdict(dataclasses.replace(one, x=5)),
+        lambda: dataclasses.astuple(copy.deepcopy(same)),
+        lambda: one.__reduce_ex__(4)[2],
+        lambda: dataclasses.astuple(Child(x=1, z=2)),
+        lambda: setattr(one, "x", 9),
+        lambda: setattr(Child(x=1), "x", 9),
+        lambda: delattr(one, "x"),
+    ]
+    return [outcome(call) for call in calls]
+
+
+@pytest.mark.parametrize("options", OPTIONS, ids=str)
+def test_it_behaves_as_the_standard_decorator(options):
+    assert behaviour(structs.dataclass, options) == behaviour(dataclasses.dataclass, options)
+
+
+def test_only_the_methods_that_are_used_are_compiled():
+    @structs.dataclass(frozen=True, slots=True)
+    class Point:
+        x: int
+
+    def compiled():
+        names = ("__init__", "__repr__", "__eq__", "__hash__")
+        return [name for name in names if inspect.isfunction(vars(Point)[name])]
+
+    assert compiled() == []
+    assert Point(1).x == 1
+    assert compiled() == ["__init__"]
+
+
+def test_methods_of_the_class_itself_stay():
+    @structs.dataclass(frozen=True)
+    class Point:
+        x: int
+
+        def __repr__(self):
+            return "own"
+
+        def __hash__(self):
+            return 5
+
+    assert (repr(Point(1)), hash(Point(1))) == ("own", 5)
