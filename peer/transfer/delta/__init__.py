@@ -6,6 +6,6 @@
    that has the same base compresses them against those bytes (:mod:`.parts`).
 4. It puts the piece together, and verifies it by its hash like any other.
 
-:mod:`.receiving` and :mod:`.sending` hold the state of each side. The libraries for chunking and
-compression are imported at their first use.
+:mod:`.receiving` and :mod:`.sending` hold the state of each side. :mod:`.choice` says where plain
+pieces are faster. The libraries for chunking and compression are imported at their first use.
 """

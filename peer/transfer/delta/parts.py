@@ -59,10 +59,11 @@ def make_patch(data: bytes, reference: bytes) -> bytes:
 
     window_log = max((len(data) + len(reference)).bit_length(), 14)
     # The tables of the usual levels are too small to remember a reference of a whole piece.
+    # Zstandard indexes eight bytes for each slot; a larger table only takes longer to fill.
     parameters = zstandard.ZstdCompressionParameters(
         strategy=zstandard.STRATEGY_FAST,
         window_log=window_log,
-        hash_log=window_log - 4,
+        hash_log=max((len(reference) - 1).bit_length() - 3, 12),
         min_match=6,
     )
     known = zstandard.ZstdCompressionDict(reference, dict_type=zstandard.DICT_TYPE_RAWCONTENT)

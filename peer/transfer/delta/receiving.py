@@ -30,10 +30,11 @@ from peer.files.store import Store
 from peer.limits import DELTA_BYTES_MAX
 from peer.tasks import Cancel
 from peer.transfer.delta.base import Base
+from peer.transfer.delta.choice import Choice
 from peer.transfer.delta.matching import AnchorIndex, Plan, plan_piece
 from peer.transfer.delta.outline import Chunk, average_bytes
 from peer.transfer.delta.parts import apply_patch, bytes_of, reference_of
-from peer.transfer.delta.sending import DeltaSender
+from peer.transfer.delta.sending import WORKERS, DeltaSender
 from tracker_raft.errors import LocalError, P2PError
 
 MISSING_BYTES_MIN: Final = 32 * 1024
@@ -55,8 +56,6 @@ MAY_READ_S: Final = 60.0
 """The trackers are asked again after this time, which also renews the ticket for the base."""
 RETRY_S: Final = 10.0
 BAD_MAX: Final = 3
-BUILDERS: Final = 2
-"""Pieces that are put together at a time; each takes a few times its size in memory."""
 
 
 class DeltaReceiver:
@@ -90,7 +89,7 @@ class DeltaReceiver:
         """For the counts."""
         self._reading = threading.Lock()
         """Held while the base is listed, indexed or hashed."""
-        self._building = threading.Semaphore(BUILDERS)
+        self._building = threading.Semaphore(WORKERS)
         self._probe: threading.Event | None = None
         self._probed = False
         self._seen = self._common_bytes = self._similar_bytes = self._saved_bytes = 0
@@ -101,6 +100,7 @@ class DeltaReceiver:
         self._named, self._ask_at_s = b"", 0.0
         self._plain, self._built = Ranges(), Ranges()
         self._bad = Counter[str]()
+        self._choice = Choice(self._missing_bytes)
 
     @property
     def bytes_saved(self) -> int:
@@ -136,6 +136,16 @@ class DeltaReceiver:
             is_plain = self._bad[peer] >= BAD_MAX or self._plain.within(run.first, run.end)
         fits = PIECE_BYTES_MIN * run.count <= size <= DELTA_BYTES_MAX
         return fits and not is_plain and self._is_of_use
+
+    def is_faster_plain(self, run: Run) -> bool:
+        """See :meth:`Choice.takes_plain`."""
+        with self._lock:
+            return self._choice.takes_plain(self._pieces.bytes_of(run.first, run.count))
+
+    def took(self, run: Run, seconds: float, *, is_plain: bool) -> None:
+        size = self._pieces.bytes_of(run.first, run.count)
+        with self._lock:
+            self._choice.took(size, seconds, is_plain=is_plain)
 
     @contextmanager
     def probe(self, has: Ranges) -> Iterator[list[int]]:

@@ -4,20 +4,27 @@ Rules
 -----
 * Each is made once for all who ask while it is in the cache. A patch that arrived and gave a right
   piece is in the cache as well, so it is passed on.
-* The work for a request is linear in the pieces that it names, and takes two cores at most.
+* The work for a request is linear in the pieces that it names, and all requests together take
+  :data:`WORKERS` cores at most.
+* Requests that wait on a connection are prepared meanwhile, so one connection uses many cores.
 * Parts go as they are where there is no base, or a patch would save little.
 """
 
 from __future__ import annotations
 
 import hashlib
+import os
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Final
+from weakref import WeakValueDictionary
 
 from peer.content.pieces import Span
 from peer.files.shared_files import Content
+from peer.tasks import Pool, Scope
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.outline import average_bytes, encode_outline
 from peer.transfer.delta.parts import (
@@ -28,11 +35,13 @@ from peer.transfer.delta.parts import (
     make_patch,
     reference_of,
 )
+from tracker_raft.errors import P2PError
 
 CACHE_BYTES_MAX: Final = 16 * 1024 * 1024
 ENTRY_BYTES: Final = 200
 """Memory of an entry beside its bytes."""
-WORKERS: Final = 2
+WORKERS: Final = min(max(os.cpu_count() or 1, 2), 16)
+"""Pieces that are worked on at a time; each takes a few times its size in memory."""
 USEFUL: Final = 0.75
 """The largest patch that is sent, beside its parts."""
 
@@ -40,22 +49,37 @@ FindBase = Callable[[bytes], Base | None]
 
 
 class DeltaSender:
-    """Of one seeder. ``finders`` look for a base by content id, in this order. Any thread."""
+    """Of one seeder. ``finders`` look for a base by content id, in this order. ``scope`` owns the
+    threads that prepare; without one nothing is prepared. Any thread."""
 
-    def __init__(self, *finders: FindBase) -> None:
+    def __init__(self, *finders: FindBase, scope: Scope | None = None) -> None:
         self.lent: dict[bytes, Base] = {}
         """The bases of running downloads, by content id."""
         self._finders: Sequence[FindBase] = (self.lent.get, *finders)
         self._lock = threading.Lock()
         self._cache: OrderedDict[bytes, bytes] = OrderedDict()
         self._cache_bytes = 0
-        self._workers = [threading.Lock() for _ in range(WORKERS)]
+        self._workers = threading.Semaphore(WORKERS)
+        self._making: WeakValueDictionary[bytes, threading.Semaphore] = WeakValueDictionary()
+        self._pool = None if scope is None else Pool(scope, "seeder-delta", limit=WORKERS)
+        self._ahead = set[bytes]()
+        """The keys that the pool works on, or will."""
 
     def outline(self, content: Content, span: Span) -> bytes:
         """Raises what :meth:`Content.read` raises."""
-        average = average_bytes(content.manifest)
-        key = _key(content.id, span, b"", ())
-        return self._once(key, lambda: encode_outline(_read(content, span), average))
+        return self._once(_key(content.id, span, b"", ()), partial(_outline, content, span))
+
+    def prepare_outline(self, content: Content, span: Span) -> None:
+        """Begin what :meth:`outline` will need, if a core is free."""
+        self._prepare(_key(content.id, span, b"", ()), partial(_outline, content, span))
+
+    def prepare_payload(
+        self, content: Content, span: Span, parts: Sequence[Part], named: bytes, base: Base
+    ) -> None:
+        """Begin what :meth:`payload` will need, if a core is free."""
+        if any(part.source < NOWHERE for part in parts):
+            key = _key(content.id, span, named, parts)
+            self._prepare(key, partial(_patch, content, span, parts, base))
 
     def base(self, content: bytes) -> Base | None:
         for find in self._finders:
@@ -85,11 +109,32 @@ class DeltaSender:
         """Keep a patch that has given a verified piece."""
         self._keep(_key(content, span, named, parts), patch)
 
+    def _prepare(self, key: bytes, make: Callable[[], bytes]) -> None:
+        """An error is dropped: the request meets it again."""
+        with self._lock:
+            is_known = key in self._cache or key in self._ahead or key in self._making
+            if self._pool is None or is_known or len(self._ahead) >= 2 * WORKERS:
+                return
+            with suppress(P2PError):  # no thread can be started
+                self._pool.submit(partial(self._work_ahead, key, make))
+                self._ahead.add(key)
+
+    def _work_ahead(self, key: bytes, make: Callable[[], bytes]) -> None:
+        try:
+            if key not in self._making:
+                self._once(key, make)
+        finally:
+            with self._lock:
+                self._ahead.discard(key)
+
     def _once(self, key: bytes, make: Callable[[], bytes]) -> bytes:
         if (found := self._cached(key)) is None:
-            with self._workers[key[0] % WORKERS]:  # equal requests wait for the first one
+            with self._lock:
+                making = self._making.setdefault(key, threading.Semaphore())
+            with making:  # equal requests wait for the first one
                 if (found := self._cached(key)) is None:
-                    self._keep(key, found := make())
+                    with self._workers:
+                        self._keep(key, found := make())
         return found
 
     def _cached(self, key: bytes) -> bytes | None:
@@ -115,6 +160,10 @@ def _read(content: Content, span: Span) -> memoryview:
     piece = memoryview(bytearray(span.length))
     content.read(span, piece)
     return piece
+
+
+def _outline(content: Content, span: Span) -> bytes:
+    return encode_outline(_read(content, span), average_bytes(content.manifest))
 
 
 def _patch(content: Content, span: Span, parts: Sequence[Part], base: Base) -> bytes:
