@@ -29,7 +29,6 @@ from peer.files.selection import Selection
 from peer.files.shareable import check_each
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
-from peer.store import ContentStore
 from peer.tasks import Scope
 from peer.trackers import Trackers, adapted, native
 from peer.transfer.announce.copies import COPIES_POLL_S, wait_for_copies
@@ -69,6 +68,7 @@ from tracker_raft.system.this_machine import host_name
 
 if TYPE_CHECKING:
     from peer.monitoring import PeerMonitoring
+    from peer.store import ContentStore
     from peer.transfer.origin.fetching import Read
     from peer.transfer.origin.lingering import Lingering
     from tracker_raft.http.port import Handler
@@ -358,7 +358,7 @@ class Peer:
         name. ``stall_timeout_s`` (once ``timeout_s``): fail after this time without a byte from any
         peer. ``deadline_s``: fail after this time. ``cancel``: once it is set, raise
         :class:`Cancelled`. ``link``: make hard links to the store of this machine's agent.
-        ``verify``: hash the linked files first; everything else is always hashed.
+        ``verify``: hash the written files again, or the linked ones, also without sign of a change.
         ``local``: what need not be fetched. ``previous``: the base of deltas, in place of what
         ``update`` replaces. ``on_start`` gets the download, and ``on_manifest`` the manifest,
         before anything is written.
@@ -557,6 +557,11 @@ class Peer:
             self._lingering = Lingering(self._service, self.trackers, self.scope)
         to = self.trackers, self._service, self._lingering
         publish_read(*to, name, read, scanned, on_withdrawn)
+
+    @property
+    def fetcher(self) -> Fetcher:
+        """Internal: runs the fetches of this peer, for the parts of an agent."""
+        return self._fetcher
 
     @property
     def client(self) -> TrackerClient:

@@ -277,8 +277,8 @@ def _print_copies(copies: int, as_json: bool) -> None:
 @click.option(
     "--verify",
     is_flag=True,
-    help="With --link, hash the stored files first, and fetch damaged ones again. Copies are "
-    "always hashed.",
+    help="Read the written files back and hash them; with --link, the stored files. Damaged ones "
+    "are fetched again.",
 )
 @click.option("--sequential", is_flag=True, help="Fetch the pieces in order.")
 @click.option("--seed", is_flag=True, help="Serve the content afterwards, until Ctrl-C.")
