@@ -96,6 +96,25 @@ class Host:
         shaper = f"tbf rate {mbit}mbit burst 128k latency 20ms"
         self.run("tc", "qdisc", "replace", "dev", "eth0", "root", *shaper.split())
 
+    def limit_flows(self, mbit: int, flow_mbit: int) -> None:
+        """Limit the uplink, and each connection on it, as clouds do.
+
+        The other end's port picks one of 256 classes, so two connections rarely share a limit.
+        Its lowest bit is left out, because Linux connects from even ports.
+        """
+        rules = [
+            "qdisc replace dev eth0 root handle 1: htb",
+            f"class add dev eth0 parent 1: classid 1:fff htb rate {mbit}mbit burst 128k",
+        ]
+        limit = f"htb rate 100kbit ceil {flow_mbit}mbit cburst 128k quantum 60000"
+        for port in range(0, 512, 2):
+            flow = f"1:{port + 1:x}"
+            match = f"u32 match ip dport {port} 0x1fe"
+            rules.append(f"class add dev eth0 parent 1:fff classid {flow} {limit}")
+            rules.append(f"filter add dev eth0 parent 1: prio 1 protocol ip {match} classid {flow}")
+        (self.home / "flows.tc").write_text("\n".join(rules) + "\n", encoding="ascii")
+        self.run("tc", "-batch", "flows.tc")
+
     def sent_bytes(self) -> int:
         """What has left this host so far, with all headers."""
         table = Path(f"/proc/{self.space.pid}/net/dev").read_text()

@@ -1,5 +1,6 @@
-"""``report``: the figures of ``docs/performance.md``, with default settings and from one run.
+"""``report``: the figures of ``docs/performance.md``, with default settings.
 
-:mod:`transfers` and :mod:`delegated` measure, :mod:`figure` is one result, :mod:`page` writes the
-tables and the plot, and :mod:`command` runs them.
+:mod:`transfers`, :mod:`costs`, :mod:`pushes` and :mod:`delegated` measure, with the programs
+:mod:`bare` and :mod:`relay`. :mod:`figure` is one result, :mod:`page` renders the tables and the
+plot, :mod:`published` stores them, and :mod:`command` runs the cases.
 """

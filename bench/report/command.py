@@ -3,25 +3,31 @@
 from __future__ import annotations
 
 import tempfile
+import tomllib
 from dataclasses import asdict
 from pathlib import Path
-from subprocess import CalledProcessError
+from subprocess import SubprocessError
 
 import click
 
 from bench.harness import measure
-from bench.report import delegated, page, transfers
-from bench.report.figure import Figure
+from bench.report import costs, delegated, page, published, pushes, transfers
+from bench.report.figure import Measured
 
 CASES = {
     case.__name__.replace("_", "-"): case
     for case in (
         transfers.large_file,
+        costs.cpu,
+        costs.lock,
         transfers.small_file,
+        transfers.capped_flows,
         transfers.far_seeder,
         transfers.memory,
         transfers.many_files,
         transfers.swarm,
+        pushes.first_push,
+        pushes.step,
         delegated.failed_leader,
         delegated.writes,
         delegated.deltas,
@@ -29,7 +35,7 @@ CASES = {
         delegated.lost_copy,
     )
 }
-PAGE = measure.ROOT / "docs" / "performance.md"
+MACHINE = "{cores} cores ({cpu}), Linux {kernel}, Python {python}"
 
 
 @click.command()
@@ -41,29 +47,34 @@ PAGE = measure.ROOT / "docs" / "performance.md"
     type=click.FloatRange(0, min_open=True),
     help="Multiply the sizes by this, for a quick look.",
 )
-@click.option("--write", is_flag=True, help="Put the table and the plot into docs/performance.md.")
+@click.option("--write", is_flag=True, help="Replace these cases' rows in docs/performance.md.")
 @measure.common_options
 def report(
     chosen: tuple[str, ...], runs: int, scale: float, write: bool, as_json: bool, out: Path
 ) -> None:
     """What users get: default settings, between hosts, beside rivals. Needs root."""
-    if write and (chosen or scale != 1):
-        raise click.UsageError("--write takes one whole run: leave out --case and --scale")
+    if write and scale != 1:
+        raise click.UsageError("--write publishes the usual sizes only: leave out --scale")
     result = measure.Result("report", {"runs": runs, "scale": scale})
-    figures: list[Figure] = []
+    project = tomllib.loads((measure.ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    release, machine = project["project"]["version"], MACHINE.format(**result.machine)
+    cases: dict[str, Measured] = {}
     for name in chosen or CASES:
+        rows = []
         with tempfile.TemporaryDirectory(prefix="bench-") as folder:
             try:
                 for figure in CASES[name](Path(folder), transfers.Scale(runs, scale)):
-                    click.echo(page.table([figure])[-1], err=True)
-                    figures.append(figure)
-            except (OSError, ImportError, RuntimeError, CalledProcessError) as error:
+                    rows.append(row := figure.row())
+                    click.echo(page.line(row, release), err=True)
+                    result.figures[figure.case] = {**asdict(figure), "ratio": row.ratio}
+            except (OSError, ImportError, RuntimeError, SubprocessError) as error:
                 click.echo(f"{name}: {error}", err=True)  # the other cases are still worth having
                 result.absent[name] = str(error).partition("\n")[0]
-    result.figures = {one.case: {**asdict(one), "ratio": one.ratio} for one in figures}
-    lines = [*page.table(figures), *(f"{name}: {why}" for name, why in result.absent.items())]
+        if rows:
+            cases[name] = Measured(release, machine, rows)
+        if write and name not in result.absent:
+            published.update(measure.ROOT, {name: cases[name]}, tuple(CASES))
+    lines = [*page.table(cases), *(f"{name}: {why}" for name, why in result.absent.items())]
     measure.finish(result, lines, as_json=as_json, out=out)
-    if write:
-        section = page.section(figures, result.machine, result.absent)
-        PAGE.write_text(page.replaced(PAGE.read_text(encoding="utf-8"), section), encoding="utf-8")
-        (PAGE.parent / page.PLOT).write_text(page.plot(figures), encoding="utf-8")
+    if write and result.absent:
+        raise click.ClickException(f"these cases keep their old rows: {', '.join(result.absent)}")

@@ -1,4 +1,4 @@
-"""One row of the report."""
+"""One row of the report, and the rows of one case."""
 
 from __future__ import annotations
 
@@ -6,6 +6,33 @@ import statistics
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Self
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A :class:`Figure` as the page shows it: medians, rounded to three digits."""
+
+    case: str
+    beside: str
+    unit: str
+    ours: float
+    theirs: float
+    rounds: int
+    note: str = ""
+    limit: str = ""
+
+    @property
+    def ratio(self) -> float:
+        return self.ours / self.theirs
+
+
+@dataclass(frozen=True, slots=True)
+class Measured:
+    """The rows of one case, which come from one run."""
+
+    release: str
+    machine: str
+    rows: Sequence[Row]
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,10 +46,15 @@ class Figure:
     theirs: Sequence[float]
     """One value for each of ``ours``, from the same round."""
     note: str = ""
+    limit: str = ""
+    """What is busy for these seconds per GiB, if a ceiling of the rate follows from them."""
 
-    @property
-    def ratio(self) -> float:
-        return statistics.median(a / b for a, b in zip(self.ours, self.theirs, strict=True))
+    def row(self) -> Row:
+        ours, theirs = (float(f"{statistics.median(one):.3g}") for one in (self.ours, self.theirs))
+        if not (ours and theirs):
+            raise RuntimeError(f"{self.case}: too little to measure; raise --scale")
+        rounds = len(self.ours)
+        return Row(self.case, self.beside, self.unit, ours, theirs, rounds, self.note, self.limit)
 
     @classmethod
     def in_turns(

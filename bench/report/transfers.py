@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -19,6 +20,7 @@ from bench.report.figure import Figure
 from bench.rivals import libtorrent_ends
 
 AGENTS, UPLINK_MBIT = 8, 40
+LINK_MBIT, FLOW_MBIT = 400, 50
 DELAY_S = 0.075
 """In each direction."""
 BARE_PYTHON = """
@@ -43,23 +45,24 @@ class Scale:
         return max(1, round(count * self.share))
 
 
-class _Pair:
+class Pair:
     """A host that serves its home, also by nginx, and one that fetches from it."""
 
     def __init__(self, giver: Host, taker: Host) -> None:
         self.giver, self.taker = giver, taker
-        self.certificate, key = make_certificate(giver.home, giver.address)
+        self.seeders: dict[str, subprocess.Popen[bytes]] = {}
+        self.certificate, self.key = make_certificate(giver.home, giver.address)
         (giver.home / "nginx.conf").write_text(
             f"daemon off; master_process off; pid {giver.home}/nginx.pid; events {{}} http {{"
             f"access_log off; sendfile on; server {{ listen 443 ssl; listen 80; root {giver.home};"
             f"ssl_protocols TLSv1.3; ssl_certificate {self.certificate}; "
-            f"ssl_certificate_key {key}; }} }}"
+            f"ssl_certificate_key {self.key}; }} }}"
         )
         giver.start("nginx", "-e", "stderr", "-c", giver.home / "nginx.conf")
 
     def share(self, name: str, size: int, *options: str) -> Path:
         random_file(self.giver.home / name, size)
-        self.giver.serve("share", name, "--name", name, *options)
+        self.seeders[name] = self.giver.serve("share", name, "--name", name, *options)
         os.sync()
         return self.giver.home / name
 
@@ -96,7 +99,7 @@ def _warm(memory: WarmMemory, measure: Callable[[], float]) -> Callable[[], floa
 def large_file(folder: Path, scale: Scale) -> Iterator[Figure]:
     mib = scale.of(1024)
     with hosts(2, folder) as (giver, taker), WarmMemory(2 * mib * MIB) as memory:
-        pair = _Pair(giver, taker)
+        pair = Pair(giver, taker)
         source = pair.share("large", mib * MIB)
         ours, curl = pair.get(source), pair.curl(source, pair.url("large"))
         yield Figure.in_turns(
@@ -138,7 +141,7 @@ def large_file(folder: Path, scale: Scale) -> Iterator[Figure]:
 
 def small_file(folder: Path, scale: Scale) -> Iterator[Figure]:
     with hosts(2, folder) as (giver, taker):
-        pair = _Pair(giver, taker)
+        pair = Pair(giver, taker)
         source = pair.share("small", MIB)
         bare = sys.executable, "-c", BARE_PYTHON, pair.certificate, pair.url("small")
         yield Figure.in_turns(
@@ -153,7 +156,7 @@ def small_file(folder: Path, scale: Scale) -> Iterator[Figure]:
 def far_seeder(folder: Path, scale: Scale) -> Iterator[Figure]:
     megabytes = scale.of(600)
     with hosts(2, folder) as (giver, taker), WarmMemory(2 * megabytes * MIB) as memory:
-        pair, at = _Pair(giver, taker), giver.address
+        pair, at = Pair(giver, taker), giver.address
         relay = sys.executable, "-m", "bench.report.relay", DELAY_S, at, "7101:7100", "4443:443"
         giver.start(*relay, ready="relaying")
         behind_relay = "--listen", f"{at}:7100", "--advertise", f"{at}:7101"
@@ -167,10 +170,26 @@ def far_seeder(folder: Path, scale: Scale) -> Iterator[Figure]:
         )
 
 
+def capped_flows(folder: Path, scale: Scale) -> Iterator[Figure]:
+    megabytes, rounds = scale.of(400), min(scale.rounds, 3)
+    with hosts(2, folder) as (giver, taker), WarmMemory(2 * megabytes * MIB) as memory:
+        pair = Pair(giver, taker)
+        giver.limit_flows(LINK_MBIT, FLOW_MBIT)
+        get = _warm(memory, pair.get(pair.share("capped", megabytes * 10**6)))
+        seconds = [get() for _ in range(rounds)]
+    yield Figure(
+        f"{megabytes} MB from one seeder, each flow capped at {FLOW_MBIT} of {LINK_MBIT} Mbit/s",
+        "one copy over the whole link",
+        "s",
+        seconds,
+        [megabytes * FRAME_OVERHEAD * 8 / LINK_MBIT] * rounds,
+    )
+
+
 def many_files(folder: Path, scale: Scale) -> Iterator[Figure]:
     count = scale.of(50_000)
     with hosts(2, folder) as (giver, taker):
-        pair, source = _Pair(giver, taker), giver.home / "tree"
+        pair, source = Pair(giver, taker), giver.home / "tree"
         for number in range(count):
             (place := source / str(number // 500)).mkdir(parents=True, exist_ok=True)
             (place / str(number)).write_bytes(os.urandom(10_000))
@@ -225,7 +244,7 @@ def swarm(folder: Path, scale: Scale) -> Iterator[Figure]:
 def memory(folder: Path, scale: Scale) -> Iterator[Figure]:
     mib = scale.of(10 * 1024)
     with hosts(2, folder) as (giver, taker):
-        source = _Pair(giver, taker).share("huge", mib * MIB)
+        source = Pair(giver, taker).share("huge", mib * MIB)
         peak = taker.run(sys.executable, "-c", PEAK_MEMORY, *PROGRAM, "get", "huge", "-o", "copy")
         same_and_remove(source, taker.home / "copy")
     yield Figure(f"peak memory of a `get` of {mib:,} MiB", "the goal", "MiB", [float(peak)], [100])

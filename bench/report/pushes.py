@@ -1,0 +1,103 @@
+"""``push`` between hosts: a training step, and the bytes that a first push sends."""
+
+from __future__ import annotations
+
+import os
+import random
+import shutil
+import subprocess
+import time
+from array import array
+from collections.abc import Iterator
+from pathlib import Path
+
+from bench.harness.hosts import FRAME_OVERHEAD, Host, hosts, wait_until
+from bench.harness.measure import MIB, random_file
+from bench.harness.memory import WarmMemory
+from bench.report.figure import Figure
+from bench.report.transfers import Scale
+
+SHARDS = 4
+HOLDERS, UPLINK_MBIT = 3, 400
+
+
+def _train(old: Path, new: Path) -> None:
+    """Writes the files of ``old`` with 1 % of their 16-bit values changed in the last bit."""
+    chance = random.Random(0)
+    new.mkdir()
+    for shard in sorted(old.iterdir()):
+        with shard.open("rb") as source, (new / shard.name).open("wb") as target:
+            while values := array("H", source.read(MIB)):
+                for place in set(chance.choices(range(len(values)), k=len(values) // 100)):
+                    values[place] ^= 1
+                values.tofile(target)
+
+
+def _await_agents(publisher: Host, count: int) -> None:
+    wait_until(lambda: publisher.p2p("agents").count(" live") == count, "all agents report")
+
+
+def step(folder: Path, scale: Scale) -> Iterator[Figure]:
+    mib = scale.of(1024)
+    firsts, steps, sent = [], [], 0
+    with hosts(2, folder) as (trainer, server), WarmMemory(2 * mib * MIB) as memory:
+        server.serve("agent", "--paths", server.home / "paths")
+        _await_agents(trainer, 1)
+
+        def switch_s(weights: Path, name: str, *, place: bool) -> float:
+            os.sync()
+            with memory.lend():
+                begun_s = time.perf_counter()
+                trainer.p2p("push", weights, "--name", name, "--tag", "live")
+                if place:
+                    trainer.p2p("place", f"{name}@live")
+                trainer.p2p("rollout", f"{name}@live", "--wait")
+                took_s = time.perf_counter() - begun_s
+            path = server.home / "paths" / f"{name}@live"
+            subprocess.run(["diff", "-rq", weights, path], check=True)
+            return took_s
+
+        for number in range(scale.rounds):
+            old, new = trainer.home / f"old{number}", trainer.home / f"new{number}"
+            old.mkdir()
+            for shard in range(SHARDS):
+                random_file(old / f"shard{shard}", mib * MIB // SHARDS)
+            _train(old, new)
+            firsts.append(switch_s(old, f"m{number}", place=True))
+            before = trainer.sent_bytes()
+            steps.append(switch_s(new, f"m{number}", place=False))
+            sent += trainer.sent_bytes() - before
+            shutil.rmtree(old)
+            shutil.rmtree(new)
+    yield Figure(
+        f"1 % of {mib:,} MiB changes: from `push` until the path has switched",
+        "the first push",
+        "s",
+        steps,
+        firsts,
+        f"{100 * sent / scale.rounds / mib / MIB:.3g} % of the bytes were sent",
+    )
+
+
+def first_push(folder: Path, scale: Scale) -> Iterator[Figure]:
+    megabytes = scale.of(256)
+    with hosts(1 + HOLDERS, folder) as every:
+        publisher, *holders = every
+        for host in every:
+            host.limit_uplink(UPLINK_MBIT)
+        for host in holders:
+            host.serve("agent")
+        _await_agents(publisher, HOLDERS)
+        sent = []
+        for number in range(scale.rounds):
+            random_file(publisher.home / f"m{number}", megabytes * 10**6)
+            before = publisher.sent_bytes()
+            publisher.p2p("push", f"m{number}", "--copies", HOLDERS)
+            sent.append((publisher.sent_bytes() - before) / FRAME_OVERHEAD / 10**6)
+    yield Figure(
+        f"bytes that a first push to {HOLDERS} agents sends, uplinks of {UPLINK_MBIT} Mbit/s",
+        "one copy",
+        "MB",
+        sent,
+        [megabytes] * scale.rounds,
+    )
