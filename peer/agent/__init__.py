@@ -16,7 +16,8 @@ In the order to read it:
 * :mod:`heartbeat`: keeps the lease, and reports failures; :mod:`copies`: reports what counts as a
   copy; :mod:`reports`: fits both into their limits. Pure
 * :mod:`guard`: asks the trackers before a copy is evicted
-* :mod:`bound`: reads what is still at its origin; :mod:`placed_jobs` repeats and reports that
+* :mod:`bound`: reads what is still at its origin; :mod:`placed_jobs` repeats and reports that;
+  :mod:`drafts` takes the result into the store
 * :mod:`agent`: the core on a real host, with the :mod:`transfers` of a peer
 * :mod:`watchdog`: ends an agent that has lost its store, socket or threads
 * :mod:`ownership`: one agent for each store, and one socket

@@ -11,12 +11,12 @@ import os
 import threading
 from collections.abc import Callable, Collection
 from concurrent.futures import Future
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 from typing import Final
 
+from peer.agent.drafts import adopt_draft, drop_draft
 from peer.agent.placed_jobs import OnProgress, PlacedJobs
-from peer.files.destination import explained
 from peer.node import Peer
 from peer.progress import Progress
 from peer.store import ContentStore
@@ -204,9 +204,7 @@ class BoundNames:
             if read is not None:
                 self._keep(name, read, drafts[-1])
             for draft in drafts:  # it has another id now, or is published and fetched by that
-                store.give_up(draft)
-                with suppress(P2PError):
-                    store.remove(draft)
+                drop_draft(store, draft)
             return read
         finally:
             with ExitStack() as ends:  # a failing disk must not keep a draft taken
@@ -232,18 +230,10 @@ class BoundNames:
 
     def _keep(self, name: str, read: Read, draft: bytes) -> None:
         """Move what was read to its content, serve it from there, and publish it."""
-        store, content = self._store, bytes(read.fetched.content)
-        try:
-            if store.room_for(content, read.manifest, replaces=draft):  # else another name has it
-                with explained(f"store {name}"):
-                    store.disk.rename(read.fetched.path, store.incoming(content))
-            stored = store.adopt(content, name)
-        except P2PError:
-            store.give_up(content)
-            raise
+        stored = adopt_draft(self._store, draft, read.fetched.path, read.manifest, name)
         self._peer.publish_read(name, read, stored)
         with self._lock:
-            self._contents[name, draft] = content
+            self._contents[name, draft] = bytes(read.fetched.content)
             if len(self._contents) > REMEMBERED_MAX:
                 del self._contents[next(iter(self._contents))]
         read_bytes, seconds = read.fetched.bytes_read, read.fetched.seconds

@@ -13,11 +13,10 @@ from bench.harness.hub import FakeHub
 from peer import Peer
 from peer.agent.ownership import listening, owned
 from peer.gateways.host import HostAgent
-from peer.gateways.hub import files as hub_files
 from peer.gateways.hub.options import MirrorOptions
 from peer.store import ContentStore
 from peer.store.disk import DISK
-from peer.transfer.origin import files, work
+from peer.transfer.origin import files, lingering, work
 from tracker_raft.config import Address, MachineLimits
 
 
@@ -89,5 +88,5 @@ def mirror_world(directory, patch):
         patch.setenv("HF_ENDPOINT", hub.url)
         patch.setattr(files, "PAUSE_MIN_S", 0.001)
         patch.setattr(work, "POLL_S", 0.02)
-        patch.setattr(hub_files, "OFFER_S", 0.05)
+        patch.setattr(lingering, "OFFER_S", 0.05)
         yield World(directory, hub, ends, patch)

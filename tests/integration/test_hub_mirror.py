@@ -209,9 +209,9 @@ def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, mon
     name, hashes = world.trackers.bind_hash(DIGEST, len(lie)), whole.manifest.files[0].hashes
     while claim := world.trackers.claim_part(name, liar.id, draft=content_id(encoded)):
         world.trackers.report_part(name, liar.id, claim, hashes[(claim.part - 1) * 256 :][:256])
-    host, go, digest_of = world.host(), world.hold_from(0), fetch.digest_of
+    host, go, digest_of = world.host(), world.hold_from(0), work.digest_of
     # The lie is found only after its first bytes were sent.
-    monkeypatch.setattr(fetch, "digest_of", lambda *file: go.wait(60) and digest_of(*file))
+    monkeypatch.setattr(work, "digest_of", lambda *file: go.wait(60) and digest_of(*file))
     reply = host.ask(FILE, stream=True)
     assert reply.read(100) == bytes(100)
     go.set()
@@ -222,6 +222,26 @@ def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, mon
         assert (resumed.status, resumed.data == WEIGHTS) == (200, True)
         host.close()
         host = world.host()
+
+
+@pytest.mark.parametrize("down", [False, True], ids=["together", "alone"])
+def test_a_partial_that_is_written_to_meanwhile_is_not_stored(world, down):
+    world.read_lost_parts_soon()
+    host, go = world.host(), world.hold_from(2 * MIB)
+    world.trackers.away = down
+    reply = host.ask(FILE, stream=True)
+    first = reply.read(MIB)
+    (partial,) = host.store.directory.rglob("*.part")
+    with partial.open("r+b") as file:
+        file.write(bytes(100))
+    go.set()
+    if down:  # there is no further source to fall back on
+        broken_off(reply)
+        assert host.read("weights") == WEIGHTS
+    else:
+        assert first + reply.read() == WEIGHTS
+    (stored,) = host.store.contents()
+    assert not host.store.verify(stored.content)
 
 
 # -- outages --------------------------------------------------------------------------------------

@@ -10,35 +10,38 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
+import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, NoReturn
+from typing import Final
 
+from peer.agent.drafts import adopt_draft, drop_draft
 from peer.content.manifest import FileEntry, Manifest, content_id
 from peer.content.ranges import Ranges
 from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned
-from peer.files.store import Store
+from peer.files.touches import Touches, has_coarse_time
+from peer.files.verification import count_damaged
 from peer.gateways.hub.listing import HubFile, Revision
 from peer.gateways.hub.sent import SentParts
 from peer.gateways.hub.upstream import Hub
+from peer.node import Peer
 from peer.progress import Progress
 from peer.store import ContentStore
 from peer.tasks import Job, Scope, interrupted_by
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from peer.transfer.fetcher.sources import Sources
-from peer.transfer.origin.checking import digest_of, new_hash
+from peer.transfer.origin.checking import new_hash
 from peer.transfer.origin.draft import draft_of
 from peer.transfer.origin.files import OriginChanged, OriginFile, OriginRefused, read_all
+from peer.transfer.origin.given import GivenOrigin
 from peer.transfer.origin.http import HttpOrigin
-from peer.transfer.origin.work import OriginWork
 from tracker_raft.client import OriginState
-from tracker_raft.errors import Conflict, P2PError, Unavailable
+from tracker_raft.errors import Conflict, LocalError, P2PError, Unavailable
 from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.hashed_files import version_of
 
@@ -67,30 +70,21 @@ class _FileOrigin:
     has_ranges = True
 
     def __init__(self, http: HttpOrigin, file: HubFile) -> None:
-        self._http = http
+        self._http, self._lock = http, threading.Lock()
+        self.bytes_read = 0
         self.file = OriginFile("", file.size, version_of(file.digest))
 
     def describe(self) -> Sequence[OriginFile]:
         return [self.file]
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
-        return self._http.read(replace(file, version=""), start, end)
+        for chunk in self._http.read(replace(file, version=""), start, end):
+            with self._lock:
+                self.bytes_read += len(chunk)
+            yield chunk
 
     def close(self) -> None:
         """The connections are shared."""
-
-
-class _HashedWork(OriginWork):
-    digest: bytes
-    reset_in: Scope
-
-    def check(self, store: Store) -> None:
-        if digest_of(store, 0, len(self.digest)) != self.digest:
-            error = OriginChanged("its bytes do not have the Hub's hash")
-            self.close()
-            # Aside, because it waits for a lease to end.
-            self.reset_in.spawn("hub-reset", lambda: self._reset(error, only_complete=True))
-            raise error
 
 
 class FileFetch(Job[None]):
@@ -117,7 +111,7 @@ class FileFetch(Job[None]):
         self.done.add_done_callback(lambda done: self.fail(done.exception()))
         self.has_company = False
         """Whether other peers had pieces when it began."""
-        self.bytes_done = self.bytes_from_hub = 0
+        self.bytes_done = 0
         self._draft = draft_for(file.digest, file.size)
         self._encoded = self._draft.encode()
         self.draft = content_id(self._encoded)
@@ -125,10 +119,14 @@ class FileFetch(Job[None]):
         self._origin = _FileOrigin(hub.origin(revision, file), file)
         self._arriving: tuple[Path, Callable[[int], bool]] | None = None
         """Where the pieces arrive, and whether one is there."""
-        self._arrived: Callable[[], Ranges] = Ranges
-        """The pieces that were read together."""
+        self._download: Download | None = None
+        """Of the pieces that are read together."""
 
     # -- for those who wait for it ----------------------------------------------------------------
+
+    @property
+    def bytes_from_hub(self) -> int:
+        return self._origin.bytes_read
 
     def piece(self, number: int) -> bytes | None:
         """None: it has not arrived, or the file is moving into the store."""
@@ -165,7 +163,7 @@ class FileFetch(Job[None]):
         self.has_company = update.peers > 0
         return replace(update.origin, url=self.title, readers=CONNECTIONS)
 
-    def read(self, name: str, together: tuple[Sources, OriginState] | None) -> Scanned:
+    def read(self, name: str, together: tuple[Peer, OriginState] | None) -> Scanned:
         """Read, check and store it under ``name``. Afterwards call :meth:`clear`, in any case."""
         self.store.room_for(self.draft, self._draft)
         place, read, kept = self.store.incoming(self.draft), None, Ranges()
@@ -178,47 +176,40 @@ class FileFetch(Job[None]):
             except P2PError as error:
                 _log.warning("%s is read without the swarm: %s", self.title, error)
                 self._arriving, self.has_company = None, False
-                if not isinstance(error, OriginChanged) and partial.exists():
-                    kept = self._arrived()
+                pieces = self._download.store if self._download else None
+                if pieces and not isinstance(error, OriginChanged) and partial.exists():
+                    kept = pieces.verified
         if read is None:
             place = partial
             with interrupted_by(self.cancel):
                 with suppress(OriginChanged):  # a piece from a peer may be wrong
                     read = self._alone(place, kept) if kept else None
                 read = read or self._alone(place, Ranges())
-        content = content_id(read.encode())
-        try:
-            if self.store.room_for(content, read, replaces=self.draft):
-                with explained(f"store {self.title}"):  # peers go on reading the other link
-                    self.store.disk.link(place, self.store.incoming(content))
-            return self.store.adopt(content, name)
-        except P2PError:
-            self.store.give_up(content)
-            raise
+        return adopt_draft(self.store, self.draft, place, read, name)
 
     def clear(self, *, resumable: bool) -> None:
         """``resumable``: what was read together stays until its space is needed."""
         self._arriving = None
-        self.store.give_up(self.draft)
-        if not resumable:
-            with suppress(P2PError):
-                self.store.remove(self.draft)
+        if resumable:
+            self.store.give_up(self.draft)
+        else:
+            drop_draft(self.store, self.draft)
 
-    def _together(self, sources: Sources, state: OriginState, place: Path) -> Manifest:
+    def _together(self, peer: Peer, state: OriginState, place: Path) -> Manifest:
         moved_s = self.scope.now_s()
 
         def progress(moment: Progress) -> None:
             nonlocal moved_s
             if moment.bytes_done != self.bytes_done or moment.phase != "fetching":
                 self.bytes_done, moved_s = moment.bytes_done, self.scope.now_s()
-            elif self.scope.now_s() - moved_s > STALL_S:
-                download.fail(Unavailable(f"no piece has arrived for {STALL_S:.0f} s"))
+            elif self.scope.now_s() - moved_s > STALL_S and self._download is not None:
+                self._download.fail(Unavailable(f"no piece has arrived for {STALL_S:.0f} s"))
 
-        def unbound() -> NoReturn:
-            raise Conflict("the trackers have forgotten it")
+        def began(download: Download) -> None:
+            def has(piece: int) -> bool:
+                return download.store is not None and download.store.has(piece)
 
-        def has(piece: int) -> bool:
-            return download.store is not None and download.store.has(piece)
+            self._download, self._arriving = download, (part_path(place, self.draft), has)
 
         request = FetchRequest(
             state.name,
@@ -227,51 +218,55 @@ class FileFetch(Job[None]):
             stall_timeout_s=SILENT_S,
             cancel=self.cancel,
             progress=progress,
+            on_start=began,
         )
-        trackers, origin = sources.trackers, self._origin
-        work = _HashedWork(trackers, sources.peer, state, lambda: origin, unbound, self._encoded)
-        work.digest, work.reset_in = self.file.digest, self.scope
-        download: Download = sources.download(
-            request.resolved(self.draft, None, place), source=work
-        )
-        self._arriving = part_path(place, self.draft), has
-        self._arrived = lambda: Ranges() if download.store is None else download.store.verified
-        work.start(download)
-        try:
-            download.run()
-        finally:
-            work.close()
-            self.bytes_from_hub += work.bytes_read
-        assert work.draft is not None
-        return work.draft.final()
+        given = GivenOrigin(self._origin, state, self._encoded, self.file.digest, self.scope)
+        if (read := peer.fetcher.read_origin(request, lambda _: place, given)) is None:
+            raise Conflict("the trackers have forgotten it")
+        return read.manifest
 
     def _alone(self, place: Path, kept: Ranges) -> Manifest:
-        """``kept``: pieces that ``place`` has. Raises :class:`OriginChanged` for a wrong hash."""
+        """``kept``: pieces that ``place`` has. Raises :class:`OriginChanged` for a wrong hash, and
+        :class:`LocalError` if something else has changed the file."""
         size, hashes = self.file.size, bytearray()
         whole = new_hash(len(self.file.digest), size)
         self.bytes_done = 0
         self._arriving = place, lambda number: number * self.piece_bytes < self.bytes_done
-        with explained(f"write {place}"):
+        with explained(f"write {place}"), ExitStack() as ends:
             if not kept:
                 place.unlink(missing_ok=True)
-            with place.open("r+b" if kept else "xb") as file:
-                arriving = self._from_hub(kept.gaps(0, self._draft.pieces.count))
-                for number in range(self._draft.pieces.count):
-                    self.pause()
-                    data = file.read(self.piece_bytes) if number in kept else next(arriving)
-                    if number not in kept:
+            file = ends.enter_context(place.open("r+b" if kept else "xb"))
+            touches = Touches(1, size)
+            ends.callback(touches.end_watch)
+            touches.opened(0, file.fileno())
+            touches.note(0, os.fstat(file.fileno()))
+            arriving = self._from_hub(kept.gaps(0, self._draft.pieces.count))
+            for number in range(self._draft.pieces.count):
+                self.pause()
+                data = file.read(self.piece_bytes) if number in kept else next(arriving)
+                if number not in kept:
+                    with touches.writing(0, file.fileno()):
                         file.write(data)
                         file.flush()
-                    whole.update(data)
-                    hashes += hashlib.sha256(data).digest()
-                    self.bytes_done += len(data)
+                whole.update(data)
+                hashes += hashlib.sha256(data).digest()
+                self.bytes_done += len(data)
         if whole.digest() != self.file.digest:
             self._arriving = None
             raise OriginChanged(
                 f"the Hub sent bytes with the hash {whole.hexdigest()}, and lists "
                 f"{self.file.digest.hex()}; nothing was kept"
             )
-        return replace(self._draft, files=(FileEntry("", size, False, bytes(hashes)),))
+        read = replace(self._draft, files=(FileEntry("", size, False, bytes(hashes)),))
+        with explained(f"read {place}"):
+            status = place.stat()
+            is_in_doubt = touches.take_doubt(0, status) or has_coarse_time(status)
+            if status.st_size != size or (
+                is_in_doubt and count_damaged(read, str(place), [0], self.pause)
+            ):
+                self._arriving = None
+                raise LocalError(f"{place} was changed while it was written; ask for it again")
+        return read
 
     def _from_hub(self, runs: Iterable[tuple[int, int]]) -> Iterator[bytes]:
         """The pieces of each (first, end), with one request for each run."""
@@ -279,7 +274,6 @@ class FileFetch(Job[None]):
         for first, end in runs:
             data, stop = bytearray(), min(end * size, self.file.size)
             for chunk in read_all(origin, origin.file, first * size, stop, self.pause):
-                self.bytes_from_hub += len(chunk)
                 data += chunk
                 while len(data) >= size:
                     yield bytes(data[:size])

@@ -28,8 +28,7 @@ from peer.node import Peer
 from peer.store import ContentStore
 from peer.tasks import Jobs, Scope, Slots, wait_for
 from peer.transfer.download.downloader import Cancelled
-from peer.transfer.fetcher.sources import Sources
-from peer.transfer.origin.lingering import ServedDraft
+from peer.transfer.origin.lingering import Lingering, ServedDraft
 from tracker_raft.client import OriginState
 from tracker_raft.config import MIB
 from tracker_raft.errors import NotFound, P2PError, Refused
@@ -41,8 +40,6 @@ LARGE_MAX, SMALL_MAX = 4, 16
 WAITING_MAX: Final = 1024
 OUTAGE_S: Final = 15.0
 """After trackers did not answer, files are read alone for this long."""
-OFFER_S: Final = 1.0
-"""Between two looks at which files the agent serves."""
 _NAME: Final = re.compile(r"hf://([^:]+):[^#]*#((?:[0-9a-f]{2}){20,32})")
 
 _log = logging.getLogger(__name__)
@@ -69,10 +66,9 @@ class HubFiles:
     ) -> None:
         self._hub, self._peer, self._serving = hub, peer, serving
         self._public, self._private, self._sent, self._on_event = public, private, sent, on_event
-        self._lock, self._offering = threading.Lock(), threading.Lock()
+        self._lock = threading.Lock()
         self._stored: dict[Key, bytes] = {}
-        self._offered: dict[bytes, bytes] = {}
-        """By content, the draft under which it is served."""
+        self._drafts = Lingering(peer.sources.service, peer.trackers, scope)
         self._scope = scope
         self._fetches = Jobs[Key, FileFetch](
             self._scope, "hub-fetch", limit=WAITING_MAX, what="fetches of files"
@@ -82,9 +78,10 @@ class HubFiles:
         for store in (public, private):
             for one in store.contents():
                 for found in filter(None, map(_NAME.fullmatch, one.names)):
-                    repo = found[1] if store is private else ""
-                    self._stored[repo, bytes.fromhex(found[2])] = one.content
-        self._scope.every("hub-offer", self._keep_offering)
+                    repo, digest = found[1] if store is private else "", bytes.fromhex(found[2])
+                    self._stored[repo, digest] = one.content
+                    if store is public:
+                        self._drafts.add(one.content, partial(_encoded_draft, digest, one.size))
 
     def store_of(self, revision: Revision) -> ContentStore:
         return self._private if revision.is_restricted else self._public
@@ -153,9 +150,8 @@ class HubFiles:
             fetch.fail(error)
         finally:
             try:
-                if not fetch.revision.is_restricted and fetch.draft not in [
-                    *self._offered.values()
-                ]:
+                served = self._peer.sources.service.contents.get(fetch.draft)
+                if not fetch.revision.is_restricted and not isinstance(served, ServedDraft):
                     self._peer.withdraw(fetch.draft)  # the place where it arrived goes
             finally:
                 fetch.clear(resumable=is_unwanted)
@@ -175,54 +171,29 @@ class HubFiles:
         fetch.sent.settle(stored)
         with self._lock:
             self._stored[_key(revision, file)] = content
-            if not revision.is_restricted:
-                self._offered.pop(content, None)  # before it was evicted
         fetch.stored.set_result(content)
         took_s, read = self._scope.now_s() - began_s, size(fetch.bytes_from_hub)
         self._on_event(f"{fetch.title}: here after {took_s:.1f} s, {read} from the Hub")
         if not revision.is_restricted:
             self._serving.serve(stored, content)
             with suppress(P2PError):  # it is tried again
-                self._offer(file.digest, content)
+                self._drafts.serve(content, partial(_encoded_draft, file.digest, file.size))
 
-    def _bind(self, fetch: FileFetch) -> tuple[Sources, OriginState] | None:
+    def _bind(self, fetch: FileFetch) -> tuple[Peer, OriginState] | None:
         if self._scope.now_s() < self._alone_until_s:
             return None
         try:
-            return self._peer.sources, fetch.bind(self._peer.trackers)
+            return self._peer, fetch.bind(self._peer.trackers)
         except P2PError as error:
             _log.warning("%s is read without the swarm: %s", fetch.title, error)
             if not isinstance(error, Refused):
                 self._alone_until_s = self._scope.now_s() + OUTAGE_S
             return None
 
-    # -- for other agents, who know a file by its draft -------------------------------------------
 
-    def _offer(self, digest: bytes, content: bytes) -> None:
-        """Serve the draft while the content is served. Raises what trackers raise."""
-        service = self._peer.sources.service
-        with self._offering:
-            if (whole := service.contents.get(content)) is None or content in self._offered:
-                return
-            encoded = draft_for(digest, whole.manifest.size).encode()
-            draft = ServedDraft(encoded, whole, service.contents.get)
-            service.serve_content(draft)
-            self._offered[content] = draft.id
-
-    def _keep_offering(self, _now_s: float) -> float:
-        served = self._peer.sources.service.contents
-        try:
-            with self._offering:
-                for content in self._offered.keys() - served.keys():
-                    draft = self._offered.pop(content, b"")
-                    if isinstance(served.get(draft), ServedDraft):  # else it is fetched again
-                        self._peer.withdraw(draft)
-            for (repo, digest), content in [*self._stored.items()]:
-                if not repo and content not in self._offered and not self._scope.cancel.is_set():
-                    self._offer(digest, content)
-        except P2PError as error:
-            _log.info("files of the Hub are not offered yet: %s", error)
-        return OFFER_S
+def _encoded_draft(digest: bytes, size: int) -> bytes:
+    """Other agents know a file by its draft."""
+    return draft_for(digest, size).encode()
 
 
 def _key(revision: Revision, file: HubFile) -> Key:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
 from urllib.parse import quote
 
 from tracker_raft.errors import P2PError
+from tracker_raft.structs import dataclass
 
 COMMIT: Final = re.compile("[0-9a-f]{40}")
 _DIGEST: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")

@@ -7,7 +7,6 @@ is the start of a content id, and the ETag of a file is the start of its key in 
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final
 
 from peer.content.manifest import Kind
@@ -18,6 +17,7 @@ from peer.node import Peer
 from peer.store.files import file_keys
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
 from tracker_raft.protocol.commands import check_name
+from tracker_raft.structs import dataclass
 
 TRACKERS_S: Final = 3.0
 OUTAGE_S: Final = 15.0

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from tracker_raft.config import Address
+from tracker_raft.structs import dataclass
 
 DEFAULT_BIND: Final = Address("127.0.0.1", 7181)
 

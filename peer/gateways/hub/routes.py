@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from typing import Final
 from urllib.parse import unquote
 
 from peer.gateways.hub.listing import HubRefusal, Repo
+from tracker_raft.structs import dataclass
 
 KINDS: Final = ("models", "datasets", "spaces", "kernels")
 FILE: Final = "resolve"

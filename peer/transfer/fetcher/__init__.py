@@ -7,7 +7,7 @@
    peers. A name that is not published yet may be bound to an origin.
 3. **Transfer** the pieces to a partial (:mod:`peer.transfer.download`). ``DownloadOptions.local``
    offers pieces that need no transfer.
-4. **Verify** the partial as it is on disk (:mod:`peer.files.verification`).
+4. **Verify** the files of the partial that are in doubt (:mod:`peer.files.touches`).
 5. **Deliver**: give it its final name (:mod:`peer.files.final_name`), and serve it on request.
 
 :mod:`fetcher` runs the steps; read it first. :mod:`cancelling` adapts the ``cancel=`` argument.

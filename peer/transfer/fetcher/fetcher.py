@@ -37,6 +37,7 @@ from tracker_raft.protocol.commands import PIECE_BYTES_MIN, FileRecord, parse_co
 
 if TYPE_CHECKING:
     from peer.transfer.origin.fetching import Read
+    from peer.transfer.origin.given import GivenOrigin
 
 REPAIRS_MAX: Final = 2
 """How often a transfer is resumed because its partial was changed."""
@@ -184,7 +185,10 @@ class Fetcher:
             return self._sources.download(request.resolved(content, record, unused)).list()
 
     def read_origin(
-        self, request: FetchRequest, place: Callable[[bytes], os.PathLike[str]]
+        self,
+        request: FetchRequest,
+        place: Callable[[bytes], os.PathLike[str]],
+        given: GivenOrigin | None = None,
     ) -> Read | None:
         name, sources = request.name, self._sources
         if "@" in name or parse_content_hex(name) is not None:
@@ -193,8 +197,9 @@ class Fetcher:
         from peer.transfer.origin.fetching import BoundFetch
 
         def start(content: bytes, source: PieceSource) -> Download:
-            unsigned = FileRecord(name, 1, content, 0, 1, PIECE_BYTES_MIN)
-            self._resolver.check_unsigned(unsigned, request.signed_by)
+            if given is None:
+                unsigned = FileRecord(name, 1, content, 0, 1, PIECE_BYTES_MIN)
+                self._resolver.check_unsigned(unsigned, request.signed_by)
             sources.service.start()  # what is read here must reach the others
             resolved = request.resolved(content, None, Path(place(content)))
             return sources.download(resolved, source=source)
@@ -206,5 +211,5 @@ class Fetcher:
         trackers, peer, allowed = sources.trackers, sources.peer, sources.settings.origins
         cancel, until_s = request.cancel, request.options.until_s
         return BoundFetch(
-            name, trackers, peer, allowed, start, final, cancel=cancel, until_s=until_s
+            name, trackers, peer, allowed, start, final, cancel=cancel, until_s=until_s, given=given
         ).run()

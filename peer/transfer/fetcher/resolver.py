@@ -17,7 +17,7 @@ import math
 import time
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 from typing import Any, Final
 
@@ -42,6 +42,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.output.units import duration
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
+from tracker_raft.structs import dataclass
 from tracker_raft.system.user_dirs import user_state
 
 REPLACED_MAX: Final = 3

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from peer.agent.client.connection import LocalAgent
@@ -24,6 +24,7 @@ from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.errors import BadRequest, Unavailable
 from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.settings import Settings
+from tracker_raft.structs import dataclass
 
 NO_LINK = (
     "only files in the store of an agent can be linked, and only a whole content; nothing was "

@@ -5,6 +5,7 @@ A name can be bound to an origin before anybody has fetched it
 reading it.
 
 * :mod:`fetching`: one fetch of a bound name, from the description to the manifest. Read it first.
+  :mod:`given`: an origin that the caller brings, as the mirror of the Hub does.
 * :mod:`work`: the part of one download in that: learns what others read, and reads itself.
 * :mod:`draft`: the manifest of a content whose hashes are still being found out. Pure.
 * :mod:`reading`: reads the parts that this peer has claimed; :mod:`claims`: keeps the claims;
@@ -14,5 +15,5 @@ reading it.
   allow; :mod:`urls`: their spelling.
 * :mod:`session`: HTTP requests; :mod:`connections`: pools, proxies and the address guard;
   :mod:`waking`: cancels a request; :mod:`credentials`: passwords and tokens of this user.
-* :mod:`lingering`: goes on serving a draft to those that are not done.
+* :mod:`lingering`: serves a complete content under the id of its draft.
 """

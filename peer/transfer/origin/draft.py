@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final, Self
 
 from peer.content.manifest import FileEntry, Kind, Manifest, piece_bytes_for
@@ -24,6 +24,7 @@ from peer.transfer.origin.files import OriginFile
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.origins import PARTS_MAX
+from tracker_raft.structs import dataclass
 
 PART_BYTES_MIN: Final = 4 * MIB
 PART_BYTES_MAX: Final = 64 * MIB

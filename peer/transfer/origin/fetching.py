@@ -21,7 +21,7 @@ import math
 import time
 from collections.abc import Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final, Protocol
 
 from peer.content.manifest import Kind, Manifest, content_id
@@ -34,11 +34,13 @@ from peer.transfer.download.downloader import Download
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import draft_of, part_pieces_for
 from peer.transfer.origin.files import Origin, OriginChanged, OriginError, describe_all, reason_of
+from peer.transfer.origin.given import GivenOrigin
 from peer.transfer.origin.opening import open_origin
 from peer.transfer.origin.work import FinalManifest, OriginWork
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import ContentId
+from tracker_raft.structs import dataclass
 
 ATTEMPTS_MAX: Final = 3
 DESCRIBED_POLL_S: Final = 0.1
@@ -71,7 +73,8 @@ class Read:
 
 class BoundFetch:
     """One fetch of ``name``. ``allowed``: what this machine may read
-    (:mod:`peer.transfer.origin.opening`). ``until_s``: the monotonic time at which it stops."""
+    (:mod:`peer.transfer.origin.opening`). ``until_s``: the monotonic time at which it stops.
+    ``given`` replaces the description and the URL at the trackers."""
 
     def __init__(
         self,
@@ -84,9 +87,10 @@ class BoundFetch:
         *,
         cancel: Cancel | None = None,
         until_s: float | None = None,
+        given: GivenOrigin | None = None,
     ) -> None:
         self._name, self._trackers, self._peer, self._allowed = name, trackers, peer, allowed
-        self._start, self._final = start, final
+        self._start, self._final, self._given = start, final, given
         self._cancel = cancel or Cancel()
         self._until_s = math.inf if until_s is None else until_s
 
@@ -102,15 +106,17 @@ class BoundFetch:
             except NotFound:
                 return None
             except OriginChanged:
-                if attempt == ATTEMPTS_MAX or self._stopped():
+                if attempt == ATTEMPTS_MAX or self._given is not None or self._stopped():
                     raise
         raise AssertionError("the last attempt returns or raises")
 
     def _fetch(self, state: OriginState, encoded: bytes) -> Read:
-        def opened() -> Origin:
-            return open_origin(state.url, self._allowed)
+        given = self._given
 
-        work = OriginWork(self._trackers, self._peer, state, opened, self._final, encoded)
+        def opened() -> Origin:
+            return open_origin(state.url, self._allowed) if given is None else given.origin
+
+        work = OriginWork(self._trackers, self._peer, state, opened, self._final, encoded, given)
         download = self._start(state.draft, work)
         work.start(download)
         try:
@@ -134,6 +140,8 @@ class BoundFetch:
 
         Raises :class:`NotFound` and :class:`OriginError`.
         """
+        if self._given is not None:
+            return self._given.state, self._given.encoded
         encoded = b""
         while not (state := self._trackers.origin(self._name).origin).draft:
             claim = self._trackers.claim_part(self._name, self._peer)

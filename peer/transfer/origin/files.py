@@ -6,12 +6,13 @@ import logging
 import random
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Protocol
 
 from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import LocalError, P2PError, Unavailable
 from tracker_raft.protocol.origins import REASON_BYTES_MAX
+from tracker_raft.structs import dataclass
 
 CHUNK_BYTES = 256 * 1024
 """Read at a time."""

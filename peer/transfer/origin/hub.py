@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final, Self
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
@@ -18,6 +18,7 @@ from peer.transfer.origin.http import HttpOrigin
 from peer.transfer.origin.session import Session, chunks_of
 from peer.transfer.origin.urls import WEB, in_either_spelling
 from tracker_raft.config import MIB
+from tracker_raft.structs import dataclass
 
 REPLY_BYTES_MAX: Final = 64 * MIB
 PAGES_MAX: Final = 10_000

@@ -1,11 +1,13 @@
 """Goes on serving a draft after its content is complete here.
 
 Other peers may still fetch the draft. While the name is not published, as when no peer may do that,
-it is also the only way to get the content.
+it is also the only way to get the content. A file that is bound by its hash is never published.
 """
 
 from __future__ import annotations
 
+import logging
+import math
 import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager
@@ -19,9 +21,14 @@ from peer.tasks import Loop, Scope
 from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.structs import dataclass
 
 LINGER_S: Final = 120.0
 """After the name was published, for peers that fetch the draft."""
+OFFER_S: Final = 1.0
+"""Between two looks at which contents are served."""
+
+_log = logging.getLogger(__name__)
 
 
 class ServedDraft:
@@ -59,40 +66,86 @@ class ServedDraft:
         self._whole().read(span, view)
 
 
+@dataclass(slots=True)
+class _Offer:
+    content: bytes
+    encode: Callable[[], bytes]
+    name: str
+    ask_at_s: float
+    """When to ask whether the name is published."""
+    is_published: bool = False
+    is_announced: bool = False
+
+
 class Lingering:
-    """The drafts that one peer serves."""
+    """Serves drafts, each while its content is served. Any thread."""
 
     def __init__(self, service: SharingService, trackers: Trackers, scope: Scope) -> None:
         self._service = service
         self._trackers = trackers
         self._lock = threading.Lock()
-        self._names: dict[bytes, str] = {}
-        self._settled: set[bytes] = set()
-        """Drafts whose names were published at the last turn."""
+        self._offers: dict[bytes, _Offer] = {}
         self._scope = scope.child()
         self._loop: Loop | None = None
 
-    def serve(self, name: str, encoded: bytes, content: bytes) -> None:
-        """Serve the complete and served ``content`` under the id of its draft, until ``name`` has
-        been published for :data:`LINGER_S`. Raises what trackers raise."""
-        served = self._service.contents
-        draft = ServedDraft(encoded, served[content], served.get)
-        self._service.serve_content(draft)
+    def add(self, content: bytes, encode: Callable[[], bytes], name: str = "") -> bytes:
+        """Serve the draft that ``encode`` makes, from the next look on, and return its id. That
+        ends when ``name``, if there is one, has been published for :data:`LINGER_S`."""
+        draft, ask_at_s = content_id(encode()), self._scope.now_s() + LINGER_S if name else math.inf
         with self._lock:
-            self._names[draft.id] = name
+            self._offers[draft] = _Offer(content, encode, name, ask_at_s)
             if self._loop is None:
                 self._loop = self._scope.every("draft-linger", self._step, first_s=None)
-            self._loop.wake(LINGER_S)
+            self._loop.wake(OFFER_S)
+        return draft
 
-    def _step(self, _now_s: float) -> float | None:
-        for draft, name in [*self._names.items()]:
-            if draft in self._settled:
-                self._settled.remove(draft)
-                del self._names[draft]
+    def serve(self, content: bytes, encode: Callable[[], bytes], name: str = "") -> None:
+        """As :meth:`add`, and take over from the finished download of the draft at once. Raises
+        what trackers raise; it is tried again."""
+        draft = self.add(content, encode, name)
+        with self._lock:
+            if (offer := self._offers.get(draft)) is not None:
+                self._announce(offer)
+
+    def _announce(self, offer: _Offer) -> None:
+        served = self._service.contents
+        if (whole := served.get(offer.content)) is not None:
+            offer.is_announced = False
+            self._service.serve_content(ServedDraft(offer.encode(), whole, served.get))
+            offer.is_announced = True
+
+    def _step(self, now_s: float) -> float | None:
+        try:
+            for draft, offer in [*self._offers.items()]:
+                if self._scope.cancel.is_set():
+                    break
+                is_over = self._is_over(offer, now_s)
+                with self._lock:
+                    if self._offers.get(draft) is offer:
+                        self._tend(draft, offer, is_over=is_over)
+        except P2PError as error:
+            _log.info("drafts are not served yet: %s", error)
+        return OFFER_S if self._offers else None
+
+    def _is_over(self, offer: _Offer, now_s: float) -> bool:
+        if now_s < offer.ask_at_s:
+            return False
+        if offer.is_published:
+            return True
+        offer.is_published, offer.ask_at_s = not self._still_bound(offer.name), now_s + LINGER_S
+        return False
+
+    def _tend(self, draft: bytes, offer: _Offer, *, is_over: bool) -> None:
+        if is_over:
+            del self._offers[draft]
+        served = self._service.contents.get(draft)
+        if served is not None and not isinstance(served, ServedDraft):
+            return  # it is fetched again
+        if is_over or offer.content not in self._service.contents:
+            if served is not None:
                 self._service.withdraw(draft)
-            elif not self._still_bound(name):
-                self._settled.add(draft)
-        return LINGER_S if self._names else None
+        elif served is None or not offer.is_announced:
+            self._announce(offer)
 
     def _still_bound(self, name: str) -> bool:
         try:

@@ -35,4 +35,5 @@ def publish_read(
     except Refused as error:
         _log.info("%s was read and is served, but not published: %s", name, error)
         service.serve(scanned, on_withdrawn)
-    lingering.serve(name, read.draft, content_id(read.encoded))
+    draft = read.draft  # the offer outlives the rest of what was read
+    lingering.serve(content_id(read.encoded), lambda: draft, name)

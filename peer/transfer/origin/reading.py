@@ -176,8 +176,9 @@ class PartReader:
             entry = draft.files[span.file]
             file_end = min(last * draft.piece_bytes, entry.size)
             data = self._stream.piece(span, file_end, self._moved)
-            self._learn(span.piece, hashlib.sha256(data).digest())
-            self._download.bring(span, data)
+            digest = hashlib.sha256(data).digest()
+            self._learn(span.piece, digest)
+            self._download.bring(span, data, digest)
         if not is_reported:
             self._unreported += draft.hash_at(span.piece)
         is_late = time.monotonic() - self._reported_at_s >= self._pause_s

@@ -21,7 +21,7 @@ from peer.files.store import Store
 from peer.tasks import Scope, interrupted_by
 from peer.tasks.foreign import call_aside
 from peer.trackers import Trackers
-from peer.transfer.origin.checking import check_expected, damaged_file
+from peer.transfer.origin.checking import check_expected, damaged_file, digest_of
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import Draft, draft_of
 from peer.transfer.origin.files import (
@@ -33,6 +33,7 @@ from peer.transfer.origin.files import (
     describe_all,
     reason_of,
 )
+from peer.transfer.origin.given import GivenOrigin
 from peer.transfer.origin.interfaces import PieceTaker
 from peer.transfer.origin.reading import PartReader, PieceStream
 from tracker_raft.client import OriginState, OriginUpdate, PartClaim
@@ -85,6 +86,7 @@ class OriginWork:
         open_origin: Callable[[], Origin],
         final: FinalManifest,
         encoded: bytes = b"",
+        given: GivenOrigin | None = None,
     ) -> None:
         """``encoded``: the draft, if this peer has made it."""
         self.draft: Draft | None = None
@@ -93,6 +95,7 @@ class OriginWork:
         """At the origin, without broken requests."""
         self._trackers, self._peer, self._state = trackers, peer, state
         self._open_origin, self._final, self.encoded = open_origin, final, encoded
+        self._given = given
         self._lock, self._listing = threading.Lock(), threading.Lock()
         self._scope = Scope()
         self._seen, self._known = 0, state.known
@@ -143,7 +146,13 @@ class OriginWork:
 
     def check(self, store: Store) -> None:
         """Compare the files with the hashes that the publisher or the origin has given."""
-        if self._state.sha256:
+        if (given := self._given) is not None:
+            if digest_of(store, 0, len(given.digest)) != given.digest:
+                error = OriginChanged("its bytes do not have the hash that its origin lists")
+                self.close()
+                given.scope.spawn("origin-reset", partial(self._reset, error, only_complete=True))
+                raise error
+        elif self._state.sha256:
             check_expected(store, self._state)
         elif (path := damaged_file(store)) is not None:
             error = OriginChanged(

@@ -1,0 +1,24 @@
+"""An origin that the caller brings: one file, which the trackers know only by its hash."""
+
+from __future__ import annotations
+
+from peer.tasks import Scope
+from peer.transfer.origin.files import Origin
+from tracker_raft.client import OriginState
+from tracker_raft.structs import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class GivenOrigin:
+    """The caller vouches for ``digest``, so the file needs no signature and no allowed URL. It is
+    read in one attempt: the caller decides what follows a failure."""
+
+    origin: Origin
+    """All readers share it, and each closes it."""
+    state: OriginState
+    encoded: bytes
+    """The draft."""
+    digest: bytes
+    """The SHA-256 of the file, or the id of its git blob."""
+    scope: Scope
+    """For the report of a wrong hash. It waits for a lease to end, and the caller does not."""
