@@ -8,7 +8,9 @@
 * Fetching: :mod:`destination` checks the final place, :mod:`final_name` moves
   the content there, :mod:`partial` holds the content until it is
   complete, :mod:`store` writes verified pieces into it, :mod:`resume` finds existing pieces,
-  :mod:`local_copy` an existing content.
+  :mod:`local_copy` an existing content, :mod:`equal_pieces` those that need not travel twice.
+  :mod:`touches` tells which files :mod:`verification` hashes again.
+  :mod:`writeback` shortens the last sync.
 * Both: :mod:`holes` of sparse files, :mod:`mounts`, :mod:`removal` of trees. :mod:`failpoints` are
   for tests.
 """

@@ -24,7 +24,10 @@ class OpenFiles:
     A descriptor in use is never closed, so the limit may be exceeded by those in use.
     """
 
-    def __init__(self, open_files_max: int | None = None) -> None:
+    def __init__(
+        self, open_files_max: int | None = None, close: Callable[[int], None] = os.close
+    ) -> None:
+        self._close = close
         wanted = OPEN_FILES_MAX if open_files_max is None else open_files_max
         self._max = min(wanted, descriptors.limit() // SHARE_OF_LIMIT)
         self._lock = threading.Lock()
@@ -61,20 +64,20 @@ class OpenFiles:
         self._idle[key] = fd
         keep = 0 if self._closed else max(self._max - len(self._used), 0)
         while len(self._idle) > keep:
-            os.close(self._idle.popitem(last=False)[1])
+            self._close(self._idle.popitem(last=False)[1])
 
     def forget(self, matches: Callable[[Any], bool]) -> None:
         """Close the idle descriptors whose key matches."""
         with self._lock:
             for key in [key for key in self._idle if matches(key)]:
-                os.close(self._idle.pop(key))
+                self._close(self._idle.pop(key))
 
     def close(self) -> None:
         """Close idle descriptors now, and those in use when their use ends."""
         with self._lock:
             self._closed = True
             while self._idle:
-                os.close(self._idle.popitem()[1])
+                self._close(self._idle.popitem()[1])
 
     def __repr__(self) -> str:
         return f"<OpenFiles idle={len(self._idle)} used={len(self._used)} max={self._max}>"

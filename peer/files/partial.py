@@ -196,8 +196,8 @@ class Partial:
             with contextlib.suppress(FileExistsError):
                 os.mkdir(f"{self._part}/{directory}")
 
-    def check_complete(self, since_ns: int) -> list[int]:
-        """As :meth:`prepare`, at the end. Returns the files that were touched after ``since_ns``.
+    def check_complete(self, is_in_doubt: Callable[[int, os.stat_result], bool]) -> list[int]:
+        """As :meth:`prepare`, at the end. Returns the files with pieces that are in doubt.
         Raises :class:`PartialChanged` if the partial was replaced, or if a file with pieces is
         missing or has another size."""
         if not self.is_locked:
@@ -207,7 +207,7 @@ class Partial:
 
         def on_kept(file: int, status: os.stat_result) -> None:
             has_its_size[file] = status.st_size == files[file].size
-            if status.st_ctime_ns > since_ns:
+            if files[file].size and is_in_doubt(file, status):
                 touched.append(file)
 
         try:
@@ -221,12 +221,6 @@ class Partial:
 
     def changed(self, how: str) -> PartialChanged:
         return PartialChanged(f"{self._part} changed during the fetch: {how}")
-
-    def now_ns(self) -> int:
-        """The time by the clock of its file system, which may be that of a file server."""
-        with contextlib.suppress(OSError):
-            os.utime(self._fd)
-        return os.fstat(self._fd).st_ctime_ns
 
     def _clear(self, files: dict[str, int], directories: set[str], on_kept: OnKept) -> None:
         pending = [""]

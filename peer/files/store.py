@@ -10,8 +10,8 @@ Rules
   Everything else in the partial is removed.
 * Nothing is written outside the partial: its directories are created here, and links are not
   followed.
-* Only :meth:`Store.finish` creates empty files, links and the final name. It hashes the partial
-  again first (:mod:`peer.files.verification`).
+* Only :meth:`Store.finish` creates empty files, links and the final name. It first hashes again
+  the files that something else may have touched (:mod:`peer.files.touches`).
 
 By default nothing is synced, as with ``cp``. With ``durable`` every file and directory is synced
 before the final rename, and the parent directory after it, so the content survives a power cut.
@@ -26,7 +26,7 @@ import logging
 import os
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import chain
@@ -65,6 +65,7 @@ from peer.files.resume import (
     pieces_in_partial,
 )
 from peer.files.scan import Scanned, SourceFile
+from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.system.syscalls import release, reserve
@@ -101,6 +102,7 @@ class Store:
         open_files_max: int | None = None,
         stopped: Callable[[], bool] = lambda: False,
         sparse: bool = False,
+        verify: bool = False,
     ) -> None:
         """Create the partial, or resume the one of an earlier fetch.
 
@@ -108,6 +110,7 @@ class Store:
         tree (:mod:`peer.content.file_filter`). ``update``: replace the destination, and copy equal
         pieces from it. ``local``: leave out its files, and copy equal pieces. ``stopped``: aborts
         the hashing of existing data. ``sparse``: few pieces may arrive, so no space is reserved.
+        ``verify``: :meth:`finish` hashes all files again.
 
         Raises :class:`LocalError`, :class:`BadRequest` (``include``); then no new file is left.
         """
@@ -128,7 +131,9 @@ class Store:
         self._sparse = sparse
         self._tree = manifest.kind is Kind.TREE
         self._prefix = f"{self.part}/" if self._tree else str(self.part)
-        self._files = OpenFiles(open_files_max)
+        self._verifies_all = verify
+        self._touches = Touches(len(manifest.files), self.selected.size)
+        self._files = OpenFiles(open_files_max, self._touches.close_file)
         self._lock = threading.Lock()
         self._have = Ranges()
         self._finished_ns: int | None = None
@@ -146,7 +151,7 @@ class Store:
                 self._check_space(free, found)
             self._partial.lock()
             try:
-                self._partial.prepare()
+                self._partial.prepare(self._touches.note)
                 failpoints.reach("partial.made")
                 self._take_up(bool(found), local, stopped)
                 failpoints.reach("resume.checked")
@@ -186,14 +191,16 @@ class Store:
             return True
         return bool(self._beside.count) and not self.served.gaps(first, first + count)
 
-    def put(self, spans: Sequence[Span], data: memoryview) -> int:
+    def put(self, spans: Sequence[Span], data: memoryview, digest: bytes | None = None) -> int:
         """Write consecutive pieces from ``data``, up to the first one with a wrong hash; return how
-        many. Raises :class:`LocalError` if a piece cannot be written; those before it count."""
+        many. ``digest``: the SHA-256 of a single piece, if the caller has just computed it. Raises
+        :class:`LocalError` if a piece cannot be written; those before it count."""
         hash_of, place, right = self.manifest.hash_of, 0, 0
         try:  # no context manager and no extra call per piece: there may be many small files
             for span in spans:
                 piece = data[place : place + span.length]
-                if hashlib.sha256(piece).digest() != hash_of(span.file, span.piece_of_file):
+                found = digest or hashlib.sha256(piece).digest()
+                if found != hash_of(span.file, span.piece_of_file):
                     break
                 (self._write_in_steps if failpoints.AT_PIECES else self._write)(span, piece)
                 right += 1
@@ -210,6 +217,23 @@ class Store:
                 self._add(spans[0].piece, right)
         return right
 
+    def copy(self, piece: int, targets: Iterable[int]) -> Iterator[Span]:
+        """Write a present piece to the places of equal ones, and yield each that was missing. Ends
+        early if the piece has changed on disk. Raises :class:`LocalError`."""
+        spans = self.manifest.pieces.spans
+        source = next(spans(piece, 1))
+        data = memoryview(bytearray(source.length))
+        with suppress(Damaged, LocalError, NotFound, OSError):  # the hash shows it
+            self.read(source, data)
+        digest = hashlib.sha256(data).digest()
+        if digest != self.manifest.hash_of(source.file, source.piece_of_file):
+            self._touches.doubt(source.file)
+            return
+        for span in (next(spans(target, 1)) for target in targets if not self.has(target)):
+            # A false manifest may give pieces of two lengths the same hash.
+            if span.length == source.length and self.put([span], data, digest):
+                yield span
+
     def _write_in_steps(self, span: Span, data: memoryview) -> None:
         failpoints.reach("piece.verified")
         self._write(span._replace(length=len(data) // 2), data[: len(data) // 2])
@@ -225,12 +249,14 @@ class Store:
             try:
                 if (written := os.write(fd, data)) < span.length:
                     write_all(fd, data[written:], written)
+                self._touches.note(span.file, os.fstat(fd))
             finally:
                 os.close(fd)
             return
         with self._files.use(span.file, lambda: self._open_large(span.file)) as fd:
             failpoints.reach("file.made")
-            (write_sparse if span.file in self.zeros else write_all)(fd, data, span.offset)
+            with self._touches.writing(span.file, fd):
+                (write_sparse if span.file in self.zeros else write_all)(fd, data, span.offset)
 
     # -- served while it is fetched (peer.files.shared_files.Content)
     # -----------------------------------------
@@ -294,11 +320,14 @@ class Store:
         flags = (os.O_RDWR if writable else os.O_RDONLY) | os.O_NOFOLLOW | os.O_CLOEXEC
         try:
             with self._lock:
-                return os.open(self._prefix + entry.path, flags)
+                fd = os.open(self._prefix + entry.path, flags)
         except FileNotFoundError:
             raise NotFound(f"{entry.path or 'it'} is not here") from None
         except OSError as error:
             raise Damaged(f"{entry.path or 'it'} can no longer be read") from error
+        if writable:
+            self._touches.opened(file, fd)
+        return fd
 
     # -- the end ----------------------------------------------------------------------------------
 
@@ -320,10 +349,17 @@ class Store:
             raise LocalError(f"{error.message}{self.what_is_kept()}") from error
 
     def _verify(self, verifying: Callable[[], object]) -> None:
-        began_ns = self._partial.now_ns()
-        damaged = count_damaged(self.manifest, self._prefix, self.selected.files, verifying)
-        # Hashing a large content takes minutes, in which what came first may change.
-        touched = self._partial.check_complete(began_ns)
+        self._touches.end_watch()
+
+        def is_in_doubt(file: int, status: os.stat_result) -> bool:
+            touched = self._touches.take_doubt(file, status)
+            return touched or self._verifies_all or has_coarse_time(status)
+
+        if not (doubted := self._partial.check_complete(is_in_doubt)):
+            return
+        damaged = count_damaged(self.manifest, self._prefix, doubted, verifying)
+        # Hashing a large content takes minutes, in which any file may change.
+        touched = self._partial.check_complete(self._touches.take_doubt)
         if damaged := damaged or count_damaged(self.manifest, self._prefix, touched, verifying):
             raise self._partial.changed(f"{damaged} of its pieces no longer match their hashes")
 
@@ -377,6 +413,7 @@ class Store:
         self._end(keep=False)
 
     def _end(self, *, keep: bool) -> None:
+        self._touches.end_watch()
         self._files.close()
         if self._finished_ns is None and not keep:
             self._partial.remove()
@@ -458,7 +495,10 @@ class Store:
     def _make_holes(self) -> None:
         """Create the pieces that are all zeros."""
         for file in self.zeros:
-            with self._files.use(file, partial(self._open_large, file)) as fd:
+            with (
+                self._files.use(file, partial(self._open_large, file)) as fd,
+                self._touches.writing(file, fd),
+            ):
                 for run in self.zeros.make(file, fd, self._have):
                     self._add(run.first, run.count)
 
@@ -474,22 +514,25 @@ class Store:
         entry = self.manifest.files[file]
         fd = create(self._prefix + entry.path, entry.executable, os.O_RDWR)
         try:
-            status = os.fstat(fd)
-            if self._sparse:
-                if status.st_size < entry.size:
-                    os.ftruncate(fd, entry.size)
-            elif (
-                file not in self.zeros and min(status.st_size, status.st_blocks * 512) < entry.size
-            ):
-                self.reserving = True
-                try:
-                    reserve(fd, entry.size)
-                finally:
-                    self.reserving = False
+            self._touches.opened(file, fd)
+            with self._touches.writing(file, fd):
+                self._give_size(file, fd)
         except BaseException:
-            os.close(fd)
+            self._touches.close_file(fd)
             raise
         return fd
+
+    def _give_size(self, file: int, fd: int) -> None:
+        size, status = self.manifest.files[file].size, os.fstat(fd)
+        if self._sparse:
+            if status.st_size < size:
+                os.ftruncate(fd, size)
+        elif file not in self.zeros and min(status.st_size, status.st_blocks * 512) < size:
+            self.reserving = True
+            try:
+                reserve(fd, size)
+            finally:
+                self.reserving = False
 
     def __repr__(self) -> str:
         return f"<Store {self.destination} {self.manifest}, {self._have.count} verified>"

@@ -1,8 +1,8 @@
-"""Hashes a complete partial as it is on disk, before it gets its final name.
+"""Hashes files of a complete partial as they are on disk, before it gets its final name.
 
 Each piece was verified when it arrived. But a fetch can take hours, and meanwhile a cleaner of
-temporary files, another program of this user or the disk may change what was written. Times and
-inodes do not show every change, so all of it is read again. Holes are not read.
+temporary files, another program of this user or the disk may change what was written. So the files
+in doubt (:mod:`peer.files.touches`) are read again, or all on request. Holes are not read.
 """
 
 from __future__ import annotations

@@ -56,9 +56,14 @@ def same(one, other):
 def rot(path):
     """Other bytes under the same size, inode and modification time."""
     before = path.stat()
-    with path.open("r+b") as file:
-        file.write(b"\0\0\0")
-    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+    def write():
+        with path.open("r+b") as file:
+            file.write(b"\0\0\0")
+        os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+        return path.stat().st_ctime_ns > before.st_ctime_ns
+
+    wait_until(write, "a tick")
 
 
 def put_in_place(path, data):
@@ -161,7 +166,7 @@ def test_the_verification_is_reported_and_can_be_stopped(peer, tmp_path, monkeyp
 
     before_finish(monkeypatch, lambda _: monkeypatch.setattr(downloader, "TICK_S", 0))
     with pytest.raises(KeyboardInterrupt):
-        peer.fetch("file", tmp_path / "copy", progress=stop)
+        peer.fetch("file", tmp_path / "copy", progress=stop, verify=True)
     assert peer.fetch("file", tmp_path / "copy").bytes_resumed == len(LARGE)
 
 

@@ -25,6 +25,7 @@ _LINUX_TCP_OPTIONS = {"TCP_CONGESTION": 13, "TCP_RTO_MIN_US": 45}
 """Options that the kernel may have although Python has no constant for them."""
 _AT_FDCWD = -100
 _PUNCH_HOLE_KEEP_SIZE = 3
+_START_WRITING = 2
 
 
 @cache
@@ -58,6 +59,13 @@ def sync_file_system(place: str | Path) -> None:
             raise _last_error(str(place))
     finally:
         os.close(fd)
+
+
+def start_writeback(fd: int, offset: int, length: int) -> None:
+    """Begin to write these bytes to disk, where the system can. It promises nothing, and leaves
+    errors to the next sync."""
+    if (sync_file_range := _c_function("sync_file_range")) is not None:
+        sync_file_range(fd, ctypes.c_longlong(offset), ctypes.c_longlong(length), _START_WRITING)
 
 
 def allocate(fd: int, size: int) -> None:

@@ -3,7 +3,8 @@ error.
 
 There are three kinds of threads: that of the caller, which starts connections, checks time limits
 and reports progress; those of its scope, which talk to the trackers
-(:mod:`peer.transfer.download.peer_search`); and one for each connection
+(:mod:`peer.transfer.download.peer_search`), copy equal pieces
+(:mod:`peer.transfer.download.copies`) and start writeback; and one for each connection
 (:mod:`peer.transfer.download.connection`). They share one lock, the condition ``changed``, for the
 swarm and the tables. Pieces are not handled under it.
 
@@ -33,9 +34,10 @@ from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.counters import DownloadCounts, FetchCounters
 from peer.files.destination import FreeBytes, check_destination, exists, free_bytes
-from peer.files.resume import LocalPieces, manifest_to_repair
+from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
 from peer.files.scan import Scanned
 from peer.files.store import Store
+from peer.files.writeback import write_back
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress, RateMeter
 from peer.tasks import Cancel, Scope
@@ -43,6 +45,7 @@ from peer.tasks.scope import Closing
 from peer.throttle import Throttle
 from peer.transfer.download.arriving import Demand
 from peer.transfer.download.connections import DownloadConnections
+from peer.transfer.download.copies import Copies
 from peer.transfer.download.former_arguments import takes_former_arguments
 from peer.transfer.download.interfaces import PieceSource, TrackerView
 from peer.transfer.download.neighbours import Neighbours
@@ -61,7 +64,7 @@ from peer.transfer.swarm.peer_selection import (
     UcbSelection,
 )
 from tracker_raft import deprecated
-from tracker_raft.errors import BadRequest, P2PError, Unavailable
+from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol.commands import ContentId, PeerRecord
 
 if TYPE_CHECKING:
@@ -116,6 +119,8 @@ class DownloadOptions:
     """Replaces what the file system reports as free."""
     previous: Scanned | None = None
     """An old version, as the base of deltas. With ``update``, the default is the destination."""
+    verify: bool = False
+    """Hash all files again before the final name is given, not only those in doubt."""
 
 
 DEFAULTS = DownloadOptions()
@@ -128,6 +133,7 @@ class Download:
     """Whether :meth:`run` has returned, or raised :attr:`error`."""
     error: BaseException | None = None
     deltas: DeltaReceiver | None = None
+    _copies: Copies | None = None
     _failure: P2PError | None = None
     _manifest: Manifest | None = None
 
@@ -265,7 +271,9 @@ class Download:
             peers=len(self._peers.bytes_by_peer),
             banned=tuple(f"{peer} {reason}" for peer, reason in self.swarm.banned.items()),
             bytes_by_peer=self._peers.bytes_by_peer,
-            bytes_resumed=store.bytes_at_start + saved,
+            bytes_resumed=store.bytes_at_start
+            + saved
+            + (self._copies.bytes if self._copies else 0),
             bytes_saved=saved,
             holes=store.zeros.made_bytes,
         )
@@ -288,6 +296,8 @@ class Download:
     def prefer(self, first: int, count: int) -> None:
         """Fetch these pieces before all others. Any thread, at any time."""
         with self.changed:
+            if self._copies is not None:
+                self._copies.request(first, first + count)
             self.swarm.prefer(first, count)
             self.wake()
 
@@ -344,6 +354,8 @@ class Download:
         with self.changed:
             self.arrived.notify_all()
             self._search.wake()
+            if self._copies is not None:
+                self._copies.arrived(first, first + count)
 
     @property
     def pieces_max(self) -> int:
@@ -386,6 +398,7 @@ class Download:
                 open_files_max=self._limits.former.get("open_files_max"),
                 stopped=self._scope.cancel.is_set,
                 sparse=isinstance(self._source, Demand),
+                verify=self._options.verify,
             )
         except P2PError as error:
             self.fail(error)
@@ -394,6 +407,7 @@ class Download:
             if store is None:
                 self._checking = False
         here, deltas = store.verified, self._deltas_for(store)
+        copies = Copies(self, store, self._scope) if self._source is None else None
         # Before any connection gains a piece, which this call would forget.
         self._service.add(store, store.served, self._knows)
         with self.changed:  # both at once: another peer may be sending the manifest now
@@ -405,6 +419,14 @@ class Download:
                 self.swarm.verified(start, end - start)
             self.arrived.notify_all()
             self.wake()
+            with suppress(Closing, Busy):  # the download works without both
+                if copies is not None and copies.start(here):
+                    self._copies = copies
+                # An agent syncs what arrives in its store.
+                if self._options.durable or isinstance(self._options.local, RepairablePieces):
+                    self._scope.spawn(
+                        "peer-writeback", lambda: write_back(store, self._scope.cancel)
+                    )
 
     def _deltas_for(self, store: Store) -> DeltaReceiver | None:
         previous = self._options.previous
@@ -429,11 +451,11 @@ class Download:
         with self.changed:
             return self.swarm.unavailable()
 
-    def bring(self, span: Span, data: memoryview) -> None:
-        """Take a piece from elsewhere. Its hash is known. Any thread. Raises
-        :class:`LocalError`."""
+    def bring(self, span: Span, data: memoryview, digest: bytes | None = None) -> None:
+        """Take a piece from elsewhere. Its hash is known. ``digest``: the SHA-256 of ``data``, if
+        the caller has just computed it. Any thread. Raises :class:`LocalError`."""
         assert self.store is not None  # whoever brings a piece knows the manifest
-        if self.store.put([span], data):
+        if self.store.put([span], data, digest):
             with self.changed:
                 self.swarm.verified(span.piece, 1)
                 if self.swarm.done:
@@ -475,6 +497,8 @@ class Download:
             alive_at_s += max(now_s - turned_at_s - TURN_S_MAX, 0.0)
             if turned_at_s - alive_at_s > STALL_S:
                 self._stalled_s += now_s - turned_at_s
+                if self._copies is not None:  # the peers may have only the other equal pieces
+                    self._copies.request(0, self.pieces_max)
             turned_at_s = now_s
             if done or now_s - self._reported_at_s >= TICK_S:
                 self._reported_at_s = now_s
@@ -514,6 +538,8 @@ class Download:
         if self._source is not None and self._source.works:
             return True
         if self.deltas is not None and self.deltas.works:
+            return True
+        if self._copies is not None and self._copies.works:
             return True
         return self._checking or (self.store is not None and self.store.reserving)
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from peer.progress import Progress
 from peer.tasks import Cancel
@@ -62,7 +63,9 @@ class FetchRequest:
         return self.cancelled() or ((left_s := self.left_s) is not None and left_s <= 0)
 
     def resolved(self, content: bytes, record: FileRecord | None, to: Path) -> ResolvedRequest:
-        return ResolvedRequest(**vars(self), content=content, record=record, destination=to)
+        options = replace(self.options, verify=True) if self.verify else self.options
+        asked: dict[str, Any] = {**vars(self), "options": options}
+        return ResolvedRequest(**asked, content=content, record=record, destination=to)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -5,15 +5,16 @@ from __future__ import annotations
 import os
 import random
 import tempfile
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from store_driver import PIECE, fill, listing, make_tree, store_for
 from waiting import wait_until
 
-from peer.files import final_name
+from peer.files import final_name, touches
 from peer.files import store as store_module
-from peer.files.partial import Partial, PartialChanged
+from peer.files.partial import PartialChanged
 from peer.files.scan import scan
 
 NOBODY = 65534
@@ -93,18 +94,30 @@ def test_a_failed_fetch_keeps_only_the_space_of_its_pieces(tmp_path, monkeypatch
     assert (tmp_path / "copy").read_bytes() == data
 
 
+def overwrite(path, offset=0):
+    """Write until the clock of the file system shows it."""
+    before = path.stat().st_ctime_ns
+
+    def write():
+        with path.open("r+b") as file:
+            os.pwrite(file.fileno(), b"no", offset)
+        return path.stat().st_ctime_ns > before
+
+    wait_until(write, "a tick")
+
+
 def test_a_change_after_a_file_was_verified_is_found(tmp_path, monkeypatch):
     scanned = make_tree(tmp_path / "source")
-    store = store_for(scanned, tmp_path / "copy")
+    store = store_for(scanned, tmp_path / "copy", verify=True)
     fill(store, scanned)
-    check, file = Partial.check_complete, store.part / "run"
+    count = store_module.count_damaged
 
-    def late(partial, since_ns):
-        began_ns = partial.now_ns()
-        wait_until(lambda: file.write_bytes(b"no") and file.stat().st_ctime_ns > began_ns, "a tick")
-        return check(partial, since_ns)
+    def late(*args):
+        damaged = count(*args)
+        overwrite(store.part / "run")
+        return damaged
 
-    monkeypatch.setattr(Partial, "check_complete", late)
+    monkeypatch.setattr(store_module, "count_damaged", late)
     with pytest.raises(PartialChanged):
         store.finish()
     store.close()
@@ -116,9 +129,75 @@ def test_a_hole_that_was_written_to_is_found(tmp_path):
     scanned = scan(tmp_path / "source", piece_bytes=PIECE)
     store = store_for(scanned, tmp_path / "copy")
     fill(store, scanned)
-    with store.part.open("r+b") as file:
-        file.seek(2 * PIECE)
-        file.write(b"x")
+    overwrite(store.part, 2 * PIECE)
     with pytest.raises(PartialChanged):
         store.finish()
     store.close()
+
+
+@pytest.fixture
+def fine_clock(monkeypatch):
+    monkeypatch.setattr(store_module, "has_coarse_time", lambda status: False)
+
+
+def hashed_at_the_end(store):
+    pieces = []
+    with closing(store):
+        store.finish(lambda: pieces.append(1))
+    return len(pieces)
+
+
+@pytest.mark.parametrize("watched_min", [0, 2**60])
+@pytest.mark.parametrize("open_files_max", [0, 8])
+@pytest.mark.parametrize(("verify", "pieces"), [(False, 0), (True, 5)])
+def test_untouched_files_are_hashed_again_only_on_request(
+    tmp_path, monkeypatch, fine_clock, watched_min, open_files_max, verify, pieces
+):
+    monkeypatch.setattr(touches, "WATCHED_BYTES_MIN", watched_min)
+    scanned = make_tree(tmp_path / "source")
+    store = store_for(scanned, tmp_path / "copy", verify=verify, open_files_max=open_files_max)
+    fill(store, scanned)
+    assert hashed_at_the_end(store) == pieces
+
+
+def test_only_the_touched_file_of_a_resumed_partial_is_hashed_again(tmp_path, fine_clock):
+    scanned = make_tree(tmp_path / "source")
+    with closing(store_for(scanned, tmp_path / "copy")) as store:
+        fill(store, scanned)
+    store = store_for(scanned, tmp_path / "copy")
+    file = store.part / "run"
+    before = file.stat().st_ctime_ns
+    wait_until(lambda: file.touch() or file.stat().st_ctime_ns > before, "a tick")
+    assert hashed_at_the_end(store) == 1
+
+
+@pytest.mark.parametrize("lacks", ["a fine clock", "a watch"])
+def test_files_without_reliable_signs_are_hashed_again(tmp_path, monkeypatch, lacks):
+    monkeypatch.setattr(touches, "WATCHED_BYTES_MIN", 0)
+    monkeypatch.setattr(store_module, "has_coarse_time", lambda status: lacks == "a fine clock")
+    if lacks == "a watch":
+        monkeypatch.setattr(touches.WriteWatch, "add", lambda *_: False)
+    scanned = make_tree(tmp_path / "source")
+    store = store_for(scanned, tmp_path / "copy")
+    fill(store, scanned)
+    assert hashed_at_the_end(store) == (4 if lacks == "a watch" else 5)
+
+
+@pytest.mark.parametrize("open_files_max", [0, 8])
+@pytest.mark.parametrize("when", ["between two writes", "during a write"])
+def test_later_writes_hide_no_change(tmp_path, monkeypatch, when, open_files_max):
+    (tmp_path / "source").write_bytes(data := random.Random(1).randbytes(3 * PIECE))
+    scanned, write = scan(tmp_path / "source", piece_bytes=PIECE), store_module.write_all
+    if when == "during a write":
+        monkeypatch.setattr(touches, "WATCHED_BYTES_MIN", 0)
+    with closing(store_for(scanned, tmp_path / "copy", open_files_max=open_files_max)) as store:
+        store.put(list(scanned.manifest.pieces.spans(0, 1)), memoryview(data))
+        if when == "during a write":
+            monkeypatch.setattr(
+                store_module, "write_all", lambda *args: (overwrite(store.part), write(*args))
+            )
+        else:
+            overwrite(store.part)
+        fill(store, scanned)
+        with pytest.raises(PartialChanged, match="1 of its pieces"):
+            store.finish()

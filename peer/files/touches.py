@@ -1,0 +1,101 @@
+"""Tells which files of a partial something else may have written to, without reading them.
+
+There are two signs:
+
+* The inode, size and change time of a file are noted after each write of the fetch. They must be
+  the same before its next write, and at the end. No program can set a change time back.
+* A write of the fetch hides the time of another one at the same moment. So while a file of a large
+  content is open, the kernel reports who else closes it after writing (inotify).
+
+A file without reliable signs is in doubt. What the disk itself damages leaves no sign.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+from array import array
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from tracker_raft.system.write_watch import WriteWatch
+
+WATCHED_BYTES_MIN = 32 * 1024 * 1024
+"""A smaller content is written in less time than it takes the kernel to end a watch."""
+_COARSE_NS = 10**7
+
+
+class Touches:
+    """Files are named by their numbers in the manifest. Any thread."""
+
+    def __init__(self, files: int, content_bytes: int) -> None:
+        self._stamps = array("q", bytes(8 * files))
+        """0: the file is not known yet."""
+        self._sizes: dict[int, int] = {}
+        self._writers = Counter[int]()
+        self._doubted: set[int] = set()
+        self._watch = WriteWatch() if content_bytes >= WATCHED_BYTES_MIN else None
+        self._lock = threading.Lock()
+
+    def note(self, file: int, status: os.stat_result) -> None:
+        """All of the file was just written, or is hashed next."""
+        self._stamps[file] = _stamp(status)
+
+    def doubt(self, file: int) -> None:
+        self._doubted.add(file)
+
+    def opened(self, file: int, fd: int) -> None:
+        """``fd`` is the descriptor for all writes to a file, until :meth:`close_file`."""
+        with self._lock:
+            if self._watch is not None and not self._watch.add(fd, file):
+                self.doubt(file)
+
+    def close_file(self, fd: int) -> None:
+        with self._lock:
+            if self._watch is not None:
+                self._doubted.update(self._watch.remove(fd))
+        os.close(fd)
+
+    @contextmanager
+    def writing(self, file: int, fd: int) -> Iterator[None]:
+        """The block changes a part of a file, and does not shorten it. Raises :class:`OSError`."""
+        with self._lock:
+            if not self._writers[file] and self._stamps[file] not in (0, _stamp(os.fstat(fd))):
+                self.doubt(file)
+            self._writers[file] += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._writers[file] -= 1
+                status = os.fstat(fd)
+                if status.st_size < self._sizes.get(file, 0):
+                    self.doubt(file)
+                self._sizes[file] = status.st_size
+                self.note(file, status)
+
+    def take_doubt(self, file: int, status: os.stat_result) -> bool:
+        """Whether the file must be hashed now. The next call reports only later changes."""
+        before = self._stamps[file]
+        self.note(file, status)
+        if file in self._doubted:
+            self._doubted.remove(file)
+            return True
+        return before != self._stamps[file]
+
+    def end_watch(self) -> None:
+        """The fetch writes no more, so times show every change from now on. Idempotent."""
+        with self._lock:
+            if self._watch is not None:
+                self._doubted.update(self._watch.close())
+                self._watch = None
+
+
+def has_coarse_time(status: os.stat_result) -> bool:
+    """Whether the clock of its file system may give two writes the same time for long."""
+    return status.st_ctime_ns % _COARSE_NS == 0
+
+
+def _stamp(status: os.stat_result) -> int:
+    return hash((status.st_ino, status.st_size, status.st_ctime_ns))

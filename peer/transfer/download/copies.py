@@ -1,0 +1,79 @@
+"""Requests one of the equal pieces of a content, and copies it to the places of the others."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING
+
+from peer.files.equal_pieces import EqualPieces
+from tracker_raft.errors import P2PError
+
+if TYPE_CHECKING:
+    from peer.content.ranges import Ranges
+    from peer.files.store import Store
+    from peer.tasks import Scope
+    from peer.transfer.download.downloader import Download
+
+
+class Copies:
+    """Copies in a thread of ``scope``. The lock of the download guards its state."""
+
+    def __init__(self, download: Download, store: Store, scope: Scope) -> None:
+        self._download, self._store, self._scope = download, store, scope
+        self._equal = EqualPieces(store.manifest, store.selected.files, store.verified)
+        self._due = deque[tuple[int, list[int]]]()
+        self.bytes = 0
+        """Copied so far."""
+
+    @property
+    def works(self) -> bool:
+        return bool(self._due)
+
+    def start(self, here: Ranges) -> bool:
+        """Under the lock, before the first request. False: no missing piece has an equal."""
+        if not self._equal.copies:
+            return False
+        self._loop = self._scope.every("peer-copies", self._step, first_s=None)
+        for first, end in self._equal.copies:
+            self._download.swarm.withhold(first, end)
+        for first, end in here:
+            self.arrived(first, end)
+        return True
+
+    def arrived(self, first: int, end: int) -> None:
+        """Under the lock."""
+        if due := self._equal.take(first, end):
+            self._due.extend(due)
+            self._loop.wake()
+
+    def request(self, first: int, end: int) -> None:
+        """Ask the peers for these pieces themselves, unless an equal one is here."""
+        with self._download.changed:
+            for start, stop in self._equal.give_up(first, end):
+                self._download.learned(start, stop - start)
+
+    def _step(self, now_s: float) -> float | None:
+        if not self._due:
+            return None
+        try:
+            self._copy(*self._due[0])
+        except P2PError as error:
+            self._download.fail(error)
+        finally:
+            self._due.popleft()
+        return 0.0
+
+    def _copy(self, piece: int, targets: list[int]) -> None:
+        download = self._download
+        for span in self._store.copy(piece, targets):
+            with download.changed:
+                self.bytes += span.length
+                download.swarm.verified(span.piece, 1)
+                if download.swarm.done:
+                    download.wake()
+            download.gained(span.piece, 1)
+            if download.stopped:
+                return
+        for target in targets:
+            if not self._store.has(target):  # the piece has changed on disk
+                download.learned(target, 1)

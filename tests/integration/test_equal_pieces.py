@@ -1,0 +1,77 @@
+"""If a test here fails, equal pieces travel twice or never, or the last sync has all the work."""
+
+from __future__ import annotations
+
+import random
+from contextlib import closing
+
+import pytest
+from fake_client import FakeClient
+from store_driver import PIECE, fill, make_tree, store_for
+from waiting import wait_until
+
+from peer import Peer
+from peer.content.ranges import Ranges
+from peer.files import writeback
+from peer.files.equal_pieces import EqualPieces
+from peer.files.scan import scan
+from peer.files.store import Store
+from peer.tasks import Scope
+
+DATA = random.Random(1).randbytes(1_500_000)
+
+
+@pytest.fixture
+def source(tmp_path):
+    (top := tmp_path / "source").mkdir()
+    for name in "abc":
+        (top / name).write_bytes(DATA)
+    return top
+
+
+@pytest.fixture
+def peer(source):
+    trackers = FakeClient()
+    with Peer(client=trackers) as seeder, Peer(client=trackers, agent=False) as peer:
+        seeder.share(source, "tree")
+        yield peer
+
+
+@pytest.mark.parametrize(("include", "names"), [((), "abc"), (("b", "c"), "bc")])
+def test_equal_files_travel_once(peer, tmp_path, include, names):
+    fetched = peer.fetch("tree", tmp_path / "copy", include=include)
+    found = {one.name: one.read_bytes() for one in fetched.path.iterdir()}
+    assert found == dict.fromkeys(names, DATA)
+    assert fetched.bytes_resumed == (len(names) - 1) * len(DATA)
+
+
+def test_a_reader_gets_a_later_copy(peer):
+    with peer.open("tree", "c") as file:
+        assert file.read() == DATA
+
+
+def test_a_piece_that_cannot_be_copied_is_fetched(peer, tmp_path, monkeypatch):
+    monkeypatch.setattr(Store, "read", lambda *_: None)
+    fetched = peer.fetch("tree", tmp_path / "copy")
+    assert [one.read_bytes() for one in fetched.path.iterdir()] == [DATA] * 3
+
+
+def test_any_piece_of_a_group_stands_for_the_others(source):
+    manifest = scan(source, piece_bytes=2**20).manifest
+    equal = EqualPieces(manifest, range(3), Ranges((4, 5)))
+    assert list(equal.copies) == [(0, 1), (2, 4), (5, 6)]
+    assert equal.take(4, 5) == [(4, [0, 2])]
+    assert equal.give_up(0, 6) == [(3, 4), (5, 6)]
+    assert equal.take(0, 6) == [(1, [3, 5])]
+    assert equal.take(0, 6) == equal.give_up(0, 6) == []
+
+
+def test_writeback_starts_for_each_piece_of_a_large_file(tmp_path, monkeypatch):
+    scanned, started = make_tree(tmp_path / "tree"), []
+    monkeypatch.setattr(writeback, "STEP_BYTES", 3 * PIECE)
+    monkeypatch.setattr(writeback, "start_writeback", lambda _, *place: started.append(place))
+    with closing(store_for(scanned, tmp_path / "copy")) as store, Scope() as scope:
+        fill(store, scanned)
+        scope.spawn("writeback", lambda: writeback.write_back(store, scope.cancel))
+        wait_until(lambda: len(started) == 2, "the writeback")
+    assert started == [(0, 3 * PIECE), (3 * PIECE, PIECE)]
