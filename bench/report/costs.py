@@ -102,12 +102,15 @@ def cpu(folder: Path, scale: Scale) -> Iterator[Figure]:
         yield Figure(case, BARE, "s/GiB", spent["get"], spent["bare"], limit=limit)
 
 
+def py_spy() -> str | None:
+    return shutil.which("py-spy", path=Path(sys.executable).parent) or shutil.which("py-spy")
+
+
 def _sampler(output: Path) -> list[str]:
     """The start of a command that records who holds the interpreter lock."""
-    beside_python = str(Path(sys.executable).parent)
-    if (program := shutil.which("py-spy", path=beside_python) or shutil.which("py-spy")) is None:
+    if (program := py_spy()) is None:
         raise FileNotFoundError("py-spy is not installed (pip install '.[bench]')")
-    options = f"--gil --nonblocking --format raw --rate {SAMPLES_PER_S}"
+    options = f"--gil --idle --nonblocking --format raw --rate {SAMPLES_PER_S}"
     return [program, "record", *options.split(), "--output", str(output)]
 
 
@@ -126,8 +129,9 @@ def _sampling(pid: int, output: Path) -> Iterator[None]:
 
 
 def _held_s(output: Path) -> float:
-    """Reads and removes a recording. Each line is a stack and its number of samples."""
-    samples = sum(int(line.split()[-1]) for line in output.read_text("utf-8").splitlines())
+    """Reads and removes a recording. Imports are left out, because they do not grow with a file."""
+    stacks = (line.rpartition(" ") for line in output.read_text("utf-8").splitlines())
+    samples = sum(int(count) for stack, _, count in stacks if "_find_and_load" not in stack)
     output.unlink()
     return samples / SAMPLES_PER_S
 

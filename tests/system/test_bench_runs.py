@@ -1,4 +1,7 @@
-"""One small run of each benchmark: it ends well and gives its figures. No figure is judged."""
+"""One small run of each benchmark: it ends well and gives its figures. No figure is judged.
+
+Runs whose fixed waits or sizes take over about ten seconds are marked ``slow``.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +16,14 @@ from needs import needs_namespaces
 from processes import python
 
 from bench.data.delta_models import Tensor, save
+from bench.report.costs import py_spy
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 LIMIT_S = 280
 
 needs_openssl = pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")
+needs_nginx = pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
+needs_py_spy = pytest.mark.skipif(not py_spy(), reason="py-spy is not installed")
 
 
 def run(line: str, figure: str, *marks: pytest.MarkDecorator, size=pytest.mark.full):
@@ -25,23 +31,28 @@ def run(line: str, figure: str, *marks: pytest.MarkDecorator, size=pytest.mark.f
     return pytest.param(line, figure, id=line.split()[0], marks=[size, *marks])
 
 
+def slow(line: str, figure: str, *marks: pytest.MarkDecorator):
+    return run(line, figure, *marks, size=pytest.mark.slow)
+
+
 RUNS = [
-    run("agents --agents 5 --runs 1 --seconds 0.5", "rollout"),
+    run("agents --agents 2 --runs 1 --seconds 0.1", "rollout"),
     run("attack --kind idle --runs 1 --seconds 0.5", "idle"),
-    run("capacity --names 2000 --peers 100 --clients 10", "name"),
+    slow("capacity --names 2000 --peers 100 --clients 10", "name"),
     run(
         "choice --scenario sources --seeds 1 --runs 1 --mib 1 --rate 8 --rate 4 --choice rate",
         "sources: rate",
     ),
-    run("compare --starts 2 --pairs 2 --seconds 0.2 --clients 2", "this / other, 2 clients"),
-    run("delta --model {model} --runs 1 --agents 2", "resharded"),
+    run("compare --starts 1 --pairs 1 --seconds 0.2 --clients 2", "this / other, 2 clients"),
+    run("delta --model {model} --runs 1 --agents 0", "resharded"),
+    slow("delta --model {model} --runs 0 --agents 2", "agents step", needs_namespaces),
     run("download --mib 2 --runs 1 --trackers 1 --rival none --shape 1to1", "peer_to_copy 1to1"),
     run("failover --no-secure --faults 1 --kind kill --rival none", "tracker-raft kill"),
-    run("growth --contents 2 --placements 1 --runs 1 --seconds 0.5", "placing"),
-    run("hashing --mib 8 --files 20 --runs 1", "scan tree"),
-    run("mirror --hosts 2 --mb 1 --warm-mb 1 --no-direct", "agent_mib", needs_namespaces),
+    slow("growth --contents 2 --placements 1 --runs 1 --seconds 0.5", "placing"),
+    run("hashing --mib 2 --files 20 --runs 1", "scan tree"),
+    slow("mirror --hosts 2 --mb 1 --warm-mb 1 --no-direct", "agent_mib", needs_namespaces),
     run("one --runs 1 --rival none", "peer"),
-    run("origin --peers 3 --mb 6 --rate 3", "together", size=pytest.mark.slow),
+    slow("origin --peers 3 --mb 6 --rate 3", "together"),
     run("overload --runs 1 --seconds 0.5 --connections 6 --nodes 1 --under-way 60", "4 x"),
     run("paths --mib 1 --files 2 --runs 1", "2 files"),
     run("picker --gib 1 --peers 5 --runs 1", "1 GiB"),
@@ -50,15 +61,30 @@ RUNS = [
         "ours, 2 clients",
     ),
     run("reads --runs 1 --seconds 0.3 --connections 2", "local at the leader"),
-    run("repair --mib 1 --runs 1", "lost copy", needs_namespaces, size=pytest.mark.slow),
+    slow("repair --mib 1 --runs 1", "lost copy", needs_namespaces),
     run(
-        "report --case many-files --runs 1 --scale 0.01",
-        "500 files of 10 kB through the agent",
+        "report --case many-files --runs 1 --scale 0.001",
+        "50 files of 10 kB through the agent",
         needs_namespaces,
     ),
-    run("rollout --agents 3 --pieces 10 --runs 1 --seconds 0.5", "tenth"),
-    run("scale --runs 1 --seconds 0.5 --clients 5 --operations 100 --files 1000", "catch-up"),
-    run("small --files 250 --runs 1", "peer_to_tar"),
+    *(
+        slow(f"report --case {case} --runs 1 --scale 0.125", figure, needs_namespaces, *marks)
+        for case, figure, *marks in (
+            ("cpu", "the seeder's user and system time", needs_nginx),
+            ("lock", "the seeder holds the interpreter lock", needs_nginx, needs_py_spy),
+            (
+                "capped-flows",
+                "50 MB from one seeder, each flow capped at 50 of 400 Mbit/s",
+                needs_nginx,
+            ),
+            ("first-push", "bytes that a first push to 3 agents sends, uplinks of 400 Mbit/s"),
+            ("step", "1 % of 128 MiB changes: from `push` until the path has switched"),
+        )
+    ),
+    run("rollout --agents 2 --pieces 10 --runs 1 --seconds 0.1", "tenth"),
+    run("scale --runs 1 --seconds 0.5 --clients 5 --operations 100 --files 0", "catch-up"),
+    slow("scale --runs 1 --seconds 0.5 --clients 5 --operations 0 --files 1000", "1000 files"),
+    run("small --files 20 --runs 1", "peer_to_tar"),
     run("snapshot --files 100 --runs 1", "with"),
     run("steady --kind disk --sync-ms 1 --runs 1", "disk 1 ms, at once"),
     run("swarm --peers 5 --peers 10 --pieces 8 --scenario racks", "racks 10"),
@@ -69,12 +95,12 @@ RUNS = [
 @pytest.mark.full
 def test_each_listed_benchmark_has_a_run() -> None:
     listed = python("-m", "bench", cwd=ROOT)
-    assert [line.split()[0] for line in listed.splitlines()] == [one.id for one in RUNS]
+    assert [line.split()[0] for line in listed.splitlines()] == sorted({one.id for one in RUNS})
 
 
 def small_model(directory: Path) -> Path:
     values = random.Random(0)
-    tensors = [Tensor(f"t{n}", "F32", [200_000], values.randbytes(800_000)) for n in range(10)]
+    tensors = [Tensor(f"t{n}", "F32", [50_000], values.randbytes(200_000)) for n in range(10)]
     [model] = save(directory, tensors).iterdir()
     return model
 

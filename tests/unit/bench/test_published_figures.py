@@ -1,0 +1,63 @@
+"""The rows of docs/performance.md: their arithmetic, and replacing some of them."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from bench.harness.measure import ROOT
+from bench.report import page, published
+from bench.report.figure import Figure, Measured, Row
+
+PLOT = published.PAGE.parent / page.PLOT
+FILES = published.RECORD, published.PAGE, PLOT
+
+
+@pytest.fixture
+def checkout(tmp_path: Path) -> Path:
+    for path in FILES:
+        (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / path, tmp_path / path)
+    return tmp_path
+
+
+def test_a_ratio_is_the_quotient_of_the_values_in_its_row() -> None:
+    row = Figure("a read", "nginx", "s", [1.0, 1.134, 2.0], [1.126, 1.3, 0.5]).row()
+    assert page.line(row, "1.0") == "| a read | 1.13 s | nginx | 1.13 s | **1.00** | 3 | 1.0 |"
+
+
+def test_a_value_of_zero_makes_no_row() -> None:
+    with pytest.raises(RuntimeError, match="raise --scale"):
+        Figure("CPU", "a loop", "s/GiB", [1.0], [0.0]).row()
+
+
+def test_a_ceiling_is_one_gib_divided_by_its_cost() -> None:
+    rows = [Row("a", "b", "s/GiB", 0.5, 1, 1, limit="a core"), Row("c", "d", "s", 1, 1, 1)]
+    _, table, _ = page.ceilings(rows)
+    assert table.splitlines()[2:] == ["| a core | 0.5 s/GiB | 2.15 GB/s | 17.2 Gbit/s |"]
+
+
+def test_the_page_and_the_plot_show_the_stored_figures(checkout: Path) -> None:
+    published.update(checkout, {}, list(published.load(checkout)))
+    for path in FILES:
+        assert (checkout / path).read_bytes() == (ROOT / path).read_bytes()
+
+
+def test_measuring_one_case_replaces_only_its_rows(checkout: Path) -> None:
+    cases, before = published.load(checkout), (checkout / published.PAGE).read_text("utf-8")
+    new = Measured("9.9.9", "96 cores", [Row("a tiny get", "curl", "s", 0.25, 0.125, 3)])
+    published.update(checkout, {"small-file": new}, list(cases))
+    after = (checkout / published.PAGE).read_text("utf-8")
+
+    def rows(text: str) -> set[str]:
+        return {line for line in text.splitlines() if line.startswith("|")}
+
+    old = cases["small-file"]
+    assert rows(before) - rows(after) == {page.line(row, old.release) for row in old.rows}
+    assert rows(after) - rows(before) == {
+        "| a tiny get | 250 ms | curl | 125 ms | **2.00** | 3 | 9.9.9 |"
+    }
+    assert "- Release 9.9.9 on 96 cores: `small-file`." in after
+    assert "a tiny get" in (checkout / PLOT).read_text("utf-8")
