@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from peer.files.selection import Selection
@@ -17,6 +17,7 @@ from tracker_raft.protocol.commands import (
     check_tag,
     split_reference,
 )
+from tracker_raft.structs import dataclass
 from tracker_raft.values import labels_of
 
 COPIES: Final = 2

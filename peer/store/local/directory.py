@@ -16,7 +16,6 @@ import grp
 import os
 import stat
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
 
@@ -24,6 +23,7 @@ from peer.files.destination import explained
 from peer.store.disk import BESIDE, DISK, Disk, Link
 from peer.store.local.links import VERSIONS, Links
 from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.structs import dataclass
 from tracker_raft.system.own_files import require_own_directory
 
 PATHS: Final = "paths"
