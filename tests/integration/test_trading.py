@@ -492,7 +492,7 @@ def test_a_crowd_takes_turns(world: World, monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr(
         seeder._send_queue,
         "ask",
-        lambda who, at_s, share: ask(who, at_s if waits else now_s, share),
+        lambda who, at_s, *whose: ask(who, at_s if waits else now_s, *whose),
     )
     traders = [Trader(world, f"trader{number}", content) for number in range(6)]
     threads = [threading.Thread(target=trader.download.run) for trader in traders]

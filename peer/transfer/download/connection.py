@@ -225,7 +225,7 @@ class DownloadConnection:
                 self.missed_work = False
                 decision = self._ask_ahead(0 if self._retired else depth)
                 if self._pending:
-                    self._receive_run()
+                    self._receive_timed()
                 elif self._retired:
                     return
                 elif isinstance(decision, RequestManifest):
@@ -292,6 +292,7 @@ class DownloadConnection:
             now_s = time.monotonic()
             swarm = self._task.swarm
             queue = swarm.in_crowd and self._takes_turns
+            frugal = swarm.in_crowd or self._task.down.limited  # a crowd passes patches on
             if len(self._pending) > 1 and "cancel" in self._features:
                 cancelled = self._cancel_unneeded()
             if self._is_base_new:
@@ -309,7 +310,7 @@ class DownloadConnection:
                 self._task.waiting.add(self)
         frames = [self._new_ticket(self._task.content)]
         for one in asked:
-            if self._exchange is not None and self._exchange.suits(one.run):
+            if self._exchange is not None and self._exchange.suits(one.run, saves_bytes=frugal):
                 one.delta = self._exchange.guessed(one.run)
                 one.is_outline = one.delta is None
             frames.append(self._request(one, queue))
@@ -381,6 +382,15 @@ class DownloadConnection:
                 self._task.wake()
 
     # -- receiving --------------------------------------------------------------------------------
+
+    def _receive_timed(self) -> None:
+        """Receive the oldest outstanding run, and measure it for the choice of deltas."""
+        one, before, began_s = self._pending[0], self.bytes_verified, time.monotonic()
+        self._receive_run()
+        goes_on = bool(self._pending) and one.is_outline and self._pending[-1].run == one.run
+        if self._exchange is not None and (goes_on or self.bytes_verified > before):
+            is_plain, seconds = one.delta is None and not one.is_outline, time.monotonic() - began_s
+            self._exchange.took(one.run, seconds, is_plain=is_plain, goes_on=goes_on)
 
     def _receive_run(self) -> None:
         """Receive the oldest outstanding run and report its verified pieces."""

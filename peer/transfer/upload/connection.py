@@ -29,6 +29,7 @@ from peer.limits import (
 )
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.parts import decode_parts
+from peer.transfer.delta.sending import WORKERS
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.messages import (
@@ -122,6 +123,8 @@ class UploadConnection:
         """Name of the peer; empty before its hello."""
         self.zone = ""
         """Of the peer, if it serves others."""
+        self.in_crowd = False
+        """Whether its last request for pieces asked for turns."""
         self.bytes_sent = 0
         self.may_go = threading.Event()
         """Set when the send queue lets it send."""
@@ -451,6 +454,7 @@ class UploadConnection:
         except Busy:
             self._host.end_turn(self)
             raise
+        self.in_crowd = request.queue
         if request.queue and not self._host.may_send(self):
             for waiting in (number, *self._requests_behind(content.id)):
                 self._reply(waiting, {"bytes": 0, "queued": True})
@@ -484,8 +488,11 @@ class UploadConnection:
         content = self._host.announcements.find(request.content)
         spans = self._spans(content, request)
         self._host.slot(self)
+        for span, _ in self._ahead(content, request):
+            self._host.deltas.prepare_outline(content, span)
         outlines = b"".join(self._host.deltas.outline(content, span) for span in spans)
-        self._send_all(messages.encode_ok(number, {"bytes": len(outlines)}), outlines)
+        result = {"bytes": len(outlines), "metered": self._host.up.limited}
+        self._send_all(messages.encode_ok(number, result), outlines)
         self.bytes_sent += len(outlines)
 
     def _deltas(
@@ -497,11 +504,33 @@ class UploadConnection:
         if named and self._access is not None and not self._access.allows(named):
             named = b""
         base, payload, sizes = self._base_of(named), list[Span | bytes](), []
+        if base is not None:
+            for span, encoded in self._ahead(content, request):
+                with contextlib.suppress(BadRequest):  # it is refused in its turn
+                    parts = decode_parts(encoded, span.length)
+                    deltas.prepare_payload(content, span, parts, named, base)
         for span, encoded in zip(spans, request.parts, strict=True):
             found = deltas.payload(content, span, decode_parts(encoded, span.length), named, base)
             sizes.append(sum(one.length if isinstance(one, Span) else len(one) for one in found))
             payload += found
         return {"bytes": sum(sizes), "sizes": sizes}, payload
+
+    def _ahead(self, content: Content, request: GetOutline | GetDelta) -> list[tuple[Span, bytes]]:
+        """The pieces after the first one of ``request``, and those of like requests that wait, each
+        with its encoded parts."""
+        found: list[tuple[Span, bytes]] = []
+        for one in (request, *(waiting for _, waiting in self._queue)):
+            if not isinstance(one, GetOutline | GetDelta) or one.content != request.content:
+                continue
+            with contextlib.suppress(NotFound, LimitReached):  # it is refused in its turn
+                if isinstance(one, GetOutline) and isinstance(request, GetOutline):
+                    found += ((span, b"") for span in self._spans(content, one))
+                elif isinstance(one, GetDelta) and isinstance(request, GetDelta):
+                    spans = self._spans(content, one)
+                    found += zip(spans, one.parts, strict=True) if one.base == request.base else ()
+            if len(found) > WORKERS:
+                break
+        return found[1 : WORKERS + 1]
 
     def _base_of(self, named: bytes) -> Base | None:
         if named and (self._base is None or self._base[0] != named):

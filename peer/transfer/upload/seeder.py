@@ -106,7 +106,6 @@ class Seeder:
         self.peer = peer
         self.limits = limits or PeerLimits()
         self.announcements = Announcements(contents, lambda: self._announcer.wake())
-        self.deltas = DeltaSender(self._served_base, other_bases)
         self.up = Throttle(self.limits.up_bytes_s)
         self._listener = _listen(bind)
         host, port = self._listener.getsockname()[:2]
@@ -127,6 +126,7 @@ class Seeder:
         self._invited: dict[bytes, TakeIn] = {}
         self._accept_failures, self._log_at_s, self._announce_at_s = 0, 0.0, 0.0
         self._scope = Scope() if scope is None else scope.child()
+        self.deltas = DeltaSender(self._served_base, other_bases, scope=self._scope)
         try:
             self._announcer = self._scope.every("seeder-announce", self._announce, first_s=None)
             self._scope.every("seeder-accept", self._accept)
@@ -239,7 +239,8 @@ class Seeder:
         """Whether it is the turn of the connection now; otherwise it is in the queue."""
         with self._turn_lock:
             upload.may_go.clear()
-            return self._send_queue.ask(upload, time.monotonic(), _share_of(upload), upload.peer)
+            peer = "" if upload.in_crowd or "turns_max" in self.limits.former else upload.peer
+            return self._send_queue.ask(upload, time.monotonic(), _share_of(upload), peer)
 
     def wait_turn(self, upload: UploadConnection) -> None:
         """Wait until the connection in the queue may send."""

@@ -43,7 +43,7 @@ class SendQueue(Generic[Holder]):
 
     def ask(self, holder: Holder, now_s: float, owner: str = "", peer: str = "") -> bool:
         """Whether ``holder`` may send now; otherwise it waits for :meth:`next`. ``owner``: who is
-        at the other end. ``peer``: its name; empty: unknown."""
+        at the other end. ``peer``: its name; empty: it takes turns even if it is alone."""
         self._peers[holder] = owner, peer
         if holder in self._sending or self._is_alone(holder):  # the first: its turn came before
             self.waiting.pop(holder, None)
