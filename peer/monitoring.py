@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import ssl
-from dataclasses import dataclass
 from typing import Final
 
 from peer.counters import DownloadCounts, FetchCounters
@@ -23,6 +22,7 @@ from tracker_raft.http.metrics import Metric
 from tracker_raft.http.port import DATA, Handler
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.monitoring import health
+from tracker_raft.structs import dataclass
 from tracker_raft.versions import SOFTWARE
 
 

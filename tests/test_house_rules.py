@@ -261,6 +261,7 @@ def test_pure_modules_use_no_clock_socket_task_or_file() -> None:
 
 
 WALL_CLOCK = {
+    "tracker_raft/system/process_start.py": "the start of a process, for earlier releases",
     "peer/cli/store.py": "how long ago, for people",
     "peer/agent/guard.py": "the age of a file, also after a restart",
     "peer/store/local/bindings.py": "the age of a binding, also after a reboot",

@@ -12,7 +12,6 @@ import dataclasses
 import json
 import os
 import re
-import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from pathlib import Path
@@ -257,6 +256,8 @@ def _from_file(named: Path | None, environment: Mapping[str, str]) -> dict[str, 
 
 def _toml(text: str) -> dict[str, Any]:
     """An error quotes its line, escaped: the cause is often a character that looks like another."""
+    import tomllib  # most commands find no file
+
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:

@@ -51,7 +51,9 @@ def _dataclass(plain: Any = None, /, **options: bool) -> Any:
     wanted = {"init": True, "repr": True, "eq": True, "order": False, "frozen": False} | options
     plain.__doc__ = plain.__doc__ or plain.__name__  # the default is a signature, which is slow
     cls: Any = dataclasses.dataclass(plain, **(options | _NO_METHODS | {"frozen": False}))
-    kept = {key: wanted.get(key, False) for key in ("frozen", "slots")}
+    # Slots cost a second class, and matter only to fields that are no arguments.
+    slots = options.get("slots", False) and not all(one.init for one in dataclasses.fields(cls))
+    kept = {"frozen": wanted["frozen"], "slots": slots}
     for option in (*_METHODS, "frozen"):
         setattr(cls.__dataclass_params__, option, wanted[option])
     for option, names in _METHODS.items():

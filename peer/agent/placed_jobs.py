@@ -9,7 +9,6 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Collection
 from concurrent.futures import Future
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -19,6 +18,7 @@ from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.agents import AgentReport, FetchState
 from tracker_raft.protocol.placed_repos import mark_of
+from tracker_raft.structs import dataclass
 
 RETRY_S: Final = 10.0
 """After a failure. Doubled each time: an origin may be large, and its hash wrong."""

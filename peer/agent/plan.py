@@ -14,7 +14,7 @@ Rules
 from __future__ import annotations
 
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum, auto
 from typing import Final, NamedTuple, Protocol
 
@@ -25,6 +25,7 @@ from tracker_raft.protocol.agents import AgentReport
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import time_of
 from tracker_raft.protocol.staging import STAGED_AT_MS
+from tracker_raft.structs import dataclass
 
 RETRY_MIN_S: Final = 5.0
 RETRY_MAX_S: Final = 60.0

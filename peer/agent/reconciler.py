@@ -11,7 +11,7 @@ import math
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -44,6 +44,7 @@ from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import AgentReport, FileRecord
 from tracker_raft.protocol.placed_repos import mark_of
+from tracker_raft.structs import dataclass
 
 LOOK_S: Final = 2.0
 """Between two looks at the store, which other processes change too."""

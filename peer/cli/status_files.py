@@ -20,13 +20,11 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Self
 
-import psutil
-
 from peer.progress import Progress
-from tracker_raft.cluster.state import ProcessMark
 from tracker_raft.errors import LocalError
 from tracker_raft.structs import dataclass
 from tracker_raft.system.own_files import open_own
+from tracker_raft.system.process_start import start_time, wall_clock_start_s
 
 INTERVAL_S = 0.5
 """Shortest time between two writes of one file."""
@@ -61,11 +59,11 @@ class StatusFile:
     """
 
     def __init__(self, directory: Path | None, name: str, path: str) -> None:
-        own = f"{os.getpid()}-{next(_numbers)}@{_start_of(os.getpid())}.json"
+        own = f"{os.getpid()}-{next(_numbers)}@{start_time(os.getpid()) or ''}.json"
         self._file = None if directory is None else directory / own
         self._name = name
         self._path = path
-        self._born_s = psutil.Process().create_time()
+        self._born_s = wall_clock_start_s(os.getpid()) or 0.0
         self._written_s = float("-inf")
         self._last = Progress(0, 0, 0, 0.0)
 
@@ -140,18 +138,12 @@ def _read(file: Path) -> Running | None:
         return None
 
 
-def _start_of(pid: int) -> str:
-    """Empty if there is no such process."""
-    mark = ProcessMark.of(pid)
-    return "" if mark is None else mark.born
-
-
 def _lives(status: Running, start: str) -> bool:
     """``start`` is empty for a file of an earlier release, which has only the wall clock."""
     try:
         if start:
-            return start == _start_of(status.pid)
-        born_s = psutil.Process(status.pid).create_time()
-        return abs(born_s - float(status.born_s)) < BIRTH_TOLERANCE_S
-    except (psutil.Error, OSError, ValueError, TypeError):
+            return start == start_time(status.pid)
+        born_s = wall_clock_start_s(status.pid)
+        return born_s is not None and abs(born_s - float(status.born_s)) < BIRTH_TOLERANCE_S
+    except (OSError, ValueError, TypeError):
         return False

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Iterable, Iterator, MutableMapping
 from enum import StrEnum
 from importlib import import_module
@@ -159,6 +158,8 @@ class Program(Guarded):
 
 def _near(word: str, known: Iterable[str]) -> list[str]:
     """Those with the same letters, else those that begin with ``word``, else similar ones."""
+    import difflib  # only a mistyped command needs it
+
     words = list(known)
     return (
         [one for one in words if sorted(one) == sorted(word)]

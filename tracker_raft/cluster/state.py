@@ -22,9 +22,7 @@ from __future__ import annotations
 import errno
 import json
 from pathlib import Path
-from typing import Any
-
-import psutil
+from typing import TYPE_CHECKING, Any
 
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest, Damaged, LocalError
@@ -35,7 +33,10 @@ from tracker_raft.system.own_files import (
     require_own_directory,
     write_whole,
 )
-from tracker_raft.system.this_machine import boot_id
+from tracker_raft.system.process_start import start_time
+
+if TYPE_CHECKING:
+    import psutil
 
 LAYOUT_FORMAT = 1
 LAYOUT_NAME = "cluster.json"
@@ -147,18 +148,20 @@ class ProcessMark:
     @classmethod
     def of(cls, pid: int) -> ProcessMark | None:
         """The mark of a running process; None if there is none with this id."""
-        born = _start_time(pid)
+        born = start_time(pid)
         return None if born is None else cls(pid, born)
 
     def process(self) -> psutil.Process | None:
         """The process; None if it has ended, is a zombie, or its id belongs to another one now."""
+        import psutil  # every command reads the layout, and few need this slow import
+
         try:
             process = psutil.Process(self.pid)
         except psutil.NoSuchProcess:
             return None
         # The start time is checked after the handle was made. From then on psutil refuses to signal
         # another process with the same id.
-        return process if _start_time(self.pid) == self.born else None
+        return process if start_time(self.pid) == self.born else None
 
     def save(self, path: Path) -> None:
         write_whole(path, json.dumps({"pid": self.pid, "born": self.born}).encode() + b"\n")
@@ -176,34 +179,6 @@ class ProcessMark:
         if type(pid) is not int or pid <= 1 or type(born) is not str:
             return None
         return cls(pid, born)
-
-
-def _start_time(pid: int) -> str | None:
-    """The start time of a running process as opaque text; None if it has ended or is a zombie."""
-    if (boot := boot_id()) is None:
-        return _start_time_without_proc(pid)
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_text(errors="replace")
-    except FileNotFoundError:
-        return _start_time_without_proc(pid)
-    except ProcessLookupError:
-        return None
-    # The second field is the program's name in parentheses, with any characters.
-    state, *fields = stat.rpartition(")")[2].split()
-    threads, born_ticks = int(fields[16]), fields[18]
-    # The main thread may be a zombie while other threads still hold ports and locks.
-    return None if state in "ZX" and threads <= 1 else f"{boot.decode().strip()}:{born_ticks}"
-
-
-def _start_time_without_proc(pid: int) -> str | None:
-    """The start time on systems without ``/proc``."""
-    try:
-        process = psutil.Process(pid)
-        if process.status() == psutil.STATUS_ZOMBIE:
-            return None
-        return f"{process.create_time():.2f}"
-    except psutil.NoSuchProcess:
-        return None
 
 
 def require_directory(data_dir: Path) -> bool:

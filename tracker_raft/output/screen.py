@@ -6,10 +6,6 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from rich.console import Console
-from rich.live import Live
-from rich.text import Text
-
 from tracker_raft.output.escape import shown
 
 
@@ -28,6 +24,11 @@ Frame = Callable[[int, int], Iterable[Line]]
 def screen() -> Iterator[Callable[[Frame], None]]:
     """Use the whole terminal while the block runs. What it showed before comes back. Lines that do
     not fit are cut."""
+    # Imported here: rich takes longer than all else of a command that only prints the lines.
+    from rich.console import Console
+    from rich.live import Live
+    from rich.text import Text
+
     console = Console()
     with Live(console=console, screen=True, auto_refresh=False) as live:
 

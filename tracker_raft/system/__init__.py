@@ -10,6 +10,7 @@
 * :mod:`locks`: waits for the lock of a file
 * :mod:`port_range`: the ports that a cluster on this machine may choose
 * :mod:`this_machine`: its name, and what tells one start of it from the next
+* :mod:`process_start`: when a process started; :mod:`write_watch`: notices writes to a file
 * :mod:`syscalls`: system calls that may be missing, with fallbacks
 * :mod:`durable`: sync a directory; :mod:`tasks`: background tasks that are restarted
 

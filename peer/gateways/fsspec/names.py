@@ -6,7 +6,6 @@ import math
 import threading
 import time
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final
 
 from peer.content.tree import FileTree, is_one_file
@@ -15,6 +14,7 @@ from peer.node import Peer
 from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
+from tracker_raft.structs import dataclass
 
 TREES_MAX: Final = 16
 LOOKUPS_MAX: Final = 10_000

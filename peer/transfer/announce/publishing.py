@@ -7,7 +7,7 @@ is withdrawn.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import Any, Self
 
@@ -27,6 +27,7 @@ from tracker_raft.protocol.commands import (
     check_new_name,
     split_reference,
 )
+from tracker_raft.structs import dataclass
 
 
 class _SharedContent(ContentId):

@@ -12,7 +12,6 @@ import logging
 import re
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 
 from peer.at_exit import close_at_exit
@@ -33,6 +32,7 @@ from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address, is_loopback, require_loopback
 from tracker_raft.errors import BadRequest, LocalError, P2PError
 from tracker_raft.settings import Settings
+from tracker_raft.structs import dataclass
 
 _WILDCARDS = ("0.0.0.0", "::")  # compared with, not bound to
 _PORT = re.compile(r":\d+$")

@@ -67,7 +67,13 @@ def test_a_step_of_the_clock_hides_no_download(tmp_path, monkeypatch):
     with StatusFile(tmp_path, "alive", "a"):
         (mine,) = tmp_path.iterdir()
         mine.with_name(f"{os.getpid()}-9@another-start.json").write_text(mine.read_text())
-        born_s = psutil.Process().create_time()
-        monkeypatch.setattr(psutil.Process, "create_time", lambda _: born_s + 3600)
+        later_s = status_files.time.time() + 3600
+        monkeypatch.setattr(status_files.time, "time", lambda: later_s)
         assert [status.name for status in running(tmp_path)] == ["alive"]
         assert list(tmp_path.iterdir()) == [mine]
+
+
+def test_the_start_on_the_wall_clock_is_the_one_that_earlier_releases_compare(tmp_path):
+    with StatusFile(tmp_path, "alive", "a"):
+        (found,) = running(tmp_path)
+    assert found.born_s == pytest.approx(psutil.Process().create_time(), abs=0.1)

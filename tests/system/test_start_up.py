@@ -1,0 +1,37 @@
+"""A command imports what it needs: most of the time of a small fetch is start-up."""
+
+import subprocess
+import sys
+
+import pytest
+
+pytestmark = pytest.mark.full
+
+LIBRARIES = "asyncio cryptography fsspec h11 numpy psutil pysyncobj rich tomllib urllib3"
+TRACKER = " ".join(
+    f"tracker_raft.{one}" for one in ("backup", "machine", "node", "raft", "server", "testing")
+)
+SERVICES = "peer.agent.reconciler peer.gateways peer.monitoring peer.pushing"
+UNWANTED = {
+    "get": f"{LIBRARIES} {TRACKER} {SERVICES}",
+    "path": f"{LIBRARIES} {TRACKER} {SERVICES}",
+    "rollout": f"{LIBRARIES} {TRACKER} peer.content peer.node peer.store peer.transfer",
+    "node": "rich peer.content peer.node peer.store peer.transfer tracker_raft.testing",
+}
+LOAD = """
+import sys
+from peer.cli.group import main
+
+main.commands[sys.argv[1]]
+print(*sys.modules)
+"""
+
+
+@pytest.mark.parametrize("command", UNWANTED)
+def test_a_command_does_not_import_what_it_seldom_needs(command):
+    done = subprocess.run(
+        [sys.executable, "-c", LOAD, command], capture_output=True, text=True, check=True
+    )
+    imported = set(done.stdout.split())
+    assert "click" in imported
+    assert imported & set(UNWANTED[command].split()) == set()
