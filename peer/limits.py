@@ -6,13 +6,14 @@ refuse what other peers share. :class:`PeerLimits` configures one process.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from peer.former_limits import Former, with_former_fields
 from tracker_raft import deprecated
 from tracker_raft.config import KIB, MIB
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN
+from tracker_raft.structs import dataclass
 
 PEER_PROTOCOL_VERSION = 1
 """Version of the peer protocol, sent in the first frame of a connection."""

@@ -30,12 +30,12 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable
-from dataclasses import dataclass
 from itertools import islice
 from typing import Protocol
 
 from tracker_raft.errors import Busy, P2PError
 from tracker_raft.net.budgets import BudgetUse
+from tracker_raft.structs import dataclass
 
 LOOKS_MAX = 16
 BUSY_RETRY_S = 1.0

@@ -18,7 +18,6 @@ import time
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from peer.content.pieces import Run, Span, batches
@@ -52,6 +51,7 @@ from peer.transfer.swarm.rates import distance
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol.commands import Operation, PeerRecord
+from tracker_raft.structs import dataclass
 from tracker_raft.system import syscalls
 
 if TYPE_CHECKING:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from peer.boundary import BOUNDARY
 from peer.transfer.protocol.connection import Lost, NotDialled
 from peer.transfer.protocol.messages import Answered
 from tracker_raft.errors import BadRequest, Unavailable
+from tracker_raft.structs import dataclass
 from tracker_raft.system.descriptors import SHORT
 
 

@@ -19,7 +19,6 @@ refused.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple
 
 from peer.content.pieces import HASH_BYTES, Run
@@ -48,6 +47,7 @@ from tracker_raft.protocol.commands import (
     check_text,
     check_token,
 )
+from tracker_raft.structs import dataclass
 
 CANCELS_MAX = 1024
 FEATURES_MAX = 64

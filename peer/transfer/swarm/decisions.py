@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from peer.content.pieces import Run
+from tracker_raft.structs import dataclass
 
 LOOK_AGAIN_S = 0.1
 """When to ask again if time alone may change the decision."""

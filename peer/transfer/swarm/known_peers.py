@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Generic, TypeVar
 
 from peer.former_limits import NONE, Former
@@ -33,6 +33,7 @@ from peer.transfer.swarm.peer_selection import Candidate
 from peer.transfer.swarm.reach import FRUITLESS_MAX
 from tracker_raft.backoff import backoff_s
 from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.structs import dataclass
 
 __all__ = ("EXCHANGED_PEERS_MAX", "FRUITLESS_MAX", "KNOWN_PEERS_MAX", "KnownPeer", "KnownPeers")
 

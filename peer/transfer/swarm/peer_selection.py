@@ -15,8 +15,9 @@ import heapq
 import math
 import random
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Protocol
+
+from tracker_raft.structs import dataclass
 
 FAR_PEERS_MIN = 2
 """Places reserved for peers of other zones."""

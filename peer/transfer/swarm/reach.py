@@ -16,10 +16,10 @@ from __future__ import annotations
 
 import ipaddress
 from collections import OrderedDict
-from dataclasses import dataclass
 
 from peer.former_limits import NONE, Former
 from tracker_raft.backoff import backoff_s
+from tracker_raft.structs import dataclass
 
 FRUITLESS_MAX = 5
 """Connections in a row without a piece before an address, or a peer, is given up."""

@@ -14,12 +14,12 @@ A silent peer is expected to stay silent for as long again.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
 from peer.former_limits import Former
 from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
+from tracker_raft.structs import dataclass
 
 STEAL_FACTOR = 4.0
 """A run is stolen if its owner would deliver it this many times later than the thief."""

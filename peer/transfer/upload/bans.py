@@ -9,7 +9,8 @@ address. So it takes :data:`BREACHES_MAX` violations within :data:`WINDOW_S`, an
 from __future__ import annotations
 
 from collections import OrderedDict
-from dataclasses import dataclass
+
+from tracker_raft.structs import dataclass
 
 BREACHES_MAX = 8
 WINDOW_S = 60.0

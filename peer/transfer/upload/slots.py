@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable
-from dataclasses import dataclass
 from itertools import takewhile
 from typing import NamedTuple
 
 from peer.former_limits import NONE, Former
+from tracker_raft.structs import dataclass
 
 SLOT_IDLE_S = 1.0
 """A slot that is not used for this long is free."""
