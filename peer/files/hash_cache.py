@@ -37,7 +37,6 @@ import stat
 import struct
 import time
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -45,6 +44,7 @@ import msgpack
 
 from peer.content.pieces import HASH_BYTES
 from tracker_raft.config import MIB
+from tracker_raft.structs import dataclass
 from tracker_raft.system.user_dirs import user_cache
 
 ENVIRONMENT = "P2P_HASH_CACHE"

@@ -20,7 +20,7 @@ import os
 import stat
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, NamedTuple
 
 from peer.content.manifest import LIMITS, Kind, Symlink, check_path, check_target
@@ -32,6 +32,7 @@ from peer.files.mounts import type_name
 from peer.files.selection import Selection
 from peer.files.shareable import check_empty
 from tracker_raft.errors import BadRequest, LocalError, TooLarge
+from tracker_raft.structs import dataclass
 from tracker_raft.system.streams import UTF8_HINT, names_are_utf8
 
 if TYPE_CHECKING:

@@ -7,7 +7,6 @@ import os
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 
 from peer.content.manifest import content_id
@@ -17,6 +16,7 @@ from peer.files.scan import Scanned, scan
 from peer.progress import Fetched, Progress
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import ContentId, FileRecord
+from tracker_raft.structs import dataclass
 
 OTHERS_POLL_S = 0.2
 SCANS_MAX = 3

@@ -22,7 +22,6 @@ import stat
 import threading
 from abc import abstractmethod
 from collections.abc import Callable, Container, Iterable, Iterator
-from dataclasses import dataclass
 from itertools import takewhile
 from pathlib import Path
 from typing import Protocol
@@ -33,6 +32,7 @@ from peer.content.ranges import Ranges
 from peer.files.holes import next_data
 from peer.files.scan import SourceFile
 from peer.tasks.parallel import in_parallel
+from tracker_raft.structs import dataclass
 from tracker_raft.system import syscalls
 
 THREADS_MAX = 4

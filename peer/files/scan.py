@@ -16,7 +16,6 @@ import hashlib
 import os
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 from peer.content.manifest import (
@@ -32,6 +31,7 @@ from peer.files.listing import SourceFile as SourceFile
 from peer.files.shareable import check_manifest_size
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import LocalError
+from tracker_raft.structs import dataclass
 from tracker_raft.system import syscalls
 
 SLICE_BYTES = 16 * 1024 * 1024

@@ -13,13 +13,14 @@ from __future__ import annotations
 import threading
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from peer.store.eviction import Total
 from peer.store.files import ContentFiles
 from peer.store.inventory import Inventory, StoredContent
 from peer.store.layout import ContentDirectory, StoreLayout
+from tracker_raft.structs import dataclass
 
 HISTORY_MAX: Final = 4096
 """Changes that :meth:`Catalog.changed_since` remembers."""

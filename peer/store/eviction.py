@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import NamedTuple, Protocol
 
 from tracker_raft.errors import P2PError
+from tracker_raft.structs import dataclass
 
 FileSizes = Mapping[bytes, int]
 """The different files of a content (:mod:`peer.store.files`), with their sizes."""

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from peer.content.manifest import FileEntry, Manifest
+from tracker_raft.structs import dataclass
 
 
 def file_key(entry: FileEntry, piece_bytes: int) -> bytes:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
 from peer.content.manifest import Manifest, content_id, decode
 from peer.files.hash_cache import same_but_change_time, stamps_of
 from peer.files.scan import Scanned, SourceFile
 from peer.store.files import ContentFiles, file_keys, files_of
 from peer.store.layout import STORED_NS, ContentDirectory, StoreLayout
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,11 +39,12 @@ import os
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
 from peer.store.disk import DISK, Disk
 from tracker_raft.errors import LocalError
+from tracker_raft.structs import dataclass
 from tracker_raft.system.own_files import require_own_directory
 
 FORMAT = 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable, Generator, Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from peer.content.manifest import Manifest
 from peer.files.partial import current_umask
@@ -13,6 +13,7 @@ from peer.files.scan import SourceFile
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.store.disk import Disk
 from peer.store.layout import STORED_NS
+from tracker_raft.structs import dataclass
 from tracker_raft.system.descriptors import SHORT
 
 SAVE_BYTES = 256 * 1024 * 1024

@@ -24,7 +24,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -66,6 +66,7 @@ from peer.transfer.swarm.peer_selection import (
 from tracker_raft import deprecated
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol.commands import ContentId, PeerRecord
+from tracker_raft.structs import dataclass
 
 if TYPE_CHECKING:
     from peer.transfer.delta.receiving import DeltaReceiver

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 from peer.content.manifest import Manifest
@@ -13,6 +12,7 @@ from peer.files.store import Store
 from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.structs import dataclass
 
 FindPeers = Callable[[], Iterable[PeerRecord]]
 """Asks the trackers for peers. May raise :class:`~tracker_raft.errors.P2PError`; it is called

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +15,7 @@ from peer.transfer.download.downloader import Download, DownloadOptions
 from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.structs import dataclass
 
 
 @dataclass(frozen=True)
