@@ -56,6 +56,31 @@ def test_a_piece_that_cannot_be_copied_is_fetched(peer, tmp_path, monkeypatch):
     assert [one.read_bytes() for one in fetched.path.iterdir()] == [DATA] * 3
 
 
+@pytest.mark.full
+def test_a_peer_that_has_only_the_later_copy_is_enough(source, tmp_path):
+    trackers, held = FakeClient(), []
+
+    def fetch_from_it(store, *args):
+        """The partial of a fetch of ``c`` is the only source."""
+        if not held:
+            held.append(store)
+            seeder.close()
+            with Peer(client=trackers, agent=False) as other:
+                other.fetch("tree", tmp_path / "copy")
+        finish(store, *args)
+
+    finish = Store.finish
+    with (
+        Peer(client=trackers) as seeder,
+        Peer(client=trackers, agent=False) as first,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        seeder.share(source, "tree")
+        patch.setattr(Store, "finish", fetch_from_it)
+        first.fetch("tree", tmp_path / "part", include=["c"])
+    assert [one.read_bytes() for one in (tmp_path / "copy").iterdir()] == [DATA] * 3
+
+
 def test_any_piece_of_a_group_stands_for_the_others(source):
     manifest = scan(source, piece_bytes=2**20).manifest
     equal = EqualPieces(manifest, range(3), Ranges((4, 5)))

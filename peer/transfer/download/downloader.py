@@ -498,8 +498,8 @@ class Download:
             alive_at_s += max(now_s - turned_at_s - TURN_S_MAX, 0.0)
             if turned_at_s - alive_at_s > STALL_S:
                 self._stalled_s += now_s - turned_at_s
-                if self._copies is not None:  # the peers may have only the other equal pieces
-                    self._copies.request(0, self.pieces_max)
+                if self._copies is not None and moment.peers and self.unavailable():
+                    self._copies.request(0, self.pieces_max)  # the peers may have only those
             turned_at_s = now_s
             if done or now_s - self._reported_at_s >= TICK_S:
                 self._reported_at_s = now_s
