@@ -19,11 +19,13 @@ UNWANTED = {
     "node": "rich peer.content peer.node peer.store peer.transfer tracker_raft.testing",
 }
 LOAD = """
-import sys
+import dataclasses, sys
 from peer.cli.group import main
 
 main.commands[sys.argv[1]]
 print(*sys.modules)
+ours = [one for name, one in sys.modules.items() if name.startswith(("peer.", "tracker_raft."))]
+print(*(one.__name__ for one in ours if vars(one).get("dataclass") is dataclasses.dataclass))
 """
 
 
@@ -32,6 +34,7 @@ def test_a_command_does_not_import_what_it_seldom_needs(command):
     done = subprocess.run(
         [sys.executable, "-c", LOAD, command], capture_output=True, text=True, check=True
     )
-    imported = set(done.stdout.split())
+    imported, eager = (set(line.split()) for line in done.stdout.splitlines())
     assert "click" in imported
     assert imported & set(UNWANTED[command].split()) == set()
+    assert eager == set(), "take dataclass from tracker_raft.structs"
