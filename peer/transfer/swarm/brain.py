@@ -34,6 +34,9 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_brain.p
   from many at a time, and others from few.
 * **the seeder is spared**: while enough partial peers have requests, a complete peer gets one
   request at a time. Many peers ask it, so its uplink stays busy, and the partial peers do the rest.
+* **one copy from the publisher**: among few peers, a seeder that proposed pieces is not asked for
+  those that another fetcher has and delivers at :data:`SPARING_PART` of its rate, unless a reader
+  waits.
 * **runs by rate and time**: a run is what the peer delivers in
   :data:`~peer.transfer.swarm.rates.RUN_S`.
 * **wrong bytes ban a peer**: it gets no further request in this download, and the reason is kept.
@@ -79,11 +82,13 @@ PREFERENCES_MAX = 8
 REQUESTS_IN_FLIGHT_MAX = 8
 """To one peer, over all connections to it."""
 REQUESTS_IN_FLIGHT_CROWD = 3
-"""The same in a swarm of :data:`MANY_PEERS` or more: pieces requested now from the only peer that
-has them are available from others a moment later."""
+"""The same in a crowd (:attr:`Swarm.in_crowd`): pieces requested now from the only peer that has
+them are available from others a moment later."""
 REQUESTS_IN_FLIGHT_SPARED = 1
 """The same for a complete peer while ``MANY_PEERS - 1`` partial peers have requests."""
 MANY_PEERS = 4
+SPARING_PART = 0.5
+"""Two such peers deliver as much as the publisher would."""
 AHEAD_S = 0.4
 """A peer gets another request while it needs less than this time for those it has. Two at least."""
 DELIVERING_MAX = 4
@@ -143,6 +148,7 @@ class Swarm:
         state = self._peers.get(peer)
         if state is None:
             state = self._peers[peer] = PeerState(self._clipped(has), start_at, distance=distance)
+            state.is_fetcher = state.has is not None
             self._count_in(state.has)
         elif state.has is not None:
             before, now = state.has, self._clipped(has)
@@ -263,7 +269,8 @@ class Swarm:
         """``peer`` can send now, and proposes a piece that it has sent to few others."""
         if (state := self._peers.get(peer)) is not None:
             state.queued, state.has_turn = False, True
-        self.proposed(peer, start_at)
+            if start_at is not None:
+                state.start_at, state.go_on_at = start_at, None
 
     def left_queue(self, peer: str) -> None:
         """The connection that waited for a turn at ``peer`` has ended: no turn will come."""
@@ -273,6 +280,9 @@ class Swarm:
     def proposed(self, peer: str, start_at: int | None) -> None:
         """``peer`` has sent this piece to nobody, and proposes it for the next request."""
         if start_at is not None and (state := self._peers.get(peer)) is not None:
+            if state.go_on_at is None and state.start_at is not None and not state.takes_turns:
+                state.proposals = [*state.proposals, state.start_at][-REQUESTS_IN_FLIGHT_CROWD:]
+            state.sends_first_copies = True
             state.start_at, state.go_on_at = start_at, None
 
     def ban(self, peer: str, reason: str) -> None:
@@ -314,7 +324,7 @@ class Swarm:
             return self._next_for_manifest(peer, now_s)
         if state.queued:
             return self._rest_or_wait(state, now_s)
-        if not self._has_room(state, now_s, self._pieces):
+        if not self._has_room(state, now_s, self._pieces) or self._is_spared(state, now_s):
             return Wait()
         request = self._pick(state, now_s, self._pieces) or self._steal_or_duplicate(
             peer, now_s, self._pieces
@@ -345,8 +355,13 @@ class Swarm:
 
     @property
     def in_crowd(self) -> bool:
-        """Whether there are enough peers to request from others what one cannot send now."""
-        return len(self._peers) >= int(self.former.get("many_peers", MANY_PEERS))
+        """Whether there are enough peers to request from others what one cannot send now, or
+        another one fetches as well. Few far peers are no crowd: they need many requests ahead."""
+        peers = self._peers.values()
+        if len(peers) >= int(self.former.get("many_peers", MANY_PEERS)):
+            return True
+        is_shared = len(peers) > 1 and any(one.has is not None for one in peers)
+        return is_shared and all(one.distance == 1 for one in peers)
 
     @property
     def done(self) -> bool:
@@ -389,6 +404,19 @@ class Swarm:
             return True
         return state.bytes_ahead(pieces) < times * rate * float(self.former.get("ahead_s", AHEAD_S))
 
+    def _is_spared(self, asked: PeerState, now_s: float) -> bool:
+        """Whether all free pieces can be had from other fetchers that are fast enough."""
+        if asked.is_fetcher or not asked.sends_first_copies or len(self._peers) >= MANY_PEERS:
+            return False
+        rate, left = asked.rate.bytes_s(now_s), self._free
+        if rate is None or not left or self._preferred or self._sequential:
+            return False
+        for one in self._peers.values():
+            is_ready = one.is_fetcher and not one.queued and now_s >= one.busy_until_s
+            if is_ready and (one.rate.bytes_s(now_s) or 0.0) >= SPARING_PART * rate:
+                left = Ranges() if one.has is None else left.minus(one.has)
+        return not left
+
     def _may_take_turn(self, asked: PeerState, now_s: float) -> bool:
         """Whether fewer than :data:`DELIVERING_MAX` other crowded peers deliver now."""
         known = asked.rate.bytes_s(now_s)
@@ -408,7 +436,9 @@ class Swarm:
             rate /= 2 + state.added
         bytes_max = run_bytes(rate, self.former)
         pieces_max = self.former.get("run_pieces_max", RUN_PIECES_MAX)
-        asked = PickerPeer(state.has, state.go_on_at, state.start_at, bytes_max, pieces_max)
+        asked = PickerPeer(
+            state.has, state.go_on_at, state.start_at, bytes_max, pieces_max, self.in_crowd
+        )
         preferred = [Ranges((preferred.first, preferred.end)) for preferred in self._preferred]
         priorities = Priorities(preferred, self._started, self._sequential)
         run = pick(self._free, asked, self._availability, pieces, self._random, priorities)
@@ -417,6 +447,8 @@ class Swarm:
         self._free.remove(run.first, run.end)
         self._started.remove(run.first, run.end)
         state.go_on_at = run.end
+        if state.proposals:
+            state.start_at, state.go_on_at = state.proposals.pop(), None
         return OutstandingRequest(run, run.end)
 
     def _steal_or_duplicate(

@@ -18,19 +18,21 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_picker.
   consecutive at both ends.
 * **a random tie**: among equally rare pieces a run starts where the seeder proposed, if that is one
   of them, and otherwise anywhere. So peers get different pieces, which they can trade at once.
+* **a proposal is for one block**: in a crowd, a run that starts there ends with it. The next block
+  is proposed to another peer.
 """
 
 from __future__ import annotations
 
 import random
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
 from peer.limits import RUN_BYTES_MAX, RUN_PIECES_MAX
 from peer.transfer.swarm import rates
 from peer.transfer.swarm.availability import Availability
+from tracker_raft.structs import dataclass
 
 BLOCKS_MIN = 64
 """In a content of fewer pieces each block is one piece."""
@@ -62,6 +64,7 @@ class PickerPeer:
     bytes_max: int = rates.RUN_BYTES_TARGET
     """What it delivers in the time of one run."""
     pieces_max: int = RUN_PIECES_MAX
+    in_crowd: bool = False
 
 
 def pick(
@@ -80,6 +83,8 @@ def pick(
         start = random_source.randrange(pieces.count) // block * block if pieces.count else 0
         go_on_at = peer.start_at if peer.go_on_at is None else peer.go_on_at
         part = _rarest(usable, availability.rarest_first(), go_on_at, start, pieces.count)
+        if peer.in_crowd and part and part[0] == peer.start_at and peer.go_on_at is None:
+            part = part[0], min(part[1], (part[0] // block + 1) * block)
     if part is None:
         return None
     first, end = part

@@ -7,11 +7,12 @@ one.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.transfer.swarm.rates import Rate
+from tracker_raft.structs import dataclass
 
 
 @dataclass(slots=True, eq=False)
@@ -51,6 +52,12 @@ class PeerState:
     has_turn: bool = False
     """It said that it can send, and got no request since."""
     bytes: int = 0
+    proposals: list[int] = field(default_factory=list)
+    """Unused ones before ``start_at``, latest last: each connection brings its own."""
+    is_fetcher: bool = False
+    """It lacked pieces when it connected."""
+    sends_first_copies: bool = False
+    """It had pieces that it had sent to nobody when it answered a request."""
     distance: int = 1
     """See :func:`~peer.transfer.swarm.rates.distance`."""
     added: int = 0

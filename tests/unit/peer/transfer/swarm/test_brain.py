@@ -198,7 +198,10 @@ def test_the_seeder_is_spared() -> None:
         assert len(ask_all(swarm, peer)) == REQUESTS_IN_FLIGHT_CROWD
     assert len(ask_all(swarm, "seeder")) == 1, "the others do the work"
     swarm.lost("c")
-    assert len(ask_all(swarm, "seeder")) == 7, "no crowd any more"
+    assert len(ask_all(swarm, "seeder")) == 2, "two others do not replace it"
+    swarm.lost("a")
+    swarm.lost("b")
+    assert len(ask_all(swarm, "seeder")) == 5, "no crowd any more"
 
 
 def test_a_peer_whose_connections_have_all_pieces_together_is_complete() -> None:
