@@ -96,7 +96,7 @@ class _Connection(Client):
         push.pause_at(operation)
         fault = push.fault(operation) or ""
         if fault == "frozen":
-            push.sleep(AWAY_S)
+            push.let_pass(AWAY_S)
         if fault == "outage":
             self._cut_until_s = self._clock() + AWAY_S
         self.is_cut = self._clock() < self._cut_until_s
@@ -182,14 +182,14 @@ class Publisher:
     def commits(operation):
         return isinstance(operation, commands.CommitStage)
 
-    def sleep(self, seconds):
+    def let_pass(self, seconds):
         until_s = self.fleet.now_s() + seconds
         wait_until(lambda: self.fleet.now_s() >= until_s)
 
     def pause_at(self, step):
         while self.is_paused(step):
             self.is_waiting = True
-            self.sleep(0.1)
+            self.let_pass(0.1)
         self.is_waiting = False
 
     def fail_at(self, at, fault):
