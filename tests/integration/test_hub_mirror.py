@@ -147,6 +147,15 @@ def test_the_fleet_reads_each_byte_once_also_after_restarts(world):
     assert world.hub.sent == len(WEIGHTS)
 
 
+def test_a_host_that_requires_signatures_shares_files_of_the_hub(world):
+    """Broken: nobody signs them, so each such host reads them alone."""
+    first = world.host("a")
+    first.read("weights")
+    wait_until(lambda: offers(first), "it is offered")
+    assert world.host("b", signed_by="release").read("weights") == WEIGHTS
+    assert world.hub.sent == len(WEIGHTS)
+
+
 def test_a_damaged_file_is_fetched_again_and_offered(world):
     world.read_lost_parts_soon()
     host = world.host()

@@ -332,7 +332,7 @@ def test_an_agent_reads_into_its_store(world: World) -> None:
     store = ContentStore(world.directory / "store", limit_bytes=len(DATA) * 3 // 2)
     reading = BoundNames(store, world.peer(), Scope())
     reading.assign([NAME])
-    wait_until(store.contents, "it is in the store")
+    wait_until(lambda: list(world.client.files()), "it is published")
     reading.close()
     (source,) = (store.find(world.client.lookup(NAME).content) or pytest.fail("not there")).sources
     assert Path(source.path).read_bytes() == DATA
