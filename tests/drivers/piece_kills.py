@@ -39,7 +39,9 @@ def arm() -> None:
         if is_due(stage):
             os.kill(os.getpid(), signal.SIGKILL)
 
-    def put_one_by_one(store: Store, spans: Sequence[Span], data: memoryview) -> int:
+    def put_one_by_one(
+        store: Store, spans: Sequence[Span], data: memoryview, digest: bytes | None = None
+    ) -> int:
         place = 0
         for number, span in enumerate(spans):
             piece = data[place : place + span.length]
@@ -50,7 +52,7 @@ def arm() -> None:
                 os.kill(os.getpid(), signal.SIGKILL)
             putting.now = True
             try:
-                if not put(store, [span], piece):
+                if not put(store, [span], piece, digest):
                     return number
             finally:
                 putting.now = False
