@@ -356,12 +356,12 @@ class Swarm:
     @property
     def in_crowd(self) -> bool:
         """Whether there are enough peers to request from others what one cannot send now, or
-        another one fetches as well. Few far peers are no crowd: they need many requests ahead."""
+        another one fetches as well. Not so with a far seeder: it needs many requests ahead."""
         peers = self._peers.values()
         if len(peers) >= int(self.former.get("many_peers", MANY_PEERS)):
             return True
         is_shared = len(peers) > 1 and any(one.has is not None for one in peers)
-        return is_shared and all(one.distance == 1 for one in peers)
+        return is_shared and all(one.is_fetcher or one.distance == 1 for one in peers)
 
     @property
     def done(self) -> bool:

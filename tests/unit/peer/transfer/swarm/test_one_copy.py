@@ -39,10 +39,13 @@ def deliver(swarm: Swarm, peer: str, seconds: float) -> None:
     swarm.ended(peer, run)
 
 
-def test_another_fetcher_makes_a_crowd_unless_a_peer_is_far():
+def test_another_fetcher_makes_a_crowd_unless_the_seeder_is_far():
     assert swarm_with(Ranges()).in_crowd
     assert not swarm_with(None).in_crowd
     assert not swarm_with(Ranges(), distance=2).in_crowd
+    swarm = swarm_with(Ranges())
+    swarm.connected("busy", Ranges(), distance=4)  # a late answer looks like a long way
+    assert swarm.in_crowd
 
 
 def test_each_proposal_is_used_and_is_for_one_block():
