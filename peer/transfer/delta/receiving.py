@@ -145,7 +145,7 @@ class DeltaReceiver:
     def took(self, run: Run, seconds: float, *, is_plain: bool) -> None:
         size = self._pieces.bytes_of(run.first, run.count)
         with self._lock:
-            self._choice.took(size, seconds, is_plain=is_plain)
+            self._choice.took(size, seconds, time.monotonic(), is_plain=is_plain)
 
     @contextmanager
     def probe(self, has: Ranges) -> Iterator[list[int]]:

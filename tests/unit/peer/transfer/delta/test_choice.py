@@ -14,14 +14,16 @@ DELTA_BYTES_S = 250e6
 
 def plain_runs(size, link, first_s=0.0, depth=4):
     """The numbers of the runs that come plain. ``link``: its bytes per second, by run."""
-    choice, asked, plain = Choice(size), deque(), []
+    choice, asked, plain, now_s = Choice(size), deque(), [], 0.0
     for number in range(size // RUN):
         asked.append((number, choice.takes_plain(RUN)))
         plain += [number] if asked[-1][1] else []
         if len(asked) == depth:
             oldest, is_plain = asked.popleft()
             seconds = RUN / (link(oldest) if is_plain else DELTA_BYTES_S)
-            choice.took(RUN, seconds + (0 if oldest else first_s), is_plain=is_plain)
+            seconds += 0 if oldest else first_s
+            now_s += seconds
+            choice.took(RUN, seconds, now_s, is_plain=is_plain)
     return plain
 
 
@@ -49,3 +51,14 @@ def test_deltas_return_when_the_link_slows_down():
 
 def test_a_wait_for_the_base_does_not_count_against_deltas():
     assert len(plain_runs(GIB, lambda _: 50e6, first_s=60.0)) == 1
+
+
+@pytest.mark.parametrize(("plain_s", "goes_on"), [(0.5, False), (0.1, True)])
+def test_one_plain_run_is_compared_with_the_deltas_of_all_connections(plain_s, goes_on):
+    choice = Choice(GIB)
+    for second in (1.0, 2.0):
+        for _ in range(8):
+            choice.took(RUN, 1.0, second, is_plain=False)
+    assert choice.takes_plain(RUN)
+    choice.took(RUN, plain_s, 2.0 + plain_s, is_plain=True)
+    assert choice.takes_plain(RUN) == goes_on
