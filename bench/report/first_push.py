@@ -1,11 +1,11 @@
-"""The copies that a publisher sends when it pushes a new name to three agents."""
+"""The copies that a publisher sends when it pushes a new name to three agents, headers included."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
 
-from bench.harness.hosts import FRAME_OVERHEAD, hosts, wait_until
+from bench.harness.hosts import hosts, wait_until
 from bench.harness.measure import random_file
 from bench.report.figure import Figure
 from bench.report.transfers import Scale
@@ -32,9 +32,8 @@ def first_push(folder: Path, scale: Scale) -> Iterator[Figure]:
             case = f"sent by a first push of {size // 10**6} MB to {AGENTS} agents, {links}"
             return Figure(case, "one copy", "copies", copies, [1.0] * rounds)
 
-        # Only a shaper cuts the stream into frames, each with its headers.
         yield figure("unlimited links", [push(f"fast{number}") for number in range(rounds)])
         for host in every:
             host.limit_uplink(UPLINK_MBIT)
-        shaped = [push(f"shaped{number}") / FRAME_OVERHEAD for number in range(rounds)]
+        shaped = [push(f"shaped{number}") for number in range(rounds)]
         yield figure(f"uplinks of {UPLINK_MBIT} Mbit/s", shaped)
