@@ -83,7 +83,8 @@ def measure_shape(
     """All rounds of one shape; contenders are named ``peer 1to4`` and so on."""
     shape, size = Shape.parse(name), source.stat().st_size
     with ExitStack() as stack:
-        memory = stack.enter_context(WarmMemory(size * shape.fetchers + EXTRA_BYTES))
+        extra = min(EXTRA_BYTES, 32 * size)
+        memory = stack.enter_context(WarmMemory(size * shape.fetchers + extra))
         measured: Measured = limits(stack, folder, source, size, memory) if name == "1to1" else {}
         ours = folder, source, shape, f"{NAME}/{name}", trackers
         contenders = [swarms.ours(stack, *ours)]

@@ -11,7 +11,7 @@ from subprocess import SubprocessError
 import click
 
 from bench.harness import measure
-from bench.report import costs, delegated, page, published, pushes, transfers
+from bench.report import costs, delegated, first_push, page, published, training, transfers
 from bench.report.figure import Measured
 
 CASES = {
@@ -26,8 +26,8 @@ CASES = {
         transfers.memory,
         transfers.many_files,
         transfers.swarm,
-        pushes.first_push,
-        pushes.step,
+        first_push.first_push,
+        training.step,
         delegated.failed_leader,
         delegated.writes,
         delegated.deltas,

@@ -171,7 +171,7 @@ def far_seeder(folder: Path, scale: Scale) -> Iterator[Figure]:
 
 
 def capped_flows(folder: Path, scale: Scale) -> Iterator[Figure]:
-    megabytes, rounds = scale.of(400), min(scale.rounds, 3)
+    megabytes, rounds = scale.of(400), max(1, scale.rounds // 2)
     with hosts(2, folder) as (giver, taker), WarmMemory(2 * megabytes * MIB) as memory:
         pair = Pair(giver, taker)
         giver.limit_flows(LINK_MBIT, FLOW_MBIT)

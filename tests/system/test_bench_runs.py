@@ -77,7 +77,7 @@ RUNS = [
                 "50 MB from one seeder, each flow capped at 50 of 400 Mbit/s",
                 needs_nginx,
             ),
-            ("first-push", "bytes that a first push to 3 agents sends, uplinks of 400 Mbit/s"),
+            ("first-push", "sent by a first push of 50 MB to 3 agents, uplinks of 400 Mbit/s"),
             ("step", "1 % of 128 MiB changes: from `push` until the path has switched"),
         )
     ),

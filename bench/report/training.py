@@ -1,4 +1,4 @@
-"""``push`` between hosts: a training step, and the bytes that a first push sends."""
+"""A training step between hosts: from ``push`` until the path has switched."""
 
 from __future__ import annotations
 
@@ -11,14 +11,13 @@ from array import array
 from collections.abc import Iterator
 from pathlib import Path
 
-from bench.harness.hosts import FRAME_OVERHEAD, Host, hosts, wait_until
+from bench.harness.hosts import hosts, wait_until
 from bench.harness.measure import MIB, random_file
 from bench.harness.memory import WarmMemory
 from bench.report.figure import Figure
 from bench.report.transfers import Scale
 
 SHARDS = 4
-HOLDERS, UPLINK_MBIT = 3, 400
 
 
 def _train(old: Path, new: Path) -> None:
@@ -33,16 +32,12 @@ def _train(old: Path, new: Path) -> None:
                 values.tofile(target)
 
 
-def _await_agents(publisher: Host, count: int) -> None:
-    wait_until(lambda: publisher.p2p("agents").count(" live") == count, "all agents report")
-
-
 def step(folder: Path, scale: Scale) -> Iterator[Figure]:
     mib = scale.of(1024)
     firsts, steps, sent = [], [], 0
     with hosts(2, folder) as (trainer, server), WarmMemory(2 * mib * MIB) as memory:
         server.serve("agent", "--paths", server.home / "paths")
-        _await_agents(trainer, 1)
+        wait_until(lambda: " live" in trainer.p2p("agents"), "the agent reports")
 
         def switch_s(weights: Path, name: str, *, place: bool) -> float:
             os.sync()
@@ -76,28 +71,4 @@ def step(folder: Path, scale: Scale) -> Iterator[Figure]:
         steps,
         firsts,
         f"{100 * sent / scale.rounds / mib / MIB:.3g} % of the bytes were sent",
-    )
-
-
-def first_push(folder: Path, scale: Scale) -> Iterator[Figure]:
-    megabytes = scale.of(256)
-    with hosts(1 + HOLDERS, folder) as every:
-        publisher, *holders = every
-        for host in every:
-            host.limit_uplink(UPLINK_MBIT)
-        for host in holders:
-            host.serve("agent")
-        _await_agents(publisher, HOLDERS)
-        sent = []
-        for number in range(scale.rounds):
-            random_file(publisher.home / f"m{number}", megabytes * 10**6)
-            before = publisher.sent_bytes()
-            publisher.p2p("push", f"m{number}", "--copies", HOLDERS)
-            sent.append((publisher.sent_bytes() - before) / FRAME_OVERHEAD / 10**6)
-    yield Figure(
-        f"bytes that a first push to {HOLDERS} agents sends, uplinks of {UPLINK_MBIT} Mbit/s",
-        "one copy",
-        "MB",
-        sent,
-        [megabytes] * scale.rounds,
     )
