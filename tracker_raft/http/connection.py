@@ -65,6 +65,7 @@ class HttpHost(Protocol):
     head_bytes_max: int
     body_bytes_max: int
     """Of a POST request; 0: there are none."""
+    method_refusal: Response | None
 
     def take_turn(self, connection: HttpConnection) -> None:
         """Call :meth:`HttpConnection.handle` soon."""
@@ -225,7 +226,9 @@ class HttpConnection(asyncio.BufferedProtocol):
         allowed = ("GET", "HEAD", "POST") if self._host.body_bytes_max else ("GET", "HEAD")
         if request.method.decode("ascii") not in allowed:
             text = f"only {', '.join(allowed[:-1])} and {allowed[-1]} are served; nothing was done"
-            self._refuse(405, text, Allow=", ".join(allowed))
+            self._refuse_with(
+                self._host.method_refusal or said(405, text, Allow=", ".join(allowed))
+            )
         elif request.method == b"POST" and self._parser.they_are_waiting_for_100_continue:
             go_on = h11.InformationalResponse(status_code=100, reason="Continue", headers=[])
             transport.write(self._parser.send(go_on))
@@ -257,12 +260,15 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._stage, self.due_s = Stage.ANSWER, math.inf
         self._host.answer(self, request)
 
-    def _refuse(self, status: int, text: str, **headers: str) -> None:
+    def _refuse(self, status: int, text: str) -> None:
+        self._refuse_with(said(status, text))
+
+    def _refuse_with(self, response: Response) -> None:
         """Send an error, and read nothing more: what follows cannot be decoded, or is not
         wanted."""
         self._stage, self._received = Stage.OVER, 0
         self.due_s = self._host.loop.time() + OVER_S
-        self._send(said(status, text, Connection="close", **headers))
+        self._send(replace(response, headers=(("Connection", "close"), *response.headers)))
         self._end()
 
     # -- responses -------------------------------------------------------------------------------

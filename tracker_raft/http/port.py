@@ -54,6 +54,8 @@ class PortLimits:
     head_bytes_max: int = HEAD_BYTES_MAX
     body_bytes_max: int = 0
     """Of a POST request; 0: POST is refused."""
+    method_refusal: Response | None = None
+    """For a method that is not served; None: status 405."""
 
 
 USUAL: Final = PortLimits()
@@ -103,7 +105,7 @@ class HttpPort:
     def set_limits(self, limits: PortLimits) -> None:
         """Apply ``limits`` from now on."""
         self.admission.limits = _places(limits)
-        self._turn_every_s = limits.turn_every_s
+        self._turn_every_s, self.method_refusal = limits.turn_every_s, limits.method_refusal
         self.head_bytes_max, self.body_bytes_max = limits.head_bytes_max, limits.body_bytes_max
         self._fit_backlog()
 
