@@ -86,6 +86,7 @@ if TYPE_CHECKING:
     from tracker_raft.errors import Removed as Removed
     from tracker_raft.errors import SessionExpired as SessionExpired
     from tracker_raft.errors import ShuttingDown as ShuttingDown
+    from tracker_raft.errors import TooFewHosts as TooFewHosts
     from tracker_raft.errors import TooLarge as TooLarge
     from tracker_raft.errors import Unavailable as Unavailable
     from tracker_raft.errors import UnknownOperation as UnknownOperation
@@ -117,7 +118,7 @@ else:
             "config": "Address ClientConfig",
             "errors": "BadRequest Busy Compacted Conflict Damaged Forbidden Internal LimitReached "
             "LocalError NoLeader NoTracker NotFound NotTrusted OutcomeUnknown Outdated P2PError "
-            "Refused Removed SessionExpired ShuttingDown TooLarge Unavailable "
+            "Refused Removed SessionExpired ShuttingDown TooFewHosts TooLarge Unavailable "
             "UnknownOperation Unsupported",
             "protocol.changes": "Change",
             "protocol.commands": "AccessRole AgentReport AgentState ContentId FetchState "

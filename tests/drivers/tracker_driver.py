@@ -159,17 +159,17 @@ async def serving(
     await server.start()
     await links.start()
     identity.start()
+    tracker = Serving(config, replica, server, boundary, control._backups, fatal)
     try:
         while replica.machine.version < NEWEST or (
             credentials is not None and not replica.machine.has_certificate("n1")
         ):
             assert not fatal, fatal
             await asyncio.sleep(0.005)
-        tracker = Serving(config, replica, server, boundary, control._backups, fatal)
         yield tracker
-        for one in tracker.clients:
-            await one.close()
     finally:
+        for one in tracker.clients:  # also after a failure: open sockets would fail a later test
+            await one.close()
         identity.close()
         replica.close()
         await server.close()

@@ -39,8 +39,10 @@ GOOD: Final[dict[str, Any]] = {
     "after_ms": 0,
     "after_on": "",
     "agent": "p",
+    "ahead": False,
     "anew": False,
     "apart": "",
+    "began": 0,
     "birth": "b",
     "bytes_s": 0,
     "changed": True,
@@ -56,6 +58,7 @@ GOOD: Final[dict[str, Any]] = {
     "endpoint": "127.0.0.1:8",
     "expected": 1,
     "fence": 1,
+    "finished": False,
     "group": "g",
     "groups": ["g", "g"],
     "hashes": bytes(32),
@@ -94,8 +97,10 @@ GOOD: Final[dict[str, Any]] = {
     "piece_bytes": 1 << 14,
     "pieces": 1,
     "pointer": SIGNED,
+    "pointers": [],
     "position": 0,
     "prefix": "a",
+    "push": 1,
     "raft": "127.0.0.1:9",
     "readers": 1,
     "ready": b"",
@@ -127,6 +132,7 @@ GOOD: Final[dict[str, Any]] = {
     "store_bytes": 1,
     "store_limit_bytes": 0,
     "tag": "t",
+    "tags": ["t"],
     "target": 1,
     "ticket": True,
     "to": "n9",
@@ -191,6 +197,8 @@ def good(word: str) -> dict[str, Any]:
         del message["content"]
     if word in ("add_token", "remove_token"):
         message["token"] = bytes(32)
+    if word == "stage":
+        message["signature"] = b""
     if word == "set_quota":
         message["names"] = 1
     if word in ("add_token", "enroll"):
@@ -235,6 +243,11 @@ async def tell_all(tracker: Serving, message: dict[str, Any], client: Client) ->
         assert await client.hung_up()
         return await tracker.client()
     return client
+
+
+def test_every_field_has_a_right_value() -> None:
+    """Broken: a new field is missing in ``GOOD``, which only the full run would show."""
+    assert {name for word in commands.BY_NAME for name in fields_of(word)} <= GOOD.keys()
 
 
 @pytest.mark.full

@@ -17,12 +17,14 @@ from typing import Any
 
 import pytest
 from agent_world import socket_directory
+from patient import PATIENT
 from peer_limits import be_patient, command
 from waiting import wait_until
 
 from peer import Peer
 from peer.files import failpoints
 from peer.files.scan import scan
+from tracker_raft.client import tracker_client
 from tracker_raft.cluster import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
@@ -35,6 +37,7 @@ SIZE = 16 * 1024 * 1024
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
     be_patient(monkeypatch.setattr)
+    monkeypatch.setattr(tracker_client, "ClientConfig", lambda: PATIENT)  # the examples pass none
 
 
 @pytest.fixture
