@@ -92,6 +92,10 @@ class Fetches:
     def is_running(self, content: bytes) -> bool:
         return self._jobs.get(content) is not None
 
+    def get(self, content: bytes) -> ContentFetch | None:
+        """The running fetch, without joining it."""
+        return self._jobs.get(content)
+
     def running(self) -> list[ContentFetch]:
         return self._jobs.running()
 

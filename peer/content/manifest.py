@@ -30,6 +30,7 @@ The format is final: any change here changes the id of every content
 from __future__ import annotations
 
 import hashlib
+from bisect import bisect_left
 from collections.abc import Callable, Iterable
 from dataclasses import field
 from enum import StrEnum
@@ -97,6 +98,11 @@ class Manifest:
     def size(self) -> int:
         """Bytes of all files together."""
         return self.pieces.size
+
+    def number_of(self, path: str) -> int | None:
+        """The index of a file, by binary search; None: there is none."""
+        number = bisect_left(self.files, path, key=lambda entry: entry.path)
+        return number if number < len(self.files) and self.files[number].path == path else None
 
     def hash_of(self, file: int, piece_of_file: int) -> bytes:
         """The SHA-256 of one piece, by file index and the position of the piece in that file."""

@@ -27,6 +27,7 @@ from peer.gateways.http.interface import Interface
 from peer.gateways.hub.options import MirrorOptions
 from peer.http_thread import HttpThread
 from peer.node import Peer
+from peer.reading.reader import Reader
 from peer.store import ContentStore
 from peer.store.local.directory import Readers
 from peer.trackers import Trackers
@@ -82,9 +83,8 @@ class HostAgent:
             ends.callback(scope.cancel.set)
             bound = BoundNames(store, peer, scope, on_event)
             ends.callback(bound.close)
-            self._interface = interface = Interface(
-                peer=peer, store=store, fetches=core.fetches, bound=bound, scope=scope
-            )
+            self._reader = reader = Reader(peer, scope, core.fetches)
+            interface = Interface(peer, store, core.fetches, bound, reader, scope)
             core.on_removed = self._removed
             if mirror is not None:
                 # Imported here: it loads urllib3, which other agents may never need.
@@ -97,7 +97,7 @@ class HostAgent:
                     store=store,
                     serving=core.serving,
                     fetches=core.fetches,
-                    files=interface.files,
+                    files=reader,
                     responder=interface.responder,
                     on_event=on_event,
                 )
@@ -113,7 +113,7 @@ class HostAgent:
 
     def _removed(self, content: bytes) -> None:
         """The store is locked, so nothing here uses it."""
-        self._interface.removed(content)
+        self._reader.removed(content)
         if self.mirror is not None:
             self.mirror.preheat.removed(content)
 

@@ -19,7 +19,7 @@ from waiting import LIMIT_S
 from peer import Peer
 
 LIMITS = {
-    "peer.gateways.http.responses": {"GRACE_S": LIMIT_S},
+    "peer.reading.file": {"GRACE_S": LIMIT_S},
     "peer.agent.paths": {"ASK_S": LIMIT_S},
     "peer.agent.client.fetching": {"SILENT_S": LIMIT_S},
     "peer.agent.client.location": {"ANSWER_S": LIMIT_S},

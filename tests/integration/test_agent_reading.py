@@ -19,7 +19,7 @@ from waiting import LIMIT_S, wait_until
 
 from peer import Peer
 from peer.files.store import Store
-from peer.gateways.http import lookups, pieces, responses
+from peer.reading import lookups, pieces
 from peer.transfer.download import connections
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.downloader import Download
@@ -110,7 +110,7 @@ def test_a_listing_fetches_no_file(host):
 
 
 def test_a_download_that_nobody_reads_is_removed(host, tmp_path, monkeypatch):
-    monkeypatch.setattr(responses, "GRACE_S", 0.05)
+    monkeypatch.setattr("peer.reading.file.GRACE_S", 0.05)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     assert ask(host.agent, "/content/d/large", Range="bytes=0-9").body == DATA[:10]
     wait_until(lambda: not list(tmp_path.glob("p2p-open-*")), "its data is removed")

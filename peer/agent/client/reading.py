@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 from peer.agent.client.connection import AgentFailed, LocalAgent, NoHashes, explained
 from peer.agent.client.stored_file import StoredFileReader
-from peer.transfer.download.reader import SeekableFile, buffered
+from peer.reading.file_object import SeekableFile, buffered
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse

@@ -33,23 +33,22 @@ from typing import Any, Final, TypeVar
 from peer.agent.bound import BoundNames
 from peer.agent.client import events
 from peer.agent.fetches import Fetches
-from peer.content.manifest import Kind, Manifest
-from peer.gateways.http.lookups import Lookups
-from peer.gateways.http.opening import Files
-from peer.gateways.http.references import meanings
-from peer.gateways.http.responses import BYTES, Responder, Unread, unmet
+from peer.content.manifest import Manifest
+from peer.gateways.access import Access
+from peer.gateways.http.bound import BoundFiles
+from peer.gateways.http.responses import BYTES, Responder, Unread, refusal, unmet
 from peer.node import Peer
 from peer.progress import Progress
+from peer.reading.reader import Reader
+from peer.reading.references import meanings
 from peer.store import ContentStore
-from peer.tasks import Scope
-from peer.transfer.download.arriving import file_number
+from peer.tasks import Scope, result_of
 from peer.transfer.fetcher.resolver import Resolved
 from peer.transfer.origin.fetching import Read
-from tracker_raft.errors import BadRequest, NotFound, P2PError, Unavailable, Unsupported
+from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError, Unavailable, Unsupported
 from tracker_raft.http.connection import HttpConnection
 from tracker_raft.http.messages import EVENTS, JSON, Request, Response, said
 from tracker_raft.http.streams import event
-from tracker_raft.net.local_users import is_own_user
 from tracker_raft.protocol.commands import parse_content_hex
 from tracker_raft.versions import SOFTWARE
 
@@ -57,8 +56,6 @@ T = TypeVar("T")
 
 REPORT_S: Final = 0.2
 """Between two events of a fetch."""
-OWN_SITES: Final = ("", "none", "same-origin")
-"""What a browser says if no page of others has caused a request."""
 
 
 class Interface:
@@ -71,6 +68,7 @@ class Interface:
         store: ContentStore,
         fetches: Fetches,
         bound: BoundNames,
+        reader: Reader,
         scope: Scope,
     ) -> None:
         self._peer = peer
@@ -78,22 +76,20 @@ class Interface:
         self._fetches = fetches
         self._trackers = peer.trackers
         self._bound = bound
-        self._lookups = Lookups(peer, scope)
-        self.files = Files(peer, store, fetches, bound, scope)
+        self._reader, self._bound_files = reader, BoundFiles(bound, reader, scope.cancel)
         self.responder = Responder(scope)
         self.answer = self.responder.handler(self._answer)
         """For a socket that only this user can open."""
 
-    def removed(self, content: bytes) -> None:
-        """A content is no longer in the store. Any thread."""
-        self.files.stored.forget(content)
-
     async def answer_web(self, request: Request, connection: HttpConnection) -> Response:
         """As :attr:`answer`, at a port that all users and all web pages of this host reach."""
-        if not is_own_user(request.source):
+        access = Access(hosts=(request.host,))  # the port has checked that name
+        try:
+            access.check(request)
+        except Forbidden as error:
+            return refusal(error)
+        if not access.is_owner(request):
             return said(403, "this is only for programs of the user who runs the agent")
-        if request.site not in OWN_SITES:
-            return said(403, "a page of another site asks for this; open the address itself")
         return await self.answer(request, connection)
 
     def _answer(self, request: Request) -> Response:
@@ -192,7 +188,7 @@ class Interface:
 
     def _look_up(self, name: str, request: Request) -> bytes:
         """Raises also :class:`~tracker_raft.errors.NotTrusted`, as for any fetch of this user."""
-        return self._lookups.first([name], fresh=_is_fresh(request)).content
+        return self._reader.look_up(name, fresh=_is_fresh(request)).content
 
     def _place(self) -> dict[str, str]:
         return {"store": str(self._store.directory)}
@@ -230,10 +226,9 @@ class Interface:
 
     def _stored_file(self, reference: str, request: Request) -> dict[str, Any]:
         resolved, path = self._find(reference, request)
-        if (found := self.files.stored.open(resolved.content, path)) is None:
+        if (found := self._reader.stored(resolved.content, path)) is None:
             raise NotFound("it is not in the store")
-        fd, source, file = found
-        os.close(fd)
+        source, file = found
         return {
             "file": source.path,
             "size": source.size,
@@ -264,36 +259,30 @@ class Interface:
         return replace(response, headers=(*response.headers, ("Age", f"{found.age_s:.0f}")))
 
     def _published(self, content: bytes, path: str, request: Request) -> Response:
-        tag, files = f'"{content.hex()}"', self.files
+        tag, reader = f'"{content.hex()}"', self._reader
         if (response := unmet(request, tag)) is not None:
-            if path and not files.stored.has_file(content, path):
-                file_number(files.manifest(content), path)  # 404 comes first
-            return response
-        if not files.is_here(content):
-            if "here" in request.query:  # the caller would rather fetch a part by itself
-                raise NotFound("the content is not here")
-            if not files.is_listed(content):
-                self._check_right(content)
-            manifest = files.manifest(content)
-            if not path and manifest.kind is Kind.TREE:
-                if not files.has_all_files(manifest):  # else opening stores it, at no cost
-                    return _listed(manifest, tag)
-            elif request.method == "HEAD":
-                size = manifest.files[file_number(manifest, path)].size
-                return self.responder.file(request, Unread(size), tag=tag, kind=_kind_of(path))
-        try:
-            file = files.open(content, path)
-        except NotFound:
             if path:
-                raise
-            return _listed(files.manifest(content), tag)
+                reader.index(content).file(path)  # 404 comes first
+            return response
+        is_here = reader.is_here(content)
+        if not is_here and "here" in request.query:  # the caller would rather fetch a part itself
+            raise NotFound("the content is not here")
+        index = reader.index(content)
+        if not path and not index.is_file:
+            if not is_here and reader.has_all_files(content):  # storing it costs nothing
+                self._store_now(content)
+            return _listed(index.manifest, tag)
+        size = index.file(path).size
+        is_head = request.method == "HEAD"
+        file = Unread(size) if is_head else reader.open(content, path, keep=index.is_file)
         return self.responder.file(request, file, tag=tag, kind=_kind_of(path))
 
-    def _check_right(self, content: bytes) -> None:
-        """With identity, peers give a content only to those who may read a name of it. Raises
-        :class:`NotFound` at once, where a download would look for peers for a while."""
-        if self._trackers.identity is not None:
-            self._trackers.lookup(content)
+    def _store_now(self, content: bytes) -> None:
+        fetch = self._fetches.join(content)
+        try:
+            result_of(fetch.done, fetch.cancel)
+        finally:
+            self._fetches.leave(fetch)
 
     def _at_origin(self, name: str, path: str, request: Request) -> Response | None:
         """None: the name is not bound, or is published by now."""
@@ -301,23 +290,16 @@ class Interface:
             return None
         if (content := self._bound.content_of(name, draft)) is not None:
             return self._published(content, path, request)
-        if not path and (directory := self.files.bound_directory(name)) is not None:
+        if not path and (directory := self._bound_files.directory(name)) is not None:
             return _listed(directory)
-        if (file := self.files.open_bound(name, path)) is None:
+        if (opened := self._bound_files.open(name, path)) is None:
             return None
-        return self.responder.file(request, file, tag=f'"{file.draft.hex()}"', kind=_kind_of(path))
+        file, draft = opened
+        return self.responder.file(request, file, tag=f'"{draft.hex()}"', kind=_kind_of(path))
 
     def _find(self, reference: str, request: Request) -> tuple[Resolved, str]:
         """The content and the file that are meant. Raises :class:`NotFound`."""
-        paths = meanings(reference)
-        for name, path in paths.items():
-            if (content := parse_content_hex(name)) is not None:
-                return Resolved(name, content, None), path
-        with suppress(NotFound):
-            if paths:
-                found = self._lookups.first(list(paths), fresh=_is_fresh(request))
-                return found, paths[found.asked]
-        raise NotFound(f"nothing is published as {reference[:200]!a}, nor as a part of it")
+        return self._reader.resolve(reference, fresh=_is_fresh(request))
 
 
 def _is_fresh(request: Request) -> bool:

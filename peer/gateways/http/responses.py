@@ -20,8 +20,6 @@ T = TypeVar("T")
 
 READERS_MAX: Final = DATA.connections_max
 """Threads that read files, or wait for their pieces. They are started as they are needed."""
-GRACE_S: Final = 10.0
-"""A fetch goes on for this long after a response: clients read a file as a series of ranges."""
 PART_BYTES: Final = 1024 * 1024
 BYTES: Final = "application/octet-stream"
 _STATUS: Final = ((NotFound, 404), (Forbidden, 403), (BadRequest, 400), (Refused, 409))
@@ -59,11 +57,6 @@ class Unread(OpenedFile):
 
     def __init__(self, size: int) -> None:
         self.size = size
-
-
-def linger_s(is_likely: bool) -> float:
-    """How long a fetch outlasts a response. ``is_likely``: whether another request follows."""
-    return GRACE_S if is_likely else 0.0
 
 
 def refusal(error: P2PError) -> Response:

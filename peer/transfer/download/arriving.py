@@ -30,10 +30,9 @@ _Wait = Callable[[float | None], None]
 def file_number(manifest: Manifest, path: str) -> int:
     """The position of the file ``path`` in a content; ``""`` is the file of a content that is one.
     Raises :class:`NotFound`."""
-    for file, entry in enumerate(manifest.files):
-        if entry.path == path:
-            return file
-    raise NotFound(f"the content has no file {path!r}: {manifest}")
+    if (number := manifest.number_of(path)) is None:
+        raise NotFound(f"the content has no file {path!r}: {manifest}")
+    return number
 
 
 class Demand:
@@ -80,6 +79,45 @@ class ReadAhead:
         return max(count, min((position - self._start) // 4, AHEAD_BYTES_MAX))
 
 
+@contextmanager
+def _waiting(download: Download, demand: Demand | None, cancel: Cancel | None) -> Iterator[_Wait]:
+    """Holds the lock of the download, except during the waits."""
+    demand, cancel = demand or Demand(), cancel or Cancel()
+
+    def wait(seconds: float | None) -> None:
+        if cancel.is_set():
+            raise LocalError("the file is closed")
+        download.arrived.wait(seconds)
+
+    with cancel.waking(download.wake_readers), download.arrived:
+        demand.waiting += 1
+        try:
+            yield wait
+        finally:
+            demand.waiting -= 1
+
+
+def arrived_store(
+    download: Download,
+    until_s: float | None = None,
+    demand: Demand | None = None,
+    cancel: Cancel | None = None,
+) -> Store:
+    """Wait until ``download`` has its manifest. Arguments and errors as for
+    :class:`ArrivingFile`."""
+    if (store := download.store) is not None:
+        return store
+    with _waiting(download, demand, cancel) as wait:
+        while (store := download.store) is None and not download.ended:
+            left_s = None if until_s is None else min(until_s - time.monotonic(), TIMEOUT_MAX)
+            if left_s is not None and left_s <= 0:
+                raise Unavailable("deadline exceeded: no peer sent the manifest")
+            wait(left_s)
+    if store is None:
+        raise download.error or LocalError("the download ended before it began")
+    return store
+
+
 class ArrivingFile:
     """The file ``path`` of ``download``, which another thread runs. Any thread."""
 
@@ -95,8 +133,7 @@ class ArrivingFile:
         error of the download if it ends before that, :class:`Unavailable` at the monotonic time
         ``until_s``, :class:`LocalError` once ``cancel`` is set, and :class:`NotFound`."""
         self._download, self._demand = download, demand
-        with self._waiting(cancel) as wait:
-            self._store = self._wait_for_store(wait, until_s)
+        self._store = arrived_store(download, until_s, demand, cancel)
         manifest = self._store.manifest
         self._file = file_number(manifest, path)
         self.entry = manifest.files[self._file]
@@ -144,6 +181,14 @@ class ArrivingFile:
             f"the fetched data for {self._store.destination} was changed or removed"
         )
 
+    def request(self, position: int, count: int) -> None:
+        """Have a download on demand fetch these bytes."""
+        pieces = self._pieces
+        first = pieces.first + position // self.piece_bytes
+        end = min(pieces.first + -(-(position + count) // self.piece_bytes), pieces.end)
+        if first < end and not self._store.has(first, end - first):
+            self._download.request(first, end - first)
+
     def wait_for(self, position: int, wanted: int = 0, cancel: Cancel | None = None) -> None:
         """Wait for the piece at ``position``. A download on demand also requests the ``wanted``
         bytes from there on. Raises the error of the download if the piece will not arrive, and
@@ -151,46 +196,15 @@ class ArrivingFile:
         store, download, pieces = self._store, self._download, self._pieces
         piece = pieces.first + position // self.piece_bytes
         if self._demand is not None:
-            end = pieces.first + -(-(position + max(wanted, 1)) // self.piece_bytes)
-            if not store.has(piece, count := min(end, pieces.end) - piece):
-                download.request(piece, count)
+            self.request(position, max(wanted, 1))
         if store.has(piece, 1):
             return
         download.prefer(piece, min(AHEAD_PIECES, pieces.end - piece))
-        with self._waiting(cancel) as wait:
+        with _waiting(download, self._demand, cancel) as wait:
             while not store.has(piece, 1):
                 if download.ended:
                     raise download.error or LocalError("the download has ended")
                 wait(None)
-
-    @contextmanager
-    def _waiting(self, cancel: Cancel | None) -> Iterator[_Wait]:
-        """Holds the lock of the download, except during the waits."""
-        download, cancel = self._download, cancel or Cancel()
-
-        def wait(seconds: float | None) -> None:
-            if cancel.is_set():
-                raise LocalError("the file is closed")
-            download.arrived.wait(seconds)
-
-        with cancel.waking(download.wake_readers), download.arrived:
-            demand = self._demand or Demand()
-            demand.waiting += 1
-            try:
-                yield wait
-            finally:
-                demand.waiting -= 1
-
-    def _wait_for_store(self, wait: _Wait, until_s: float | None) -> Store:
-        download = self._download
-        while (store := download.store) is None and not download.ended:
-            left_s = None if until_s is None else min(until_s - time.monotonic(), TIMEOUT_MAX)
-            if left_s is not None and left_s <= 0:
-                raise Unavailable("deadline exceeded: no peer sent the manifest")
-            wait(left_s)
-        if store is None:
-            raise download.error or LocalError("the download ended before it began")
-        return store
 
     def __repr__(self) -> str:
         return f"<ArrivingFile {self.size} bytes of {self._download!r}>"

@@ -25,8 +25,8 @@ from peer.agent.plan import (
     to_keep,
 )
 from peer.agent.reports import failure_report, in_turn, progress_report
-from peer.gateways.http.references import divisions
 from peer.progress import Progress
+from peer.reading.references import divisions
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, REPORTS_MAX, check_report
 
 OLD, NEW, OTHER = b"1" * 32, b"2" * 32, b"3" * 32

@@ -5,8 +5,8 @@ import random
 
 import pytest
 
-from peer.gateways.http import pieces
-from peer.gateways.http.pieces import PieceReader
+from peer.reading import pieces
+from peer.reading.pieces import PieceReader
 from peer.transfer.download.arriving import AHEAD_BYTES_MAX, ReadAhead
 from tracker_raft.errors import Damaged
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 from content_store_driver import put, random_file
+from machine_client import MachineClient
 
-from peer.gateways.http.files import StoredFiles
+from peer import Peer
+from peer.reading.reader import Reader
 from peer.store import ContentStore
 
 
@@ -15,11 +16,12 @@ def test_a_file_that_somebody_wrote_to_is_not_read(tmp_path: Path) -> None:
     """Broken: one program changes its hard link, and all others get these bytes."""
     store = ContentStore(tmp_path / "store")
     content = put(store, random_file(tmp_path / "file"))
-    files, link = StoredFiles(store), tmp_path / "link"
+    link = tmp_path / "link"
     store.copy_to(content, link, link=True)
-    opened = files.open(content, "")
-    assert opened is not None
-    os.close(opened[0])
-    link.chmod(0o600)
-    link.write_bytes(b"mine")
-    assert files.open(content, "") is None
+    with Peer(client=MachineClient(), agent=False) as peer:
+        peer.own_store(store)
+        reader = Reader(peer, peer.scope)
+        assert reader.stored(content, "") is not None
+        link.chmod(0o600)
+        link.write_bytes(b"mine")
+        assert reader.stored(content, "") is None

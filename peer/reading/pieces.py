@@ -1,6 +1,6 @@
-"""Hashes what the agent sends, in memory that grows with neither files nor pieces.
+"""Hashes what is read, in memory that grows with neither files nor pieces.
 
-No byte of a piece is sent before the whole piece is hashed, and a piece may have 16 MiB. A reader
+No byte is returned before its whole piece is hashed, and a piece may have 16 MiB. A reader
 keeps the piece in memory if the budget of the process allows. Otherwise it keeps only the state of
 the hash after each chunk. It then reads each chunk a second time, and checks it against that state.
 """

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from peer.node import Peer
 from peer.tasks import Cancel, Scope, Slots
 from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import Unavailable
+
+if TYPE_CHECKING:
+    from peer.node import Peer
 
 AT_ONCE_MAX: Final = 4
 

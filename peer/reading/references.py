@@ -1,4 +1,4 @@
-"""Decodes the paths of the local interface. Pure.
+"""Decodes the paths of the gateways. Pure.
 
 A path names a content and a file in it, ``models/a@stable/config.json``. Names and paths both have
 slashes, so without a tag there are several ways to divide them.

@@ -1,0 +1,107 @@
+"""A name that is being read at its origin, as a source of pieces.
+
+Its pieces have the hashes that their first readers found. If the SHA-256 of a file is known, a
+response ends only once the whole file has been compared with it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from functools import partial
+
+from peer.agent.bound import BoundNames, BoundRead
+from peer.content.manifest import Kind, Manifest
+from peer.reading.file import Source, VerifiedFile, linger_s
+from peer.reading.reader import Reader
+from peer.reading.sources import ArrivingSource
+from peer.tasks import Cancel, result_of, wait_for
+from peer.transfer.download.arriving import ArrivingFile, arrived_store
+from peer.transfer.download.downloader import Download
+from peer.transfer.origin.draft import has_digest
+from peer.transfer.origin.files import OriginChanged
+from tracker_raft.errors import P2PError
+
+
+class BoundFiles:
+    """All of a name is read into the store. Any thread. The methods return None if the name is
+    published by now, or not bound. They raise what reading an origin raises."""
+
+    def __init__(self, bound: BoundNames, reader: Reader, cancel: Cancel) -> None:
+        self._bound, self._reader, self._cancel = bound, reader, cancel
+
+    def open(self, name: str, path: str) -> tuple[VerifiedFile, bytes] | None:
+        """A file, and the id of the draft, which names this state of the origin."""
+        read = self._bound.join(name)
+        with ExitStack() as ends:
+            ends.callback(self._leave, read, complete=False)
+            if (download := _described(read, self._cancel)) is None:
+                return None
+            source = _BoundSource(read, download, path, self._reader, partial(self._leave, read))
+            ends.pop_all()
+        return VerifiedFile(source, self._cancel), download.content
+
+    def directory(self, name: str) -> Manifest | None:
+        """The draft, if it is a directory. The read goes on for a while."""
+        read = self._bound.join(name)
+        try:
+            download = _described(read, self._cancel)
+        finally:
+            self._leave(read, complete=True)
+        draft = download.store.manifest if download and download.store else None
+        return draft if draft is not None and draft.kind is Kind.TREE else None
+
+    def _leave(self, read: BoundRead, complete: bool) -> None:
+        self._bound.leave(read, linger_s=linger_s(complete))
+
+
+def _described(read: BoundRead, cancel: Cancel) -> Download | None:
+    """Wait until the files of ``read`` are known. None: it has ended, and the name is published
+    or unbound. Raises the error of the read."""
+    while not read.done.done() and not cancel.is_set():
+        replaced, download = read.replaced, read.download
+        if download is not None:
+            with suppress(P2PError):  # it has ended without its manifest
+                arrived_store(download, cancel=cancel)
+            if download.store is not None and download.error is None:
+                return download
+        wait_for([read.done, replaced], cancel)
+    result_of(read.done, cancel)
+    return None
+
+
+class _BoundSource(ArrivingSource):
+    def __init__(
+        self,
+        read: BoundRead,
+        download: Download,
+        path: str,
+        reader: Reader,
+        on_leave: Callable[[bool], object],
+    ) -> None:
+        def stored(cancel: Cancel) -> Source:
+            return reader.source(self._content(cancel), path, cancel)
+
+        super().__init__(ArrivingFile(download, path), read.done, stored, on_leave)
+        self._read, self._download = read, download
+
+    def replacement(self, error: P2PError, cancel: Cancel) -> Source:
+        """The files have moved into the store, or will never be there."""
+        return self._stored(cancel)
+
+    def confirm(self, cancel: Cancel) -> None:
+        if has_digest(self._file.entry):
+            self._content(cancel)
+
+    def _content(self, cancel: Cancel) -> bytes:
+        """Wait until this download is in the store. Raises the reason why it is not."""
+        read, replaced = self._read, self._read.replaced
+        while read.download is self._download:
+            if read.done.done() or cancel.is_set():
+                result = result_of(read.done, cancel)
+                if result is not None and result.store is self._download.store:
+                    return bytes(result.fetched.content)
+                break
+            wait_for([read.done, replaced], cancel)
+            replaced = read.replaced
+        raise OriginChanged(f"{self._read.name} has changed at its origin while it was sent")

@@ -1,0 +1,120 @@
+"""An open file of a content. No byte leaves it before the hash of its piece is compared."""
+
+from __future__ import annotations
+
+import threading
+from typing import Final, Protocol, Self
+
+from peer.reading.pieces import PieceReader, Pieces
+from peer.store.checked_file import HEALS_MAX
+from peer.tasks import Cancel
+from peer.transfer.download.arriving import ReadAhead
+from tracker_raft.errors import LocalError, P2PError
+
+GRACE_S: Final = 10.0
+"""A transfer outlasts its last reader by this time: clients read a file as a series of ranges."""
+REPLACEMENTS_MAX: Final = 2 * HEALS_MAX
+"""For one read. A repair takes two: from the store to a fetch, and back."""
+
+
+def linger_s(is_likely: bool) -> float:
+    """How long a transfer outlasts a reader. ``is_likely``: whether another one follows."""
+    return GRACE_S if is_likely else 0.0
+
+
+class Source(Protocol):
+    """Where the pieces of one file are. Subclasses inherit methods that do nothing."""
+
+    size: int
+    piece_bytes: int
+
+    def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
+        """Wait for the piece at ``position``. The ``wanted`` bytes from there on are read soon."""
+        ...
+
+    def replacement(self, error: P2PError, cancel: Cancel) -> Source:
+        """Where to go on after a read has failed with ``error``. Raises if there is no such place.
+        This source is closed afterwards."""
+        raise error
+
+    def confirm(self, cancel: Cancel) -> None:
+        """Wait for a check of the whole file, if there is one."""
+        return
+
+    def leave(self, complete: bool) -> None:
+        """Give up the claim to a transfer, without waiting. ``complete``: the reader has what it
+        wanted. Any thread; only the first call counts."""
+        return
+
+    def close(self) -> None:
+        """Called once, after :meth:`leave`."""
+        return
+
+
+class VerifiedFile:
+    """It owns ``source``, and replaces it when that fails. A context manager; any thread.
+    ``cancel`` ends its waits."""
+
+    def __init__(self, source: Source, cancel: Cancel | None = None) -> None:
+        self.size = source.size
+        self._source = source
+        self._pieces, self._ahead = PieceReader(source.size, source.piece_bytes), ReadAhead()
+        self._left = Cancel() if cancel is None else Cancel(cancel)
+        self._lock = threading.Lock()
+        """Held while the file is read or closed."""
+        self._is_closed = False
+
+    def read(self, position: int, count: int) -> memoryview:
+        """Wait for up to ``count`` bytes; none at the end of the file. Raises what a fetch raises,
+        and :class:`~tracker_raft.errors.Damaged`."""
+        if position >= self.size or count <= 0:
+            return memoryview(b"")
+        with self._lock:
+            wanted = min(self._ahead.wanted(position, count), self.size - position)
+            for _ in range(REPLACEMENTS_MAX):
+                try:
+                    return self._read(position, count, wanted)
+                except P2PError as error:
+                    self._replace(error)
+            return self._read(position, count, wanted)
+
+    def _read(self, position: int, count: int, wanted: int) -> memoryview:
+        self._check_open()
+        pieces = self._source.pieces(position, wanted, self._left)
+        return self._pieces.read(pieces, position, count)
+
+    def _replace(self, error: P2PError) -> None:
+        self._check_open()
+        before, self._source = self._source, self._source.replacement(error, self._left)
+        before.leave(complete=False)
+        before.close()
+
+    def _check_open(self) -> None:
+        if self._left.is_set():
+            raise LocalError("the file is closed")
+
+    def confirm(self) -> None:
+        """See :meth:`Source.confirm`. Raises as :meth:`read` does."""
+        self._source.confirm(self._left)
+
+    def leave(self, complete: bool) -> None:
+        """End the reads, without waiting. ``complete``: the caller has what it wanted, so a fetch
+        goes on for the next one."""
+        self._source.leave(complete)
+        self._left.set()
+
+    def close(self) -> None:
+        """Idempotent. Waits for a read."""
+        self._left.set()
+        with self._lock:
+            if not self._is_closed:
+                self._is_closed = True
+                self._pieces.close()
+                self._source.leave(complete=True)
+                self._source.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()

@@ -1,0 +1,140 @@
+"""Peers as a source of pieces, for contents that are not to be stored.
+
+All files of a content share one download, with its manifest and its connections. It requests only
+what is read, into a temporary directory. Once it has :data:`KEPT_BYTES_MAX`, further files go to a
+new download, so reading a data set file by file does not fill the disk.
+"""
+
+from __future__ import annotations
+
+import itertools
+import logging
+import tempfile
+import threading
+from collections.abc import Callable, Hashable
+from concurrent.futures import Future, wait
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from peer.files.partial import PartialChanged
+from peer.files.removal import remove
+from peer.reading.file import Source, linger_s
+from peer.reading.pieces import Pieces
+from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
+from peer.transfer.download.arriving import ArrivingFile, Demand
+from peer.transfer.download.downloader import Download
+from tracker_raft.errors import LocalError, P2PError
+
+KEPT_BYTES_MAX: Final = 256 * 1024 * 1024
+DOWNLOADS_MAX: Final = 2048
+UNUSED_MAX: Final = 16
+"""Downloads that are kept for a next reader. Each has a temporary directory, and threads."""
+
+_log = logging.getLogger(__name__)
+
+Start = Callable[[Path, Demand], Download]
+"""Creates a download to a destination."""
+
+
+class SharedDownload(Job[None]):
+    """Its data stays until nobody wants the job any more."""
+
+    def __init__(self, key: tuple[Hashable, int], start: Start) -> None:
+        super().__init__()
+        self.key, self._start = key, start
+        self.demand = Demand()
+        self.began: Future[Download] = Future()
+        self.paths: set[str] = set()
+        """The files that were opened."""
+        self.is_spoiled = False
+        """It has failed, or its data has changed on disk."""
+
+    def run(self) -> None:
+        try:
+            directory = Path(tempfile.mkdtemp(prefix="p2p-open-"))
+        except OSError as error:
+            raise LocalError(f"cannot create a temporary directory: {error}; set TMPDIR") from error
+        try:
+            download = self._start(directory / "content", self.demand)
+            self.began.set_result(download)
+            with self.cancel.waking(download.cancel), suppress(P2PError):  # its readers get it
+                download.run()
+            self.cancel.wait()
+        finally:
+            remove(directory)
+
+    def takes(self, path: str) -> bool:
+        """Whether a reader of this file should join."""
+        download = self.began.result() if self.began.done() else None
+        if self.is_spoiled or self.cancel.is_set() or (download and download.error):
+            return False
+        kept = 0 if download is None else download.swarm.bytes_verified
+        return path in self.paths or kept < KEPT_BYTES_MAX
+
+    def download(self, cancel: Cancel) -> Download:
+        """Raises the reason why there is none."""
+        wait_for([self.began, self.done], cancel)
+        if not self.began.done():
+            result_of(self.done, cancel)
+        return self.began.result()
+
+
+class Downloads:
+    """Any thread, until ``scope`` closes."""
+
+    def __init__(self, scope: Scope) -> None:
+        self._jobs: Jobs[tuple[Hashable, int], SharedDownload] = Jobs(
+            scope, "peer-open", limit=DOWNLOADS_MAX, what="downloads", unused_max=UNUSED_MAX
+        )
+        self._lock, self._serials = threading.Lock(), itertools.count()
+
+    def join(self, kind: Hashable, path: str, start: Start) -> SharedDownload:
+        """A download for the file ``path``. Readers of the same ``kind`` share it. Each call needs
+        one of :meth:`leave`."""
+        with self._lock:
+            fit = [one for one in self._jobs.running() if one.key[0] == kind and one.takes(path)]
+            best = max(fit, key=lambda one: path in one.paths, default=None)
+            key = (kind, next(self._serials)) if best is None else best.key
+            shared = self._jobs.join(key, lambda: SharedDownload(key, start))
+            shared.paths.add(path)
+            return shared
+
+    def leave(self, shared: SharedDownload, *, linger: bool) -> None:
+        """Without ``linger``, the last reader waits until the data is removed."""
+        self._jobs.leave(shared, linger_s=linger_s(linger and not shared.is_spoiled))
+        if not linger and shared.cancel.is_set():
+            wait([shared.done])
+
+
+class DemandSource(Source):
+    """One file of a shared download. ``again`` opens it in another one. ``eager``: request all of
+    it at once. ``on_close`` leaves the download."""
+
+    def __init__(
+        self,
+        shared: SharedDownload,
+        file: ArrivingFile,
+        again: Callable[[Cancel], Source],
+        on_close: Callable[[], object],
+        *,
+        eager: bool,
+    ) -> None:
+        self.size, self.piece_bytes = file.size, file.piece_bytes
+        self._shared, self._file, self._again, self._on_close = shared, file, again, on_close
+        if eager:
+            file.request(0, file.size)
+
+    def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
+        self._file.wait_for(position, wanted, cancel)
+        return self._file
+
+    def replacement(self, error: P2PError, cancel: Cancel) -> Source:
+        if not isinstance(error, PartialChanged):
+            raise error
+        _log.warning("%s; fetching it again", error)
+        self._shared.is_spoiled = True
+        return self._again(cancel)
+
+    def close(self) -> None:
+        self._on_close()

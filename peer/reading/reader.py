@@ -1,0 +1,341 @@
+"""Resolves names, lists contents and opens their files, in an agent or in any program.
+
+::
+
+    found, path = reader.resolve("models/a@stable/config.json")
+    with reader.open(found.content, path) as file:
+        start = file.read(0, 1024)
+
+A file comes from the first of these that has it: the store, a running fetch into the store, peers.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from peer.content.file_filter import select_files
+from peer.content.manifest import Manifest
+from peer.files.scan import SourceFile
+from peer.reading.file import Source, VerifiedFile, linger_s
+from peer.reading.index import Index
+from peer.reading.lookups import Lookups
+from peer.reading.on_demand import DemandSource, Downloads
+from peer.reading.references import meanings
+from peer.reading.sources import ArrivingSource, StoredSource, open_stored
+from peer.store import ContentStore
+from peer.store.checked_file import PublishedFile
+from peer.tasks import Cancel, Scope, result_of
+from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store
+from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.fetcher.resolver import Resolved
+from tracker_raft.errors import Damaged, LocalError, NotFound, P2PError
+from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.structs import dataclass
+
+if TYPE_CHECKING:
+    from peer.agent.fetches import ContentFetch, Fetches
+    from peer.node import Peer
+
+INDEXES_MAX: Final = 16
+"""Contents whose files are remembered. A data set may have a million, read one by one."""
+LISTING_LOCKS: Final = 256
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Wanted:
+    """The arguments of :meth:`Reader.open`."""
+
+    content: bytes
+    path: str
+    keep: bool
+    name: str
+    eager: bool
+    linger: bool
+    request: FetchRequest
+
+
+@dataclass(slots=True)
+class _Known:
+    index: Index
+    store: ContentStore | None = None
+    """It had the content when it was asked last."""
+
+
+class Reader:
+    """Any thread, until ``scope`` closes. It reads with the rights of ``peer``. ``fetches``: those
+    of the agent, if ``peer`` is one. The methods raise what trackers and fetches raise."""
+
+    def __init__(self, peer: Peer, scope: Scope, fetches: Fetches | None = None) -> None:
+        self._peer, self._fetches, self._cancel = peer, fetches, scope.cancel
+        self._lookups, self._downloads = Lookups(peer, scope), Downloads(scope)
+        self._lock = threading.Lock()
+        self._known: dict[bytes, _Known] = {}
+        """The one that was used last is last."""
+        self._listing = [threading.Lock() for _ in range(LISTING_LOCKS)]
+        """By the first byte of the content id: simultaneous callers get a manifest once."""
+
+    # -- names ------------------------------------------------------------------------------------
+
+    def resolve(self, text: str, *, fresh: bool = False) -> tuple[Resolved, str]:
+        """The content and the path in it that ``NAME[@TAG][/PATH]`` or ``ID[/PATH]`` means.
+        ``fresh``: without trackers, fail rather than use the last known version."""
+        paths = meanings(text)
+        for name, path in paths.items():
+            if (content := parse_content_hex(name)) is not None:
+                return Resolved(name, content, None), path
+        with suppress(NotFound):
+            if paths:
+                found = self._lookups.first(list(paths), fresh=fresh)
+                return found, paths[found.asked]
+        raise NotFound(f"nothing is published as {text[:200]!a}, nor as a part of it")
+
+    def look_up(self, name: str, *, fresh: bool = False) -> Resolved:
+        """As :meth:`resolve`, for a name without a path."""
+        return self._lookups.first([name], fresh=fresh)
+
+    # -- contents ---------------------------------------------------------------------------------
+
+    def index(self, content: bytes, request: FetchRequest | None = None) -> Index:
+        """The files of a content. At most its manifest is fetched. ``request``: its limits."""
+        if (known := self._recall(content)) is not None:
+            return known.index
+        with self._listing[content[0]]:
+            known = self._recall(content) or self._find_in_store(content)
+            return (known or self._remember(content, self._manifest(content, request))).index
+
+    def is_here(self, content: bytes) -> bool:
+        """Whether it is in the store, or on its way there."""
+        return self._is_fetched(content) or self._in_store(content) is not None
+
+    def has_all_files(self, content: bytes) -> bool:
+        """Whether the agent's store has them, perhaps as parts of other contents."""
+        manifest, store = self.index(content).manifest, self._peer.host.own
+        return store is not None and all(
+            store.pieces.find_file(entry, manifest.piece_bytes) for entry in manifest.files
+        )
+
+    def stored(self, content: bytes, path: str) -> tuple[SourceFile, PublishedFile] | None:
+        """Where a file is, and what it must contain. None: the content is not in the store."""
+        for look in (self._in_store, self._find_in_store):
+            if (known := look(content)) is None or (store := known.store) is None:
+                break
+            file = PublishedFile(known.index.file(path), known.index.manifest.piece_bytes)
+            if (source := store.pieces.find_file(file.entry, file.piece_bytes)) is not None:
+                return source, file
+        return None
+
+    def removed(self, content: bytes) -> None:
+        """A content has left the store. This call does not use the store."""
+        if (known := self._known.get(content)) is not None:
+            known.store = None
+
+    def _in_store(self, content: bytes) -> _Known | None:
+        known = self._recall(content)
+        return known if known and known.store else self._find_in_store(content)
+
+    def _find_in_store(self, content: bytes) -> _Known | None:
+        store = self._peer.host.store_with(content)
+        if store is None or (scanned := store.find(content)) is None:
+            self.removed(content)
+            return None
+        known = self._remember(content, scanned.manifest)
+        known.store = store
+        return known
+
+    def _recall(self, content: bytes) -> _Known | None:
+        with self._lock:
+            if (known := self._known.pop(content, None)) is not None:
+                self._known[content] = known
+            return known
+
+    def _remember(self, content: bytes, manifest: Manifest) -> _Known:
+        with self._lock:
+            known = self._known.pop(content, None) or _Known(Index(manifest))
+            self._known[content] = known
+            if len(self._known) > INDEXES_MAX:
+                del self._known[next(iter(self._known))]
+            return known
+
+    def _manifest(self, content: bytes, request: FetchRequest | None) -> Manifest:
+        if self._fetches is not None and (fetch := self._fetches.get(content)) is not None:
+            with suppress(P2PError):  # it has ended without; peers may still have the manifest
+                if (download := fetch.download()) is not None:
+                    return arrived_store(download, cancel=self._cancel).manifest
+        self._check_right(content)
+        request = replace(request or self._request(content), name=content.hex())
+        return self._peer.fetcher.list_files(request)
+
+    def _request(self, content: bytes) -> FetchRequest:
+        offline = self._peer.is_offline(fresh=False, offline=None)
+        return FetchRequest(content.hex(), DownloadOptions(), cancel=self._cancel, offline=offline)
+
+    def _check_right(self, content: bytes) -> None:
+        """With identity, peers give a content only to those who may read a name of it. Raises
+        :class:`NotFound` at once, where a download would look for peers for a while."""
+        if self._fetches is not None and self._peer.trackers.identity is not None:
+            self._peer.trackers.lookup(content)
+
+    def _is_fetched(self, content: bytes) -> bool:
+        return self._fetches is not None and self._fetches.is_running(content)
+
+    # -- files ------------------------------------------------------------------------------------
+
+    def open(
+        self,
+        content: bytes,
+        path: str,
+        *,
+        keep: bool = False,
+        name: str = "",
+        eager: bool = False,
+        linger: bool = True,
+        request: FetchRequest | None = None,
+    ) -> VerifiedFile:
+        """The file ``path``; ``""`` for a content that is one file. Raises :class:`NotFound`.
+
+        ``keep``: an agent fetches the whole content into its store meanwhile, under ``name``.
+        ``eager``: request all of the file at once, not only what is read. ``linger``: the download
+        waits a while for a next reader. ``request``: its limits; the deadline is for opening.
+        """
+        request = request or self._request(content)
+        wanted = _Wanted(content, path, keep, name, eager, linger, request)
+        cancel = self._cancel if request.cancel is None else Cancel(self._cancel, request.cancel)
+        try:
+            return VerifiedFile(self._source(wanted, cancel), self._cancel)
+        except NotFound:
+            if request.options.include and (known := self._recall(content)) is not None:
+                select_files(known.index.manifest, request.options.include)  # names what it has
+            raise
+
+    def source(self, content: bytes, path: str, cancel: Cancel) -> Source:
+        """What :meth:`open` with ``keep`` would read."""
+        request = self._request(content)
+        return self._source(_Wanted(content, path, True, "", False, True, request), cancel)
+
+    def _source(self, wanted: _Wanted, cancel: Cancel) -> Source:
+        if (stored := self._from_store(wanted)) is not None:
+            return stored
+        if (known := self._recall(wanted.content)) is not None:
+            known.index.number(wanted.path)  # a wrong path begins no transfer
+        if self._fetches is not None and (wanted.keep or self._is_fetched(wanted.content)):
+            return self._from_fetch(self._fetches, wanted, cancel)
+        return self._from_peers(wanted, cancel)
+
+    def _from_store(self, wanted: _Wanted) -> Source | None:
+        for _ in range(2):  # after a failure, the store has a closer look
+            if (found := self.stored(wanted.content, wanted.path)) is None:
+                break
+            if (fd := open_stored(found[0])) is not None:
+                return StoredSource(fd, found[1], partial(self._repair, wanted, found[1], None))
+            self.removed(wanted.content)
+        return None
+
+    def _repair(
+        self,
+        wanted: _Wanted,
+        file: PublishedFile,
+        fetch: ContentFetch | None,
+        damage: P2PError,
+        cancel: Cancel,
+    ) -> Source:
+        """A stored file had wrong bytes. It leaves the store if a second look confirms that."""
+        content = wanted.content
+        _log.warning("content %s: %s; fetching it again", content.hex()[:16], damage)
+        if fetch is not None:
+            result_of(fetch.done, cancel)  # it counts on that file, so another one must follow
+        if (store := self._peer.host.store_with(content)) is not None:
+            store.check([file])
+        self.removed(content)
+        try:
+            return self._source(replace(_lasting(wanted), keep=True), cancel)
+        except P2PError as error:
+            raise Damaged(f"{damage}, and was not fetched again: {error}") from error
+
+    def _from_fetch(self, fetches: Fetches, wanted: _Wanted, cancel: Cancel) -> Source:
+        fetch = fetches.join(wanted.content, wanted.name)
+
+        def leave(complete: bool) -> None:
+            fetches.leave(fetch, linger_s=linger_s(complete))
+
+        with ExitStack() as ends:
+            ends.callback(leave, complete=False)
+            if (source := self._arriving(fetch, wanted, leave, cancel)) is not None:
+                ends.pop_all()
+                return source
+            result_of(fetch.done, cancel)  # raises the reason, unless nothing was missing
+        return self._after_fetch(wanted, cancel)
+
+    def _arriving(
+        self, fetch: ContentFetch, wanted: _Wanted, leave: Callable[[bool], object], cancel: Cancel
+    ) -> Source | None:
+        """None: the fetch ends without a manifest."""
+        if (download := fetch.download()) is None:
+            return None
+        try:
+            manifest = arrived_store(download, cancel=cancel).manifest
+        except P2PError:
+            return None
+        entry = self._remember(wanted.content, manifest).index.file(wanted.path)
+        file, store = PublishedFile(entry, manifest.piece_bytes), self._peer.host.own
+        # Another content of the store may have the same file, which is then not fetched.
+        shared = None if store is None else store.pieces.find_file(entry, file.piece_bytes)
+        if shared is not None and (fd := open_stored(shared)) is not None:
+            repair = partial(self._repair, wanted, file, fetch)
+            return StoredSource(fd, file, repair, on_leave=leave)
+        arriving = ArrivingFile(download, entry.path)
+        return ArrivingSource(arriving, fetch.done, partial(self._after_fetch, wanted), leave)
+
+    def _after_fetch(self, wanted: _Wanted, _cancel: Cancel) -> Source:
+        if (stored := self._from_store(wanted)) is None:
+            raise LocalError("the content was removed as soon as it was here")
+        return stored
+
+    def _from_peers(self, wanted: _Wanted, cancel: Cancel) -> Source:
+        content, request = wanted.content, wanted.request
+        kind = content, request.stall_timeout_s, request.offline
+        shared = self._downloads.join(kind, wanted.path, partial(self._download, content, request))
+        leave = partial(self._downloads.leave, shared, linger=wanted.linger)
+        with ExitStack() as ends:
+            ends.callback(leave)
+            download = shared.download(cancel)
+            store = arrived_store(download, request.options.until_s, shared.demand, cancel)
+            entry = self._remember(content, store.manifest).index.file(wanted.path)
+            file = ArrivingFile(download, entry.path, demand=shared.demand)
+            again = partial(self._source, _lasting(wanted))
+            source = DemandSource(shared, file, again, leave, eager=wanted.eager)
+            ends.pop_all()
+        return source
+
+    def _download(
+        self, content: bytes, request: FetchRequest, to: Path, demand: Demand
+    ) -> Download:
+        """It outlasts the request that begins it, so it has neither its deadline nor its token."""
+        record = request.record if isinstance(request, ResolvedRequest) else None
+        if not isinstance(request, ResolvedRequest) and not request.offline:
+            self._check_right(content)
+            record = self._peer.resolve(content.hex(), offline=False).record
+        if (known := self._recall(content)) is not None:
+            demand.encoded = known.index.manifest.encode()
+        lasting = FetchRequest(
+            request.name,
+            DownloadOptions(update=True),
+            stall_timeout_s=request.stall_timeout_s,
+            offline=request.offline,
+        )
+        return self._peer.sources.download(lasting.resolved(content, record, to), source=demand)
+
+
+def _lasting(wanted: _Wanted) -> _Wanted:
+    """For a file that is open already: without the deadline."""
+    request = wanted.request
+    return replace(wanted, request=replace(request, options=replace(request.options, until_s=None)))

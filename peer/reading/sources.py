@@ -1,0 +1,117 @@
+"""The store as a source of pieces: a file that it has, and one that is on its way there."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from peer.content.pieces import HASH_BYTES
+from peer.files.open_files import fill
+from peer.files.scan import SourceFile
+from peer.reading.file import Source
+from peer.reading.pieces import Pieces
+from peer.store.checked_file import DamagedFile, PublishedFile
+from peer.tasks import Cancel, result_of
+from peer.transfer.download.arriving import ArrivingFile
+from tracker_raft.errors import LocalError, P2PError
+
+Replace = Callable[[P2PError, Cancel], Source]
+"""See :meth:`~peer.reading.file.Source.replacement`."""
+
+
+def open_stored(source: SourceFile) -> int | None:
+    """A descriptor. None: the file was removed, or somebody wrote to it through a hard link."""
+    try:
+        fd = os.open(source.path, source.flags)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise LocalError(f"cannot read {source.path}: {error.strerror}") from error
+    try:
+        source.check(os.fstat(fd))
+    except LocalError:
+        os.close(fd)
+        return None
+    return fd
+
+
+class StoredPieces(NamedTuple):
+    """The :class:`~peer.reading.pieces.Pieces` of an open file of the store."""
+
+    fd: int
+    file: PublishedFile
+
+    def fill(self, view: memoryview, position: int) -> None:
+        try:
+            fill(self.fd, view, position)
+        except (OSError, LocalError) as error:
+            raise self.changed() from error
+
+    def hash_at(self, position: int) -> bytes:
+        start = position // self.file.piece_bytes * HASH_BYTES
+        return self.file.entry.hashes[start : start + HASH_BYTES]
+
+    def changed(self) -> DamagedFile:
+        return DamagedFile(self.file)
+
+
+class StoredSource(Source):
+    """It owns ``fd``, which stays readable if the store removes the file. ``on_leave`` gets the
+    argument of the first :meth:`leave`."""
+
+    def __init__(
+        self,
+        fd: int,
+        file: PublishedFile,
+        replace: Replace,
+        on_close: Callable[[], object] | None = None,
+        on_leave: Callable[[bool], object] | None = None,
+    ) -> None:
+        self.size, self.piece_bytes = file.entry.size, file.piece_bytes
+        self._pieces, self._replace, self._on_close = StoredPieces(fd, file), replace, on_close
+        self._leaves = [] if on_leave is None else [on_leave]
+
+    def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
+        return self._pieces
+
+    def replacement(self, error: P2PError, cancel: Cancel) -> Source:
+        return self._replace(error, cancel)
+
+    def leave(self, complete: bool) -> None:
+        with suppress(IndexError):
+            self._leaves.pop()(complete)
+
+    def close(self) -> None:
+        os.close(self._pieces.fd)
+        if self._on_close is not None:
+            self._on_close()
+
+
+class ArrivingSource(Source):
+    """A file of a fetch into the store, which ends with ``done``. Reads wait for their pieces,
+    which come first. ``stored`` opens the file afterwards."""
+
+    def __init__(
+        self,
+        file: ArrivingFile,
+        done: Future[Any],
+        stored: Callable[[Cancel], Source],
+        on_leave: Callable[[bool], object],
+    ) -> None:
+        self.size, self.piece_bytes = file.size, file.piece_bytes
+        self._file, self._done, self._stored, self._leaves = file, done, stored, [on_leave]
+
+    def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
+        self._file.wait_for(position, cancel=cancel)
+        return self._file
+
+    def replacement(self, error: P2PError, cancel: Cancel) -> Source:
+        result_of(self._done, cancel)  # raises the reason, unless the file has moved to the store
+        return self._stored(cancel)
+
+    def leave(self, complete: bool) -> None:
+        with suppress(IndexError):
+            self._leaves.pop()(complete)
