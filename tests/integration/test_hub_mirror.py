@@ -14,7 +14,8 @@ from waiting import wait_until
 
 from peer import Peer
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
-from peer.gateways.hub import api, bodies, fetch, upstream
+from peer.gateways import access
+from peer.gateways.hub import bodies, fetch, opening, upstream
 from peer.gateways.hub.fetch import draft_for
 from peer.gateways.hub.mirror import HUB, upstream_for
 from peer.transfer.origin import work
@@ -64,7 +65,7 @@ def test_files_have_the_headers_of_the_hub_and_no_trace_of_xet(world):
     for call in ("", "/revision/main?blobs=true", "/tree/main", "/tree/main?expand=true"):
         reply = host.ask(f"/api/models/org/model{call}")
         assert reply.status == 200 and b"xet" not in reply.data
-    assert host.ask("/api/models/org/model/xet-read-token/main").status == 404
+    assert host.ask("/api/models/org/model/xet-write-token/main").status == 405
     assert world.hub.sent == 0
 
 
@@ -122,7 +123,7 @@ def test_a_large_repository_is_paged_and_not_listed_for_one_file(world, monkeypa
 
 
 def test_a_few_ranges_of_a_large_file_do_not_fetch_all_of_it(world, monkeypatch):
-    monkeypatch.setattr(api, "LARGE_BYTES", MIB)
+    monkeypatch.setattr(opening, "LARGE_BYTES", MIB)
     host = world.host()
     assert host.read("weights", Range="bytes=-100") == WEIGHTS[-100:]
     assert world.hub.sent == 100
@@ -218,9 +219,9 @@ def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, mon
     name, hashes = world.trackers.bind_hash(DIGEST, len(lie)), whole.manifest.files[0].hashes
     while claim := world.trackers.claim_part(name, liar.id, draft=content_id(encoded)):
         world.trackers.report_part(name, liar.id, claim, hashes[(claim.part - 1) * 256 :][:256])
-    host, go, digest_of = world.host(), world.hold_from(0), work.digest_of
+    host, go, digests_of = world.host(), world.hold_from(0), work.digests_of
     # The lie is found only after its first bytes were sent.
-    monkeypatch.setattr(work, "digest_of", lambda *file: go.wait(60) and digest_of(*file))
+    monkeypatch.setattr(work, "digests_of", lambda *file: go.wait(60) and digests_of(*file))
     reply = host.ask(FILE, stream=True)
     assert reply.read(100) == bytes(100)
     go.set()
@@ -268,7 +269,7 @@ def test_known_revisions_are_served_without_the_hub(world, status, told):
     assert host.read("weights", revision=world.commit) == WEIGHTS
     assert host.ask("/api/models/org/model").json()["sha"] == world.commit
     assert len(host.ask("/api/models/org/model/tree/main/d?recursive=True").json()) == 2
-    asked = host.ask("/api/models/org/model/paths-info/main", "POST", body="paths=d&expand=True")
+    asked = host.ask("/api/models/org/model/paths-info/main", "POST", body="paths=d&expand=False")
     assert [row["type"] for row in asked.json()] == ["directory"]
     assert host.ask("/org/model/resolve/main/a").headers["X-Error-Code"] == "EntryNotFound"
     assert host.ask("/org/unknown/resolve/main/a").status == told
@@ -425,7 +426,7 @@ def test_without_trackers_a_name_is_served_from_the_store_and_never_by_the_hub(w
 
 @pytest.mark.parametrize("names", [(), ("models",)])
 def test_other_users_get_only_the_names_that_were_opened(world, published, monkeypatch, names):
-    monkeypatch.setattr(api, "is_own_user", lambda source: False)
+    monkeypatch.setattr(access, "is_own_user", lambda source: False)
     host = world.host(names=names)
     assert host.read("config.json") == CONFIG
     assert host.ask("/models/a/resolve/main/config.json").status == (200 if names else 401)

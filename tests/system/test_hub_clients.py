@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import shutil
 import subprocess
 import sys
 import threading
@@ -57,6 +58,29 @@ for top in ("org/model", "datasets/org/set", "team/a@stable"):
     assert system.info(top + "/weights")["size"] == len(FILES["weights"])
     assert system.cat_file(top + "/weights", 5, 7_000_000) == FILES["weights"][5:7_000_000]
 assert not hub.scan_cache_dir().warnings
+"""
+NPM_PACKAGE = "@huggingface/hub@2.17.11"
+NPM_CLIENT = """
+import * as hub from "@huggingface/hub";
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+const [hubUrl, ...paths] = process.argv.slice(2);
+for (const repo of ["org/model", "team/a", "datasets/org/set"]) {
+  const at = { hubUrl, repo, cacheDir: "cache" };
+  const top = await hub.snapshotDownload(at);
+  for (const path of paths) {
+    assert(readFileSync(`${top}/${path}`).equals(readFileSync(`files/${path}`)), path);
+    assert(await hub.fileExists({ ...at, path }), path);
+  }
+  assert.equal(await hub.downloadFileToCacheDir({ ...at, path: "weights" }), `${top}/weights`);
+  assert.equal(await hub.fileExists({ ...at, path: "nowhere" }), false);
+  assert.equal(await hub.downloadFile({ ...at, path: "nowhere" }), null);
+  const raw = await hub.downloadFile({ ...at, path: "config.json", raw: true });
+  assert.equal(await raw.text(), "{}");
+  await hub.checkRepoAccess(at);
+}
+assert.equal((await hub.modelInfo({ hubUrl, name: "team/a" })).name, "team/a");
+assert.equal(await hub.repoExists({ hubUrl, repo: "org/nothing" }), false);
 """
 
 
@@ -217,6 +241,46 @@ def test_the_cache_gets_links_to_the_store(fleet, tmp_path):
         assert any(map((snapshot / "weights").samefile, stored))
     assert "no file" in fleet.p2p(endpoint, "hf-cache", "org/model", "--include", "x", status=1)
     assert "no mirror answers" in fleet.p2p("", "hf-cache", "org/model", "--hf", "1", status=1)
+
+
+@pytest.mark.full
+@pytest.mark.seconds(15)
+@pytest.mark.skipif(not shutil.which("npm"), reason="needs npm")
+def test_the_client_of_npm_works(fleet, tmp_path):
+    install = "npm", "install", "--ignore-scripts", "--no-audit", "--prefix", tmp_path
+    subprocess.run([*install, NPM_PACKAGE], check=True)
+    fleet.hub.push("datasets/org/set", FILES)
+    fleet.ends.enter_context(Peer([fleet.trackers])).share(tmp_path / "files", "team/a")
+    (tmp_path / "client.mjs").write_text(NPM_CLIENT)
+    subprocess.run(["node", "client.mjs", fleet.agent("a"), *FILES], cwd=tmp_path, check=True)
+
+
+@pytest.mark.full
+def test_a_cache_that_remembers_xet_hashes_loads_through_the_mirror(fleet, tmp_path):
+    weights = random.Random(2).randbytes(40_000_000)
+    fleet.hub.push("org/large", {"config.json": b"{}", "weights": weights})
+    before = 'hub.snapshot_download("org/large", allow_patterns="*.json")'
+    ended(fleet.script(fleet.hub.url, "home", before))
+    assert "xet_hash" in next((tmp_path / "home").glob("hub/*/trees/*")).read_text()
+    ended(fleet.script(fleet.agent("a"), "home", 'hub.snapshot_download("org/large")'))
+    assert next((tmp_path / "home").glob("hub/*/snapshots/*/weights")).read_bytes() == weights
+    assert fleet.hub.sent < len(weights) + 25_000
+
+
+@pytest.mark.full
+def test_verify_tells_intact_files_of_a_name_from_damaged_ones(fleet, tmp_path):
+    (tmp_path / "files" / "link").symlink_to("weights")
+    fleet.ends.enter_context(Peer([fleet.trackers])).share(tmp_path / "files", "team/a")
+    endpoint = fleet.agent("a")
+
+    def hf(*command, status=0):
+        command = "-m", "huggingface_hub.cli.hf", *command, "team/a", "--local-dir", "copy"
+        return ended(fleet.start(endpoint, "home", *command), status)
+
+    hf("download")
+    hf("cache", "verify")
+    (tmp_path / "copy" / "link").write_bytes(WEIGHTS[::-1])
+    assert "link" in hf("cache", "verify", status=1)
 
 
 @pytest.mark.slow

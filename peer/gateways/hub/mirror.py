@@ -21,24 +21,26 @@ from peer.agent.fetches import Fetches
 from peer.agent.serving import StoreServing
 from peer.files.destination import explained
 from peer.files.scan import Scanned
-from peer.gateways.http.opening import Files
+from peer.gateways.access import Access
 from peer.gateways.http.responses import Responder
 from peer.gateways.hub.answers import Answers
-from peer.gateways.hub.api import HubApi
+from peer.gateways.hub.api import LIMITS, HubApi
+from peer.gateways.hub.digests import Digests
 from peer.gateways.hub.files import HubFiles
 from peer.gateways.hub.names import OwnNames
 from peer.gateways.hub.options import MirrorOptions
+from peer.gateways.hub.own_api import OwnApi
 from peer.gateways.hub.preheat import Preheat
 from peer.gateways.hub.upstream import Hub
 from peer.http_thread import HttpThread
 from peer.node import Peer
+from peer.reading.reader import Reader
 from peer.store import ContentStore, Upkeep
 from peer.tasks import Scope
 from peer.transfer.origin.credentials import hub_endpoint
 from peer.transfer.origin.urls import WEB
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
-from tracker_raft.http.port import DATA
 
 HUB: Final = "https://huggingface.co"
 _WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not bound to
@@ -57,7 +59,7 @@ class Mirror:
         store: ContentStore,
         serving: StoreServing,
         fetches: Fetches,
-        files: Files,
+        files: Reader,
         responder: Responder,
         on_event: Callable[[str], object],
     ) -> None:
@@ -90,19 +92,17 @@ class Mirror:
             )
             self.preheat = Preheat(hub, hub_files, peer, scope, on_event)
             private.on_removed = self.preheat.removed
+            names = OwnNames(peer, files, answers)
+            store_whole = partial(_store_whole, store, fetches)
             api = HubApi(
                 hub,
                 hub_files,
-                OwnNames(peer, files, answers),
-                files,
-                partial(_store_whole, store, fetches),
+                OwnApi(names, Digests(files, answers), store_whole, responder),
                 responder,
+                Access(hosts, opened, is_loopback(bind.host)),
                 own=peer.id,
-                hosts=hosts,
-                opened=opened,
-                is_local=is_loopback(bind.host),
             )
-            port = HttpThread(scope, bind, responder.handler(api.answer), limits=DATA)
+            port = HttpThread(scope, bind, responder.handler(api.answer), limits=LIMITS)
             ends.callback(port.close)
             at = Address(_WILDCARDS.get(bind.host, bind.host), port.address.port)
             self.endpoint = f"http://{at}"

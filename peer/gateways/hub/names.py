@@ -1,19 +1,21 @@
 """The cluster's own names as repositories.
 
-A tag or ``vN`` is a revision; ``main`` is the tag of that name, else the newest version. A commit
-is the start of a content id, and the ETag of a file is the start of its key in the store.
+A tag or ``vN`` is a revision; ``main`` and ``HEAD`` are the tag ``main``, else the newest version.
+A commit is the start of a content id.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from peer.content.manifest import Kind
-from peer.gateways.http.opening import Files
+from peer.content.tree import FileTree
 from peer.gateways.hub.answers import Answers
+from peer.gateways.hub.digests import OwnFile
 from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree
 from peer.node import Peer
+from peer.reading.reader import Reader
 from peer.store.files import file_keys
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
 from tracker_raft.protocol.commands import check_name
@@ -23,15 +25,18 @@ TRACKERS_S: Final = 3.0
 OUTAGE_S: Final = 15.0
 """After trackers did not answer, only the store is asked for this long."""
 TREES_MAX: Final = 8
+LINKED_MAX: Final = 100_000
+"""Paths that links to directories may add to a name."""
 
 
 @dataclass(frozen=True, slots=True)
 class OwnRevision:
     revision: Revision
     tree: Tree
+    """Its rows have only ``type`` and ``path`` for a file."""
     content: bytes
-    is_file: bool
-    """Then it is shown as a repository with one file, named like the last segment."""
+    files: Mapping[str, OwnFile]
+    """By the path in the repository. A single file is named like the last segment."""
 
 
 def name_of(repo: Repo) -> str:
@@ -42,8 +47,8 @@ def name_of(repo: Repo) -> str:
 class OwnNames:
     """With the rights of the agent. Any thread."""
 
-    def __init__(self, peer: Peer, files: Files, answers: Answers) -> None:
-        self._peer, self._files, self._answers = peer, files, answers
+    def __init__(self, peer: Peer, reader: Reader, answers: Answers) -> None:
+        self._peer, self._reader, self._answers = peer, reader, answers
         self._offline_until_s = 0.0
         self._known: dict[tuple[Repo, bytes], OwnRevision] = {}
 
@@ -51,7 +56,7 @@ class OwnNames:
         """None: no such name is published. Raises :class:`HubRefusal`, and what a fetch raises."""
         name = name_of(repo)
         try:
-            content = self._content(check_name(name), revision)
+            content = self._content(check_name(name), "main" if revision == "HEAD" else revision)
         except BadRequest:
             return None
         except Unavailable:
@@ -123,17 +128,34 @@ class OwnNames:
             raise Unavailable(error.message) from error
 
     def _describe(self, repo: Repo, content: bytes) -> OwnRevision:
-        manifest, commit = self._files.manifest(content), _commit(content)
-        single = repo.name.rpartition("/")[2]
-        rows = [
-            {"type": "file", "path": one.path or single, "size": one.size, "oid": _commit(key)}
-            for one, key in zip(manifest.files, file_keys(manifest), strict=True)
-        ]
-        siblings = [{"rfilename": row["path"], "size": row["size"]} for row in rows]
-        info = {"id": repo.name, "sha": commit, "private": True, "tags": [], "siblings": siblings}
-        return OwnRevision(
-            Revision(repo, commit, info), Tree(rows), content, manifest.kind is Kind.FILE
-        )
+        index, commit = self._reader.index(content), _commit(content)
+        manifest, single = index.manifest, repo.name.rpartition("/")[2]
+        keyed = zip(manifest.files, file_keys(manifest), strict=True)
+        real = {entry.path: OwnFile(content, entry, key) for entry, key in keyed}
+        paths = [(single, "")] if index.is_file else _through_links(index.tree, name_of(repo))
+        files = {shown: real[path] for shown, path in paths}
+        rows = ({"type": "file", "path": path} for path in files)
+        return OwnRevision(Revision(repo, commit, {}), Tree(rows), content, files)
+
+
+def _through_links(tree: FileTree, name: str) -> list[tuple[str, str]]:
+    """Each path that leads to a file, and that file. A repository has no links, so a link stands
+    for its target. One that leads nowhere, or to a directory above itself, is left out."""
+    found, steps = [], len(tree.sizes) + len(tree.children) + len(tree.links) + LINKED_MAX
+    left: list[tuple[str, tuple[str, ...]]] = [("", ("",))]
+    while left:
+        shown, above = left.pop()
+        for child in tree.children[above[-1]]:
+            if (steps := steps - 1) < 0:
+                raise HubRefusal(f"the links of {name} lead to over {LINKED_MAX} paths", 501)
+            path = tree.find(f"{above[-1]}/{child}")
+            if path is None or path in above:
+                continue
+            if path in tree.sizes:
+                found.append((shown + child, path))
+            else:
+                left.append((f"{shown}{child}/", (*above, path)))
+    return sorted(found)
 
 
 def _commit(digest: bytes) -> str:

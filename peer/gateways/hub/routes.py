@@ -11,16 +11,21 @@ from tracker_raft.structs import dataclass
 
 KINDS: Final = ("models", "datasets", "spaces", "kernels")
 FILE: Final = "resolve"
+RAW: Final = "raw"
+"""A file as git has it: a large one is a pointer."""
+AUTH: Final = "auth-check"
+XET_TOKEN: Final = "xet-read-token"
 STORED: Final = "p2p-stored"
 """Not the Hub's: where a file is in the store."""
 OTHER: Final = "other"
-_CALLS: Final = ("revision", "tree", "paths-info", "refs", STORED)
+_CALLS: Final = ("revision", "tree", "paths-info", "refs", AUTH, XET_TOKEN, STORED)
 _REPO: Final = re.compile(r"\w[\w.-]{0,95}(?:/\w[\w.-]{0,95})?", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """``call``: ``resolve``, ``revision``, ``tree``, ``paths-info``, ``refs``, or another one."""
+    """``call``: ``resolve``, ``revision``, ``tree``, ``paths-info``, ``refs``, or a constant
+    of this module."""
 
     call: str
     repo: Repo | None = None
@@ -35,24 +40,33 @@ def route_of(target: str) -> Route:
     if not {".", ".."}.isdisjoint("/".join(parts).split("/")):
         raise HubRefusal("a path has no '.' or '..' segment", 400)
     if parts[0] == "api":
-        if any(part.startswith("xet-") and part.endswith("-token") for part in parts[3:5]):
-            raise HubRefusal("the mirror does not speak Xet", 404)
+        if "xet-write-token" in parts[3:5]:
+            raise read_only()
         if len(parts) < 3 or parts[1] not in KINDS:
+            if XET_TOKEN in parts:
+                raise HubRefusal("the mirror has no buckets; unset HF_ENDPOINT to read them", 501)
             return Route(OTHER)
         kind, parts = parts[1], parts[2:]
         unknown = Route("revision" if len(parts) <= 2 else OTHER, _repo(kind, parts[:2]))
         return _divided(kind, parts, _CALLS) or unknown
-    found = _divided(parts[0], parts[1:], (FILE,)) if parts[0] in KINDS[1:] else None
-    found = found or _divided("models", parts, (FILE,))
+    found = _divided(parts[0], parts[1:], (FILE, RAW)) if parts[0] in KINDS[1:] else None
+    found = found or _divided("models", parts, (FILE, RAW))
     if found is None or not found.path:
-        raise HubRefusal("this is a mirror of the Hugging Face Hub: set HF_ENDPOINT to it", 404)
+        text = "this mirror of the Hugging Face Hub has files and the API: set HF_ENDPOINT to it"
+        raise HubRefusal(text, 501 if len(parts) > 1 else 404)  # 404 would deny what the Hub has
     return found
+
+
+def read_only() -> HubRefusal:
+    return HubRefusal("the mirror is read-only; unset HF_ENDPOINT to write to the Hub", 405)
 
 
 def _divided(kind: str, parts: list[str], calls: tuple[str, ...]) -> Route | None:
     """The name of a repository has two segments, or one."""
     for count in (2, 1):
         if len(parts) > count and parts[count] in calls:
+            if parts[count] == AUTH:  # no revision follows, but maybe "write"
+                return Route(AUTH, _repo(kind, parts[:count]), path="/".join(parts[count + 1 :]))
             revision, *path = parts[count + 1 :] or ["main"]
             return Route(parts[count], _repo(kind, parts[:count]), revision, "/".join(path))
     return None

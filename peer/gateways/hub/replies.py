@@ -1,0 +1,109 @@
+"""Responses in the Hub's forms: JSON, errors, lists of files, and files."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any, Final
+from urllib.parse import quote
+
+from peer.gateways.http.responses import OpenedFile, Responder, Unread
+from peer.gateways.hub.listing import HubFile, Revision, Row, Tree, without_xet
+from peer.gateways.hub.queries import Query
+from peer.gateways.hub.routes import FILE, Route
+from tracker_raft.http.messages import JSON, Part, Request, Response, said
+
+FILE_FIELDS: Final = ("download", "noContentDisposition")
+"""The query of a file. Only the first adds that header here."""
+
+
+def as_json(value: Any, headers: tuple[tuple[str, str], ...] = ()) -> Response:
+    return Response(200, json.dumps(without_xet(value)).encode(), JSON, headers)
+
+
+def as_page(request: Request, value: Any, next_query: str) -> Response:
+    """``next_query``: empty on the last page."""
+    page = f"{own_address(request)}{request.target.partition('?')[0]}?{next_query}"
+    return as_json(value, (("Link", f'<{page}>; rel="next"'),) if next_query else ())
+
+
+def own_address(request: Request) -> str:
+    return f"http://{request.headers.get('host')}"
+
+
+def as_error(request: Request, status: int, text: str, more: Mapping[str, str]) -> Response:
+    """Clients show ``X-Error-Message``, because the reply to HEAD has no body."""
+    headers = {"X-Error-Message": text[:1000], **more}
+    plain = ((name, re.sub("[^ -~]", "?", value).strip()) for name, value in headers.items())
+    body = as_json({"error": text}) if request.path.startswith("/api/") else said(status, text)
+    return replace(body, status=status, headers=tuple(one for one in plain if one[1]))
+
+
+def as_stored(file: HubFile, place: str) -> Response:
+    return as_json({"file": place, "etag": file.digest.hex()})
+
+
+def listed(route: Route, query: Query, revision: Revision, tree: Tree) -> list[Row]:
+    """The rows that ``tree`` or ``paths-info`` asks for. Raises :class:`HubRefusal`."""
+    if route.call == "paths-info":
+        return tree.rows(dict.fromkeys(one.strip("/") for one in query.all("paths")))
+    rows = tree.below(route.path, recursive=query.is_true("recursive"))
+    if rows is None:
+        raise revision.lacks(route.path)
+    return rows
+
+
+def tag_of(file: HubFile) -> str:
+    return f'"{file.digest.hex()}"'
+
+
+def lfs_pointer(sha256: bytes, size: int) -> bytes:
+    """What git has in place of a large file."""
+    text = f"version https://git-lfs.github.com/spec/v1\noid sha256:{sha256.hex()}\nsize {size}\n"
+    return text.encode()
+
+
+def blob_id(data: bytes, commit: str) -> bytes:
+    """In the repository of this commit, whose length tells the hash."""
+    algorithm = "sha256" if len(commit) == 64 else "sha1"
+    return hashlib.new(algorithm, b"blob %d\0" % len(data) + data, usedforsecurity=False).digest()
+
+
+class HeldBody(OpenedFile):
+    def __init__(self, data: bytes) -> None:
+        self.size, self._data = len(data), data
+
+    def read(self, position: int, count: int) -> Part:
+        return self._data[position : position + count]
+
+
+def as_file(
+    responder: Responder,
+    request: Request,
+    route: Route,
+    revision: Revision,
+    file: HubFile,
+    open_body: Callable[[], tuple[OpenedFile, bool]],
+) -> Response:
+    """``open_body`` is called if bytes are needed, and also says whether to ignore the range.
+
+    As at the Hub, a branch redirects to its commit: clients download from there, so a push after
+    their HEAD changes nothing."""
+    headers = [("X-Repo-Commit", revision.commit)]
+    linked = [("X-Linked-Etag", tag_of(file)), ("X-Linked-Size", str(file.size))]
+    is_attached = Query(request.query).is_true("download")
+    if request.method == "HEAD" and route.call == FILE and route.revision != revision.commit:
+        location = revision.target(file.path) + ("?download=true" if is_attached else "")
+        return Response(307, headers=(("Location", location), *linked, *headers))
+    if len(file.digest) == 32:
+        headers += linked
+    if is_attached:
+        name = quote(file.path.rpartition("/")[2], "")
+        headers.append(("Content-Disposition", f"attachment; filename*=UTF-8''{name}"))
+    body, is_whole = open_body() if file.size and request.method != "HEAD" else (None, False)
+    if is_whole:
+        request = replace(request, range="")
+    return responder.file(request, body or Unread(file.size), tag=tag_of(file), headers=headers)

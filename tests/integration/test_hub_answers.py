@@ -1,0 +1,205 @@
+"""The mirror answers as the Hub would, or fails clearly."""
+
+import hashlib
+import json
+import random
+from urllib.parse import urlencode
+
+import pytest
+from mirror_world import mirror_world
+
+from peer import Peer
+from peer.gateways.hub import digests, names, xet
+
+WEIGHTS = random.Random(1).randbytes(5_000_000)
+SHA256 = hashlib.sha256(WEIGHTS).hexdigest()
+FILES = {"config.json": b"{}", "d/weights": WEIGHTS, "empty": b""}
+BOTH = pytest.mark.parametrize("repo", ["org/model", "team/a"])
+HUB, OWN = "/api/models/org/model", "/api/models/team/a"
+JSON, FORM = "application/json", "application/x-www-form-urlencoded"
+
+
+@pytest.fixture
+def world(tmp_path, monkeypatch):
+    """The same files as ``org/model`` at the Hub and as ``team/a`` in the cluster."""
+    with mirror_world(tmp_path, monkeypatch) as world:
+        world.commit = world.hub.push("org/model", FILES)
+        world.top = tmp_path / "files"
+        (world.top / "d").mkdir(parents=True)
+        for path, data in FILES.items():
+            (world.top / path).write_bytes(data)
+        world.giver = world.ends.enter_context(Peer(client=world.trackers, agent=False))
+        world.giver.share(world.top, "team/a")
+        yield world
+
+
+def paths_info(host, repo, body, kind=JSON):
+    body = json.dumps(body) if isinstance(body, dict) else body
+    return host.ask(f"/api/models/{repo}/paths-info/main", "POST", body=body, Content_Type=kind)
+
+
+def files_of(host, api):
+    rows = host.ask(f"{api}/tree/main?recursive=true").json()
+    return {row["path"]: row for row in rows if row["type"] == "file"}
+
+
+@BOTH
+@pytest.mark.parametrize("expand", [False, True])
+def test_paths_info_takes_2000_paths_as_json_or_form(world, repo, expand):
+    host, paths = world.host(), ["config.json", *(f"{'é' * 40}/{n}" for n in range(1999))]
+    asked = {"paths": paths, "expand": expand}
+    for body, kind in ((asked, f"{JSON}; charset=utf-8"), (urlencode(asked, doseq=True), FORM)):
+        (row,) = paths_info(host, repo, body, kind).json()
+        assert (row["path"], "lastCommit" in row) == ("config.json", expand)
+    assert paths_info(host, repo, {"paths": "d", "expand": expand}).json()[0]["type"] == "directory"
+    assert paths_info(host, repo, {"paths": [], "expand": expand}).json() == []
+
+
+@BOTH
+def test_a_malformed_body_is_not_an_empty_list(world, repo):
+    host = world.host()
+    for body, kind, status in [
+        ({"paths": ["a"] * 2001}, JSON, 400),
+        ({"paths": [1]}, JSON, 400),
+        ({"paths": ["\ud800"]}, JSON, 400),
+        ({"path": ["empty"]}, JSON, 400),
+        ({"paths": ["empty"], "expand": "perhaps"}, JSON, 400),
+        ("[" * 100_000, JSON, 400),
+        ({"paths": ["empty"]}, FORM, 400),
+        ("", FORM, 400),
+        ("paths=empty", "text/plain", 415),
+    ]:
+        reply = paths_info(host, repo, body, kind)
+        assert (reply.status, reply.json()["error"]) == (status, reply.headers["X-Error-Message"])
+    assert host.ask(f"/api/models/{repo}/paths-info/main").status == 405
+
+
+@BOTH
+def test_raw_head_and_auth_check(world, repo):
+    host = world.host()
+    assert host.ask(f"/{repo}/raw/HEAD/config.json").data == b"{}"
+    assert host.ask(f"/{repo}/raw/main/d/weights", "HEAD").status == 200
+    assert host.ask(f"/{repo}/raw/main/a", "HEAD").headers["X-Error-Code"] == "EntryNotFound"
+    commit = host.ask(f"/api/models/{repo}").json()["sha"]
+    assert host.ask(f"/api/models/{repo}/revision/HEAD?expand=sha").json()["sha"] == commit
+    assert host.ask(f"/api/models/{repo}/auth-check").status == 200
+    assert host.ask(f"/{repo}/blob/main/config.json").status == 501
+
+
+def test_raw_gives_the_pointer_of_a_large_file(world):
+    lines = world.host().ask("/org/model/raw/main/d/weights").data.decode().splitlines()
+    assert lines[1:] == [f"oid sha256:{SHA256}", f"size {len(WEIGHTS)}"]
+    assert world.hub.sent == 0
+
+
+def test_auth_check_refuses_who_may_not_read_or_write(world):
+    world.hub.push("org/gated", FILES, gated=True, token="ann")
+    host, check = world.host(), "/api/models/org/gated/auth-check"
+    assert host.ask(check, token="ann").status == 200
+    assert host.ask(check, token="bob").headers["X-Error-Code"] == "GatedRepo"
+    assert host.ask(f"{OWN}/auth-check/write").status == 403
+    assert host.ask("/api/models/org/gated", token="bob").status == 200
+    world.hub.status = 503
+    assert [host.ask(check, token=one).status for one in ("ann", "bob")] == [200, 503]
+
+
+def test_an_unknown_parameter_is_passed_on_or_refused(world):
+    host = world.host()
+    for call in ("/tree/main?sort=size", "/revision/main?expand=gguf", "/refs?a=1", "?a=1"):
+        assert host.ask(OWN + call).status == 400
+        assert host.ask(HUB + call).status == 200
+        assert HUB + call in dict(world.hub.requests)
+    for target in ("/org/model/resolve/main/empty?a=1", f"{OWN}/tree/main?limit=0"):
+        assert host.ask(target).status == 400
+    attached = host.ask("/org/model/resolve/main/config.json?download=true")
+    assert attached.headers["Content-Disposition"].endswith("''config.json")
+    assert host.ask(f"{OWN}?expand[]=likes").json() == {"id": "team/a", "likes": 0}
+
+
+def test_a_name_is_paged_within_one_version(world):
+    host = world.host()
+    first = host.ask(f"{OWN}/tree/main?recursive=true&limit=3")
+    (world.top.parent / "new").write_text("new")
+    world.giver.share(world.top.parent / "new", "team/a", replace=True)
+    second = host.ask(first.headers["Link"].partition(">")[0].removeprefix(f"<{host.url}"))
+    assert "Link" not in second.headers
+    assert sorted(row["path"] for row in first.json() + second.json()) == sorted([*FILES, "d"])
+
+
+def test_without_the_hub_an_answer_is_whole_or_fails(world):
+    host = world.host()
+    host.read("config.json")
+    expanded = host.ask(f"{HUB}/tree/main/d?expand=true").json()
+    world.hub.status = 503
+    assert host.ask(f"{HUB}/tree/main/d?expand=true").json() == expanded
+    assert host.ask(f"{HUB}?expand=sha").json() == {"id": "org/model", "sha": world.commit}
+    assert host.ask(f"{HUB}/auth-check").status == 200
+    for call in (
+        "/refs",
+        "?blobs=true",
+        "?expand=gguf",
+        "/tree/main?expand=1",
+        "/auth-check/write",
+    ):
+        assert host.ask(HUB + call).status == 503, call
+    assert paths_info(host, "org/model", {"paths": ["d"], "expand": True}).status == 503
+
+
+def test_a_name_lists_the_hashes_of_its_files(world):
+    host = world.host()
+    rows = files_of(host, OWN)
+    assert rows["d/weights"]["lfs"]["oid"] == SHA256
+    assert rows["config.json"]["lfs"]["oid"] == hashlib.sha256(b"{}").hexdigest()
+    assert rows["empty"]["oid"] == hashlib.sha1(b"blob 0\0").hexdigest()
+    siblings = host.ask(f"{OWN}?blobs=true").json()["siblings"]
+    assert (siblings[1]["lfs"]["sha256"], siblings[1]["blobId"]) == (
+        SHA256,
+        rows["d/weights"]["oid"],
+    )
+
+
+def test_a_large_file_is_hashed_when_it_is_sent_whole(world, monkeypatch):
+    monkeypatch.setattr(digests, "FETCHED_BYTES_MAX", 0)
+    host = world.host()
+    host.read("d/weights", "team/a", Range="bytes=1-")
+    row = files_of(host, OWN)["d/weights"]
+    assert "lfs" not in row and row["oid"].startswith("0" * 16)
+    host.read("d/weights", "team/a")
+    host.close()
+    assert files_of(world.host(), OWN)["d/weights"]["lfs"]["oid"] == SHA256
+
+
+def test_links_stand_for_their_targets(world, monkeypatch):
+    for link, target in {"l": "d/weights", "e": "d", "d/up": "..", "gone": "nowhere"}.items():
+        (world.top / link).symlink_to(target)
+    world.giver.share(world.top, "team/links")
+    host = world.host()
+    with monkeypatch.context() as patch:
+        patch.setattr(names, "LINKED_MAX", 0)
+        assert host.ask("/api/models/team/links").status == 501
+    assert files_of(host, "/api/models/team/links").keys() == {*FILES, "l", "e/weights"}
+    assert host.read("l", "team/links") == host.read("e/weights", "team/links") == WEIGHTS
+    stored = host.ask("/api/models/team/links/p2p-stored/main/l").json()["file"]
+    with open(stored, "rb") as file:
+        assert file.read() == WEIGHTS
+
+
+def test_xet_is_for_the_entitled_and_its_errors_name_the_cure(world):
+    world.hub.push("org/gated", FILES, gated=True, token="ann")
+    world.hub.push("org/plain", {"a": b"a"})
+    host, token = world.host(), "/api/models/org/gated/xet-read-token/main"
+    assert host.ask(token, token="bob").headers["X-Error-Code"] == "GatedRepo"
+    service = host.ask(token, token="ann").headers["X-Xet-Cas-Url"].removeprefix(host.url)
+    plan = f"{service}/v1/reconstructions/{SHA256[::-1]}"
+    ((place,),) = host.ask(plan, Range="bytes=5-7").json()["fetch_info"].values()
+    assert host.ask(place["url"].removeprefix(host.url)).data == b"\0\3\0\0" * 2 + WEIGHTS[5:8]
+    assert host.ask(plan, Range=f"bytes={len(WEIGHTS)}-").status == 416
+    for target in (
+        "/api/models/org/plain/xet-read-token/main",
+        plan.replace(service, f"{xet.PREFIX}other"),
+        f"{service}/v1/reconstructions/{'0' * 64}",
+        f"{service}/xorbs/{SHA256[::-1]}/0-{len(WEIGHTS) + 1}",
+    ):
+        assert "HF_HUB_DISABLE_XET=1" in host.ask(target).headers["X-Error-Message"]
+    world.hub.repositories["org/gated"].token = "another"
+    assert host.ask(place["url"].removeprefix(host.url)).status == 403
