@@ -76,7 +76,7 @@ spec:
             - --listen=[$(POD_IP)]:7100
             - --http=[$(POD_IP)]:7180
             - --hf=[$(POD_IP)]:7181
-            - --hf-names=models/
+            - --hf-names=team/
           env:
             - {name: HOME, value: /home/p2p}
             - name: P2P_HOST_NAME

@@ -1,4 +1,4 @@
-# Instead of agents.yaml, a peer on each node: it fetches models/a and each new version of it,
+# Instead of agents.yaml, a peer on each node: it fetches team/a and each new version of it,
 # and serves them. Pods of the same node mount /var/lib/p2p-peer/files, and never its parent, which
 # has the private key. docs/deploy.md explains it.
 apiVersion: apps/v1
@@ -37,7 +37,7 @@ spec:
           command:
             - sh
             - -c
-            - p2p-cluster join && exec p2p-cluster follow models/a --seed --output /data/files/a
+            - p2p-cluster join && exec p2p-cluster follow team/a --seed --output /data/files/a
           env:
             - {name: HOME, value: /data/home}
             - name: P2P_JOIN

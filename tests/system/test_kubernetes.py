@@ -142,12 +142,12 @@ def test_the_manifests_make_a_fleet(installed: Path, tmp_path: Path, net: str) -
         user.run(f"p2p-cluster join '{line}' && mkdir /run/a && echo {WEIGHTS} > /run/a/weights")
         wait_until(lambda: "serving" in agent.said() or agent.process.poll(), "the agent")
         assert NODE in user.run("p2p-cluster agents"), agent.said()
-        user.run("p2p-cluster share /run/a --name models/a --copies 1")
+        user.run("p2p-cluster share /run/a --name team/a --copies 1")
         assert WEIGHTS in peer.execute("cat", "/data/files/a/weights")
-        user.run(f"p2p-cluster place models/a --on host={NODE}")
+        user.run(f"p2p-cluster place team/a --on host={NODE}")
 
         placed = kubelet.start("placed-model", pod_in("examples/placed-model.yaml"))
-        assert "/p2p/models/a/weights" in output_of(placed)
+        assert "/p2p/team/a/weights" in output_of(placed)
         for shown in ("/var/lib/p2p-cluster/data", "/var/lib/p2p-peer/files"):
             assert not list(kubelet.host_path(shown).rglob("key.pem"))
         machines["hf-endpoint"].mount(Path(hub.__file__).parents[1], "/opt/site")

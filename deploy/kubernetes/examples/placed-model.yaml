@@ -1,4 +1,4 @@
-# Reads a model that 'p2p-cluster place models/a' has put on its node. It needs no identity, and may
+# Reads a model that 'p2p-cluster place team/a' has put on its node. It needs no identity, and may
 # run as any user.
 apiVersion: v1
 kind: Pod
@@ -14,10 +14,10 @@ spec:
       command:
         - sh
         - -c
-        - until test -e /p2p/models/a; do sleep 1; done; find -L /p2p/models/a -type f -exec sha256sum {} +
+        - until test -e /p2p/team/a; do sleep 1; done; find -L /p2p/team/a -type f -exec sha256sum {} +
       volumeMounts:
         # The whole directory and no subPath: its links are relative, and change with each version.
         - {name: models, mountPath: /p2p, readOnly: true}
   volumes:
     - name: models
-      hostPath: {path: /var/lib/p2p-cluster/data/paths, type: Directory}
+      hostPath: {path: /var/lib/p2p-cluster/data/paths, type: Directory} # the pod waits until the agent has made it

@@ -10,7 +10,7 @@ spec:
   containers:
     - name: job
       image: registry.example.com/p2p-cluster:0.4.0
-      args: [get, models/a, --output, /data/a]
+      args: [get, team/a, --output, /data/a]
       env:
         - {name: P2P_IDENTITY, value: /identity}
       volumeMounts:
