@@ -13,12 +13,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import http_client
 import pytest
 from agent_world import LABELS, running_agent, said_by_agents, socket_directory
+from authorities import Authorities
 from click.testing import CliRunner
 from machine_client import MachineClient
 from peer_limits import be_patient, impatient
@@ -43,6 +43,7 @@ from peer.transfer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.http.connection import HttpConnection
 from tracker_raft.http.messages import EVENTS, Request, Response, said
+from tracker_raft.identity.principal import AccessRole
 from tracker_raft.net.local_users import LocalUsers
 from tracker_raft.protocol.agents import parse_labels
 
@@ -215,7 +216,7 @@ def test_what_the_agent_may_not_read_is_fetched_without_it(
     class Strange(MachineClient):
         """Trackers with identity that tell this agent nothing."""
 
-        identity = SimpleNamespace(directory=tmp_path, principal=SimpleNamespace(key="another"))
+        identity = Authorities(tmp_path / "other").credentials(AccessRole.READER, "agent")
         endpoints = ("10.0.0.1:7000",)
 
     made(tmp_path / "a")

@@ -62,7 +62,9 @@ def test_a_refused_identity_is_explained_at_once(cluster: Authorities, tmp_path:
     other = Authorities(tmp_path / "b")
     stories = {
         "ended on .* join LINE": (tracker, cluster.credentials(READER, "late", NOW - YEAR)),
-        "belongs to another cluster.* join LINE": (tracker, other.credentials(READER, "eve")),
+        "belongs to another cluster.* join --replace LINE": (
+            tracker, other.credentials(READER, "eve"),
+        ),
         "has an expired certificate": (cluster.credentials(TRACKER, "old", NOW - YEAR), ann),
         "is reader ann .*, expected a tracker": (
             cluster.with_issuer(cluster.trackers, READER, "ann"), ann,

@@ -125,7 +125,7 @@ class _Push(run.Push):
     def __init__(self, push, request):
         peer = SimpleNamespace(client=push.client, bytes_served=0)
         super().__init__(peer, request, NO_AGENT)
-        self._cancel = SimpleNamespace(wait=push.sleep, is_set=lambda: False)
+        self._cancel = SimpleNamespace(wait=push.let_pass, is_set=lambda: False)
         self._push = push
 
     def _serve(self, *_):
