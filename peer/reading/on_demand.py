@@ -11,6 +11,7 @@ import itertools
 import logging
 import tempfile
 import threading
+from collections import Counter
 from collections.abc import Callable, Hashable
 from concurrent.futures import Future, wait
 from contextlib import suppress
@@ -47,6 +48,7 @@ class SharedDownload(Job[None]):
         self.began: Future[Download] = Future()
         self.paths: set[str] = set()
         """The files that were opened."""
+        self._readers, self._lock = Counter[str](), threading.Lock()
         self.is_spoiled = False
         """It has failed, or its data has changed on disk."""
 
@@ -71,6 +73,18 @@ class SharedDownload(Job[None]):
             return False
         kept = 0 if download is None else download.swarm.bytes_verified
         return path in self.paths or kept < KEPT_BYTES_MAX
+
+    def enter(self, file: ArrivingFile) -> None:
+        with self._lock:
+            self._readers[file.entry.path] += 1
+
+    def exit(self, file: ArrivingFile) -> None:
+        """What was requested of a file is dropped with its last reader."""
+        with self._lock:
+            self._readers[file.entry.path] -= 1
+            if not self._readers[file.entry.path]:
+                del self._readers[file.entry.path]
+                file.take_back()
 
     def download(self, cancel: Cancel) -> Download:
         """Raises the reason why there is none."""
@@ -122,6 +136,7 @@ class DemandSource(Source):
     ) -> None:
         self.size, self.piece_bytes = file.size, file.piece_bytes
         self._shared, self._file, self._again, self._on_close = shared, file, again, on_close
+        shared.enter(file)
         if eager:
             file.request(0, file.size)
 
@@ -137,4 +152,5 @@ class DemandSource(Source):
         return self._again(cancel)
 
     def close(self) -> None:
+        self._shared.exit(self._file)
         self._on_close()

@@ -33,7 +33,7 @@ class Budget:
     """The memory that all readers together may use for whole pieces. Any thread."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()  # the garbage collector closes files at any moment
         self.used_bytes = 0
 
     def take(self, count: int) -> int:

@@ -12,6 +12,7 @@ A file comes from the first of these that has it: the store, a running fetch int
 from __future__ import annotations
 
 import logging
+import math
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
@@ -83,6 +84,8 @@ class Reader:
         """The one that was used last is last."""
         self._listing = [threading.Lock() for _ in range(LISTING_LOCKS)]
         """By the first byte of the content id: simultaneous callers get a manifest once."""
+        self._finding = [threading.Lock() for _ in range(LISTING_LOCKS)]
+        """The same for the store, which must not wait for peers."""
 
     # -- names ------------------------------------------------------------------------------------
 
@@ -110,7 +113,7 @@ class Reader:
         if (known := self._recall(content)) is not None:
             return known.index
         with self._listing[content[0]]:
-            known = self._recall(content) or self._find_in_store(content)
+            known = self._recall(content) or self._in_store(content)
             return (known or self._remember(content, self._manifest(content, request))).index
 
     def is_here(self, content: bytes) -> bool:
@@ -126,12 +129,13 @@ class Reader:
 
     def stored(self, content: bytes, path: str) -> tuple[SourceFile, PublishedFile] | None:
         """Where a file is, and what it must contain. None: the content is not in the store."""
-        for look in (self._in_store, self._find_in_store):
-            if (known := look(content)) is None or (store := known.store) is None:
+        for _ in range(2):  # after a failure, the store has a closer look
+            if (known := self._in_store(content)) is None or (store := known.store) is None:
                 break
             file = PublishedFile(known.index.file(path), known.index.manifest.piece_bytes)
             if (source := store.pieces.find_file(file.entry, file.piece_bytes)) is not None:
                 return source, file
+            self.removed(content)
         return None
 
     def removed(self, content: bytes) -> None:
@@ -140,17 +144,17 @@ class Reader:
             known.store = None
 
     def _in_store(self, content: bytes) -> _Known | None:
-        known = self._recall(content)
-        return known if known and known.store else self._find_in_store(content)
-
-    def _find_in_store(self, content: bytes) -> _Known | None:
-        store = self._peer.host.store_with(content)
-        if store is None or (scanned := store.find(content)) is None:
-            self.removed(content)
+        if (known := self._recall(content)) is not None and known.store is not None:
+            return known
+        if (store := self._peer.host.store_with(content)) is None:
             return None
-        known = self._remember(content, scanned.manifest)
-        known.store = store
-        return known
+        with self._finding[content[0]]:
+            if (known := self._recall(content)) is None or known.store is None:
+                if (scanned := store.find(content)) is None:
+                    return None
+                known = self._remember(content, scanned.manifest)
+                known.store = store
+            return known
 
     def _recall(self, content: bytes) -> _Known | None:
         with self._lock:
@@ -203,7 +207,8 @@ class Reader:
     ) -> VerifiedFile:
         """The file ``path``; ``""`` for a content that is one file. Raises :class:`NotFound`.
 
-        ``keep``: an agent fetches the whole content into its store meanwhile, under ``name``.
+        ``keep``: an agent fetches the whole content into its store meanwhile, under ``name``. For
+        a directory it goes on to the end once a caller has read what it wanted.
         ``eager``: request all of the file at once, not only what is read. ``linger``: the download
         waits a while for a next reader. ``request``: its limits; the deadline is for opening.
         """
@@ -265,7 +270,8 @@ class Reader:
         fetch = fetches.join(wanted.content, wanted.name)
 
         def leave(complete: bool) -> None:
-            fetches.leave(fetch, linger_s=linger_s(complete))
+            to_the_end = complete and wanted.keep and wanted.path
+            fetches.leave(fetch, linger_s=math.inf if to_the_end else linger_s(complete))
 
         with ExitStack() as ends:
             ends.callback(leave, complete=False)

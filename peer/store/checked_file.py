@@ -106,22 +106,3 @@ class PublishedFile:
     def _hash(self, offset: int) -> bytes:
         start = offset // self.piece_bytes * HASH_BYTES
         return self.entry.hashes[start : start + HASH_BYTES]
-
-
-class LastPiece:
-    """Serves reads at any position from whole pieces, so that small reads hash each piece once.
-    ``load`` returns the verified piece that begins at an offset."""
-
-    def __init__(self, file: PublishedFile, load: Callable[[int], memoryview]) -> None:
-        self._file = file
-        self._load = load
-        self._offset, self._piece = -1, memoryview(b"")
-
-    def read(self, position: int, count: int) -> memoryview:
-        """Up to ``count`` bytes, as far as their piece goes; none at the end of the file."""
-        if position >= self._file.entry.size:
-            return memoryview(b"")
-        inside = position % self._file.piece_bytes
-        if position - inside != self._offset:
-            self._piece, self._offset = self._load(position - inside), position - inside
-        return self._piece[inside : inside + count]

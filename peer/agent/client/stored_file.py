@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, TypeVar
 
 from peer.agent.client import events
 from peer.agent.client.connection import AgentFailed, LocalAgent
+from peer.reading.pieces import PieceReader
+from peer.reading.sources import StoredPieces
 from peer.store import ContentStore
-from peer.store.checked_file import HEALS_MAX, DamagedFile, LastPiece, PublishedFile
+from peer.store.checked_file import HEALS_MAX, DamagedFile, PublishedFile
 from peer.transfer.download.arriving import file_number
 from tracker_raft.errors import Damaged, LocalError
 
@@ -42,9 +44,9 @@ class StoredFileReader(io.FileIO):
             place, self._file = _file_in(agent, content, path)
         else:
             place, self._file = agent.stored_file(content, path)
+        self._pieces = PieceReader(self._file.entry.size, self._file.piece_bytes)
         super().__init__(os.open(place, _FLAGS), "rb")
         self._fd = super().fileno()
-        self._pieces = LastPiece(self._file, self._read_piece)
         self._all_hashed = False
 
     def fileno(self) -> int:
@@ -61,7 +63,10 @@ class StoredFileReader(io.FileIO):
 
     def readinto(self, buffer: WriteableBuffer) -> int:
         view, position = memoryview(buffer).cast("B"), self.tell()
-        data = self._pieces.read(position, len(view))
+        if position >= self._file.entry.size:
+            return 0
+        stored = StoredPieces(self._fd, self._file)
+        data = self._healing(lambda: self._pieces.read(stored, position, len(view)))
         view[: len(data)] = data
         self.seek(position + len(data))
         return len(data)
@@ -77,8 +82,10 @@ class StoredFileReader(io.FileIO):
     def readall(self) -> bytes:
         return self.read()
 
-    def _read_piece(self, offset: int) -> memoryview:
-        return self._healing(lambda: self._file.read(self._fd, offset))
+    def close(self) -> None:
+        if not self.closed:
+            self._pieces.close()
+        super().close()
 
     def _healing(self, read: Callable[[], T]) -> T:
         for _ in range(HEALS_MAX):

@@ -189,6 +189,11 @@ class ArrivingFile:
         if first < end and not self._store.has(first, end - first):
             self._download.request(first, end - first)
 
+    def take_back(self) -> None:
+        """Have a download on demand fetch no more of this file."""
+        with self._download.changed:
+            self._download.swarm.take_back(self._pieces.first, self._pieces.count)
+
     def wait_for(self, position: int, wanted: int = 0, cancel: Cancel | None = None) -> None:
         """Wait for the piece at ``position``. A download on demand also requests the ``wanted``
         bytes from there on. Raises the error of the download if the piece will not arrive, and

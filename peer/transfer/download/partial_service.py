@@ -21,7 +21,12 @@ class PartialService:
 
     ``lease`` announces the content to the trackers; None: only peers that already know this one
     find it. ``seed``: go on once the content is complete.
+
+    A peer may have several downloads of one content. The one that was added last is served, and the
+    others change nothing when they gain pieces or end.
     """
+
+    _store: Store | None = None
 
     def __init__(
         self,
@@ -70,17 +75,25 @@ class PartialService:
 
     def add(self, store: Store, here: Ranges, knows: Callable[[str], Ranges]) -> None:
         """Serve the pieces that are ``here``. ``knows``: the pieces that a peer has."""
+        self._may_be_known |= self._is_replaced()  # it inherits the other one's announcement
+        self._store = store
         if self._seeder is not None:
             self._seeder.add(store, here, knows)
 
     def gained(self, first: int, count: int) -> None:
         """Serve these pieces as well."""
-        if self._seeder is not None:
+        if self._seeder is not None and not self._is_replaced():
             self._seeder.gained(self._content, first, count)
+
+    def _is_replaced(self) -> bool:
+        added = None if self._seeder is None else self._seeder.added(self._content)
+        return added is not None and added is not self._store
 
     def announce(self) -> None:
         """Tell the trackers, if they answer now; the download does not depend on it."""
-        if self._lease is not None:
+        if self._seeder is not None and self._seeder.is_shared(self._content):
+            self._announced = True  # as complete, which must stay
+        elif self._lease is not None:
             self._may_be_known = True
             with contextlib.suppress(P2PError):
                 self._lease.join(self._content, complete=False)
@@ -102,7 +115,10 @@ class PartialService:
                 with contextlib.suppress(P2PError):
                     self._lease.join(self._content, complete=True)
             return
+        if self._is_replaced():
+            return
         self._seeder.remove(self._content)
-        if self._may_be_known and self._lease is not None:
+        is_shared = self._seeder.is_shared(self._content)
+        if self._may_be_known and self._lease is not None and not is_shared:
             with interrupted_by(None):  # also that of a cancelled download
                 self._lease.leave(self._content)

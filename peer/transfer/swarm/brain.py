@@ -197,6 +197,11 @@ class Swarm:
             for missing in self._verified.gaps(start, end):
                 self._free.add(*missing)
 
+    def take_back(self, first: int, count: int) -> None:
+        """Undo :meth:`release`, for the pieces that are not requested yet."""
+        for start, end in list(self._free.within(first, first + count)):
+            self.withhold(start, end)
+
     def unavailable(self) -> Ranges:
         """The pieces that could be requested, but no connected peer has them."""
         return self._free.overlap(self._availability.nowhere())

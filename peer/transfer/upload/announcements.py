@@ -134,6 +134,14 @@ class Announcements:
             served = self._served.pop(content, None)
             return list(served.unsent) if served is not None else []
 
+    def added(self, content: bytes) -> Content | None:
+        """The copy that :meth:`add` got last."""
+        served = self._served.get(content)
+        return None if served is None else served.content
+
+    def is_shared(self, content: bytes) -> bool:
+        return content in self._shared
+
     def exchange(
         self, content: bytes, listener: Listener, record: PeerRecord, *, here: bool = True
     ) -> list[PeerRecord]:

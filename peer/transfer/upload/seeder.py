@@ -157,6 +157,14 @@ class Seeder:
         for listener in self.announcements.remove(content):
             listener.abort()
 
+    def added(self, content: bytes) -> Content | None:
+        """The copy that :meth:`add` got last."""
+        return self.announcements.added(content)
+
+    def is_shared(self, content: bytes) -> bool:
+        """Whether a complete copy is served, whatever was added."""
+        return self.announcements.is_shared(content)
+
     def _served_base(self, content: bytes) -> Base | None:
         try:
             found = self.announcements.find(content)
