@@ -75,7 +75,7 @@ def test_the_documented_environment_is_that_of_a_tracker(
         monkeypatch.setenv(name, value)
     started = list[tuple[node.NodeConfig, object]]()
     monkeypatch.setattr(
-        node, "_run", lambda config, trackers, line, log_format: started.append((config, line))
+        node, "_run", lambda config, trackers, line, *more: started.append((config, line))
     )
     monkeypatch.setattr(node.logs, "set_up", lambda *settings: None)
     node.node.main([], standalone_mode=False)
