@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 import click
 
+from peer.cli.gateways import s3_meant, s3_options
 from peer.cli.hub import mirror_meant, mirror_options
 from peer.cli.options import (
     default_store,
@@ -15,6 +17,7 @@ from peer.cli.options import (
     signed_by_option,
     store_option,
 )
+from peer.gateways.s3.options import BUCKET, environment
 from peer.store.local.directory import Readers
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant, trackers_option
@@ -77,6 +80,7 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
     Examples:
       p2p-cluster agent
       p2p-cluster agent --hf
+      p2p-cluster agent --s3
       p2p-cluster agent --store /srv/p2p/store --paths /srv/p2p/paths --readable-by all
       p2p-cluster agent --store /scratch/p2p --limit 2T --label gpu=h200 --label zone=a
     """,
@@ -113,6 +117,7 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
     help="Let other Unix users and containers read the paths, and nothing else of the store.",
 )
 @mirror_options
+@s3_options
 @signed_by_option
 @peer_options
 @trackers_option
@@ -134,6 +139,8 @@ def _run(
     readers: Readers | None,
     hf: Address | None,
     hf_names: list[str],
+    s3: Address | None,
+    s3_names: list[str],
     trackers: str | None,
     **settings: Any,
 ) -> None:
@@ -144,7 +151,7 @@ def _run(
     from peer.store import ContentStore
 
     meant = cluster_meant(trackers)  # before anything is created
-    mirror = mirror_meant(hf, hf_names)
+    mirror, gateway = mirror_meant(hf, hf_names), s3_meant(s3, s3_names)
     raise_limit()
     contents = ContentStore(store or default_store(), limit_bytes=limit)
     with (
@@ -160,6 +167,7 @@ def _run(
             labels=with_signers(labels, "own") if settings.get("signed_by") else labels,
             on_event=lambda line: echo(line, err=True),
             mirror=mirror,
+            s3=gateway,
             paths=paths,
             readers=readers,
         ) as running,
@@ -175,6 +183,11 @@ def _run(
         if running.mirror is not None:
             echo(f"mirror   of {running.mirror.upstream}, for programs after:")
             echo(f"         export HF_ENDPOINT={running.mirror.endpoint}")
+            echo("         export HF_HUB_DISABLE_XET=1")
+        if running.s3 is not None:
+            echo(f"s3       s3://{BUCKET}/NAME@TAG/PATH, for programs after:")
+            for variable, value in environment(running.s3.endpoint).items():
+                echo(f"         export {variable}={quote(value)}")
         echo("serving; Ctrl-C stops")
         try:
             running.wait()

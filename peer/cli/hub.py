@@ -9,34 +9,15 @@ from typing import Any, TypeVar
 
 import click
 
+from peer.cli.gateways import gateway_address, opened_names
 from peer.gateways.hub.options import DEFAULT_BIND, MirrorOptions
-from peer.transfer.announce.service import parse_bind
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo
-from tracker_raft.protocol.commands import check_name
 from tracker_raft.protocol.placed_repos import from_browser
 from tracker_raft.system.streams import as_text
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
-
-
-def _address(context: click.Context, option: click.Parameter, value: str | None) -> Address | None:
-    if value is None:
-        return None
-    text = value.removeprefix("http://").rstrip("/")
-    port = text.removeprefix(":")
-    try:
-        return parse_bind(f"{DEFAULT_BIND.host}:{port}" if port.isdigit() else text)
-    except BadRequest as error:
-        raise click.BadParameter(error.message.removeprefix("listen: ")) from None
-
-
-def _names(context: click.Context, option: click.Parameter, value: tuple[str, ...]) -> list[str]:
-    try:
-        return [check_name(as_text(one).removesuffix("/")) for one in value]
-    except BadRequest as error:
-        raise click.BadParameter(str(error)) from None
 
 
 def mirror_options(function: _Function) -> _Function:
@@ -44,7 +25,7 @@ def mirror_options(function: _Function) -> _Function:
     function = click.option(
         "--hf-names",
         multiple=True,
-        callback=_names,
+        callback=opened_names,
         metavar="PREFIX",
         help="Give these names of the cluster to everybody who reaches the mirror, not only to "
         "this user: models/. Repeatable.",
@@ -53,7 +34,7 @@ def mirror_options(function: _Function) -> _Function:
         "--hf",
         is_flag=False,
         flag_value=str(DEFAULT_BIND),
-        callback=_address,
+        callback=gateway_address,
         metavar="[HOST:PORT]",
         help=f"Mirror the Hugging Face Hub, so that all hosts together read each file there once. "
         f"Programs need the HF_ENDPOINT that is printed. Default address: {DEFAULT_BIND}.",
@@ -93,7 +74,7 @@ def mirror_meant(hf: Address | None, hf_names: list[str]) -> MirrorOptions | Non
 )
 @click.option(
     "--hf",
-    callback=_address,
+    callback=gateway_address,
     metavar="HOST:PORT",
     help=f"The mirror. Default: HF_ENDPOINT if that is on loopback, else {DEFAULT_BIND}.",
 )

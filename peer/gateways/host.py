@@ -25,6 +25,8 @@ from peer.agent.agent import Agent
 from peer.agent.bound import BoundNames
 from peer.gateways.http.interface import Interface
 from peer.gateways.hub.options import MirrorOptions
+from peer.gateways.s3.gateway import S3Gateway
+from peer.gateways.s3.options import S3Options
 from peer.http_thread import HttpThread
 from peer.node import Peer
 from peer.reading.reader import Reader
@@ -46,10 +48,11 @@ class HostAgent:
     ``peer`` after it. ``listener``: where programs of this user ask it. With the HTTP port of
     ``peer`` they can do so there too. ``labels``: for placements. ``on_event`` gets lines for
     people. ``paths``: the directory of the placed names; None: in the store. ``readers``: who else
-    may read it. ``mirror``: also mirror the Hugging Face Hub.
+    may read it. ``mirror``: also mirror the Hugging Face Hub. ``s3``: also answer S3 clients.
     """
 
     mirror: Mirror | None = None
+    s3: S3Gateway | None = None
 
     def __init__(
         self,
@@ -63,6 +66,7 @@ class HostAgent:
         paths: Path | None = None,
         readers: Readers | None = None,
         mirror: MirrorOptions | None = None,
+        s3: S3Options | None = None,
     ) -> None:
         place = Path(listener.getsockname().removesuffix(".new"))  # it was renamed since
         with ExitStack() as ends:
@@ -102,6 +106,10 @@ class HostAgent:
                     on_event=on_event,
                 )
                 ends.callback(self.mirror.close)
+            if s3 is not None:
+                parts = reader, core.fetches, peer.trackers, interface.responder
+                self.s3 = S3Gateway(s3, scope, *parts)
+                ends.callback(self.s3.close)
             agent.start(bound=bound, repos=None if self.mirror is None else self.mirror.preheat)
             ends.callback(HttpThread(scope, listener, interface.answer, limits=DATA).close)
             peer.add_pages(interface.answer_web)

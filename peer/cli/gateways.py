@@ -1,0 +1,67 @@
+"""Options of the agent's gateways: those for S3, and what they share with the mirror's."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import click
+
+from peer.gateways.s3.options import DEFAULT_BIND, S3Options
+from peer.transfer.announce.service import parse_bind
+from tracker_raft.config import Address
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.commands import check_name
+from tracker_raft.system.streams import as_text
+
+_Function = TypeVar("_Function", bound=Callable[..., Any])
+
+
+def gateway_address(
+    context: click.Context, option: click.Parameter, value: str | None
+) -> Address | None:
+    """A port alone is on loopback."""
+    if value is None:
+        return None
+    text = value.removeprefix("http://").rstrip("/")
+    port = text.removeprefix(":")
+    try:
+        return parse_bind(f"127.0.0.1:{port}" if port.isdigit() else text)
+    except BadRequest as error:
+        raise click.BadParameter(error.message.removeprefix("listen: ")) from None
+
+
+def opened_names(
+    context: click.Context, option: click.Parameter, value: tuple[str, ...]
+) -> list[str]:
+    try:
+        return [check_name(as_text(one).removesuffix("/")) for one in value]
+    except BadRequest as error:
+        raise click.BadParameter(str(error)) from None
+
+
+def s3_options(function: _Function) -> _Function:
+    """``s3`` and ``s3_names``, for :func:`s3_meant`."""
+    function = click.option(
+        "--s3-names",
+        multiple=True,
+        callback=opened_names,
+        metavar="PREFIX",
+        help="Give these names to everybody who reaches the S3 gateway, not only to this user: "
+        "models/. Keys are not checked. Repeatable.",
+    )(function)
+    return click.option(
+        "--s3",
+        is_flag=False,
+        flag_value=str(DEFAULT_BIND),
+        callback=gateway_address,
+        metavar="[HOST:PORT]",
+        help=f"Let S3 clients read s3://p2p/NAME@TAG/PATH. Programs need the variables that are "
+        f"printed. Default address: {DEFAULT_BIND}.",
+    )(function)
+
+
+def s3_meant(s3: Address | None, s3_names: list[str]) -> S3Options | None:
+    if s3 is None and s3_names:
+        raise click.UsageError("--s3-names needs --s3")
+    return None if s3 is None else S3Options(s3, s3_names)

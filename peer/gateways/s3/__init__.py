@@ -1,0 +1,8 @@
+"""A read-only S3 gateway: ``s3://p2p/NAME@TAG/PATH`` is ``p2p://NAME@TAG/PATH``.
+
+* :mod:`gateway`: the port, and the response to each call; read it first. :mod:`options`: its
+  settings.
+* :mod:`calls` decodes requests, and :mod:`documents` encodes listings and errors.
+* :mod:`bucket`: the cluster's names as keys. :mod:`listing` makes pages of them.
+* :mod:`holds`: keeps a load on one version while its tag moves.
+"""

@@ -1,0 +1,171 @@
+"""The cluster's names as the keys of one bucket.
+
+Listings show each name in its newest version. Tags and older versions appear below a prefix with
+``@``, and a content id only below itself.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import heapq
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from peer.content.tree import is_one_file
+from peer.gateways.access import Access
+from peer.gateways.s3.calls import KEYS_MAX, ListObjects
+from peer.gateways.s3.holds import Hold, Holds
+from peer.gateways.s3.listing import Entry, Object, Prefix, common_prefix, in_key_order
+from peer.reading.reader import Reader
+from peer.trackers import Trackers
+from tracker_raft.errors import BadRequest, Forbidden, NotFound
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text
+
+_LAST: Final = "\U0010ffff"
+
+
+class Place(NamedTuple):
+    reference: str
+    path: str
+    hold: Hold
+    is_local: bool
+    """No tracker has answered, or the reference is a content id."""
+
+    def object(self, path: str, size: int) -> Object:
+        key = f"{self.reference}/{path}" if path else self.reference
+        return Object(key, size, _tag(self.hold.content, path), self.hold.modified_s)
+
+
+def _tag(content: bytes, path: str) -> str:
+    """Clients would take 32 digits without a suffix for an MD5, and compare it."""
+    return f'"{hashlib.sha256(content + path.encode()).hexdigest()[:32]}-1"'
+
+
+class Bucket:
+    """As one request sees it. ``load``: see :mod:`holds`. ``access``: what limits the caller;
+    None for the agent's user. The methods raise what trackers and fetches raise."""
+
+    def __init__(
+        self,
+        reader: Reader,
+        trackers: Trackers,
+        holds: Holds,
+        load: str,
+        access: Access | None,
+    ) -> None:
+        self._reader, self._trackers, self._holds = reader, trackers, holds
+        self._load, self._access = load, access
+
+    def find(self, key: str) -> tuple[Place, Object]:
+        """Raises :class:`NotFound` and :class:`Forbidden`."""
+        place = self._place(key)
+        size = self._reader.index(place.hold.content).file(place.path).size
+        return place, place.object(place.path, size)
+
+    def entries(self, call: ListObjects) -> Iterator[Entry]:
+        """For :func:`~peer.gateways.s3.listing.page`. Raises :class:`Forbidden`."""
+        opened = () if self._access is None else self._access.opened
+        if not (self._may_read(call.prefix) or any(one.startswith(call.prefix) for one in opened)):
+            raise self._denied()
+        return self._below(call.prefix, call)
+
+    def _may_read(self, text: str) -> bool:
+        return self._access is None or self._access.is_opened(text)
+
+    def _denied(self) -> Forbidden:
+        return Forbidden("only the agent's user reads this; 'agent --s3-names PREFIX' opens names")
+
+    def _place(self, key: str) -> Place:
+        if not self._may_read(key):
+            raise self._denied()
+        if not {"", ".", ".."}.isdisjoint(key.split("/")):
+            raise NotFound("no key has an empty, '.' or '..' segment")
+        found, path = self._reader.resolve(key)
+        if not self._may_read(found.asked):  # a shorter name than the opened one
+            raise NotFound("no published name, version or tag matches")
+        hold = self._holds.keep(self._load, found.asked, found.content)
+        return Place(found.asked, path, hold, found.is_local or found.record is None)
+
+    def _below(self, prefix: str, call: ListObjects) -> Iterator[Entry]:
+        """A name may have files, and longer names below it."""
+        directory, place = prefix.rpartition("/")[0], None
+        if directory and self._may_read(directory):
+            with suppress(NotFound, BadRequest):
+                place = self._place(directory)
+        files = iter(()) if place is None else self._files(place, prefix, call)
+        if "@" in directory or (place is not None and place.is_local):
+            return files
+        if "@" in prefix:
+            named = self._references(prefix)
+        else:
+            named = in_key_order(self._names(prefix, call.after))
+        return heapq.merge(self._entered(named, call), files, key=lambda one: one.key)
+
+    def _files(self, place: Place, prefix: str, call: ListObjects) -> Iterator[Entry]:
+        top, index = f"{place.reference}/", self._reader.index(place.hold.content)
+        if index.is_file or call.after[: len(top)] > top:
+            return
+        after = call.after[len(top) :] if call.after.startswith(top) else ""
+        for path, file in index.walk(prefix[len(top) :], after=after, delimiter=call.delimiter):
+            yield Prefix(top + path) if file is None else place.object(path, file.size)
+
+    def _entered(self, entries: Iterator[Entry], call: ListObjects) -> Iterator[Entry]:
+        for entry in entries:
+            if isinstance(entry, Object) or common_prefix(entry.key, call):
+                yield entry
+            elif entry.key >= call.after[: len(entry.key)]:
+                yield from self._below(entry.key, call)
+
+    def _top(self, reference: str) -> Entry:
+        place = self._place(reference)
+        index = self._reader.index(place.hold.content)
+        return place.object("", index.manifest.size) if index.is_file else Prefix(f"{reference}/")
+
+    def _references(self, prefix: str) -> Iterator[Entry]:
+        name, found = prefix.partition("@")[0], set[str]()
+        with suppress(NotFound, BadRequest):
+            for record in self._trackers.versions(name):
+                found |= {record.versioned, *(f"{name}@{tag}" for tag, _ in record.tags)}
+        return in_key_order(
+            (one, self._top(one)) for one in sorted(found) if one.startswith(prefix)
+        )
+
+    def _names(self, prefix: str, after: str) -> Iterator[tuple[str, Entry]]:
+        """The entry of each name in the directory in which ``prefix`` ends."""
+        for record in self._records(prefix, after):
+            name = record.name
+            if not self._may_read(name):
+                continue
+            if (slash := name.find("/", len(prefix))) >= 0:
+                yield name, Prefix(name[: slash + 1])
+            elif not record.size or self._holds.find(self._load, name):
+                yield name, self._top(name)
+            elif is_one_file(record):  # no hold begins: nothing has checked its signature
+                modified_s = self._holds.modified_s(name, record.content)
+                yield name, Object(name, record.size, _tag(record.content, ""), modified_s)
+            else:
+                yield name, Prefix(f"{name}/")
+
+    def _records(self, prefix: str, after: str) -> Iterator[FileRecord]:
+        """In order: all names with keys past ``after``, but only some of each subdirectory."""
+        try:
+            check_text("prefix", prefix, NAME_BYTES_MAX)
+        except BadRequest:  # no name can begin so
+            return
+        if after.startswith(prefix) and after != prefix:
+            after = prefix + after[len(prefix) :].partition("/")[0]
+            for end in range(max(len(prefix), 1), len(after) + 1):
+                if after[end : end + 1] < "/":  # the keys of the name 'a' follow 'a.txt'
+                    first = self._trackers.list(after[:end], limit=1).files
+                    yield from (one for one in first if one.name == after[:end])
+        while True:
+            page = self._trackers.list(prefix, after=after, limit=KEYS_MAX)
+            yield from page.files
+            if not page.more:
+                return
+            after = page.files[-1].name
+            past = after[: after.find("/", len(prefix)) + 1] + _LAST
+            if past != _LAST and len(past.encode()) <= NAME_BYTES_MAX and self._may_read(after):
+                after = max(after, past)

@@ -1,0 +1,144 @@
+"""The S3 gateway of one agent: its port, and the response to each call."""
+
+from __future__ import annotations
+
+import socket
+import time
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from email.utils import formatdate
+from typing import Final
+
+from peer.agent.fetches import Fetches
+from peer.gateways.access import Access
+from peer.gateways.http.responses import Responder, Unread
+from peer.gateways.s3 import calls, documents
+from peer.gateways.s3.bucket import Bucket, Place
+from peer.gateways.s3.calls import Call, GetObject, ListObjects, S3Error
+from peer.gateways.s3.holds import Holds
+from peer.gateways.s3.listing import page
+from peer.gateways.s3.options import S3Options
+from peer.http_thread import HttpThread
+from peer.reading.file import VerifiedFile
+from peer.reading.reader import Reader
+from peer.tasks import Scope
+from peer.trackers import Trackers
+from tracker_raft.config import Address, is_loopback
+from tracker_raft.errors import (
+    BadRequest,
+    Busy,
+    Forbidden,
+    LocalError,
+    NotFound,
+    NotTrusted,
+    P2PError,
+)
+from tracker_raft.http.messages import Request, Response
+from tracker_raft.http.port import DATA, RECEIVE_BYTES
+from tracker_raft.protocol.commands import parse_content_hex
+
+_WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not bound to
+_ERRORS: Final = (
+    (NotFound, 404, "NoSuchKey"),
+    ((Forbidden, NotTrusted), 403, "AccessDenied"),
+    (BadRequest, 400, "InvalidArgument"),
+    (Busy, 503, "SlowDown"),
+    (P2PError, 503, "ServiceUnavailable"),
+)
+_UNMET: Final = {412: "PreconditionFailed", 416: "InvalidRange"}
+_READ_ONLY: Final = "the gateway is read-only; publish with 'p2p-cluster push'"
+_LIMITS: Final = replace(
+    DATA,
+    head_bytes_max=2 * RECEIVE_BYTES,  # the body of a write may arrive with its head
+    body_bytes_max=0,
+    method_refusal=documents.error(S3Error(403, "AccessDenied", _READ_ONLY)),
+)
+
+
+class S3Gateway:
+    """Listens until :meth:`close`. Raises :class:`~tracker_raft.errors.LocalError`."""
+
+    def __init__(
+        self,
+        options: S3Options,
+        scope: Scope,
+        reader: Reader,
+        fetches: Fetches,
+        trackers: Trackers,
+        responder: Responder,
+    ) -> None:
+        bind, self._fetches = options.bind, fetches
+        self._reader, self._trackers, self._responder = reader, trackers, responder
+        hosts = socket.gethostname().lower(), bind.host.lower()
+        self._access = Access(hosts, options.names, is_local=is_loopback(bind.host))
+        self._holds = Holds(scope.now_s, time.time)
+        self._port = HttpThread(scope, bind, responder.handler(self.answer), limits=_LIMITS)
+        at = Address(_WILDCARDS.get(bind.host, bind.host), self._port.address.port)
+        self.endpoint = f"http://{at}"
+        """For ``AWS_ENDPOINT_URL`` on this machine."""
+
+    def close(self) -> None:
+        """Idempotent."""
+        self._port.close()
+
+    def answer(self, request: Request) -> Response:
+        """Blocks. Any thread."""
+        try:
+            return self._answer(request)
+        except S3Error as error:
+            return documents.error(error, request.path)
+        except P2PError as error:
+            status, reason = next(row[1:] for row in _ERRORS if isinstance(error, row[0]))
+            return documents.error(S3Error(status, reason, error.message), request.path)
+
+    def _answer(self, request: Request) -> Response:
+        self._access.check(request)
+        access = None if self._access.is_owner(request) else self._access
+        load = calls.access_key(request)
+        bucket = Bucket(self._reader, self._trackers, self._holds, load, access)
+        match calls.call_of(request):
+            case GetObject(key):
+                return self._object(request, bucket, key)
+            case ListObjects() as call:
+                return documents.objects(call, page(bucket.entries(call), call))
+            case Call("ListBuckets"):
+                return documents.buckets()
+            case _:  # HeadBucket gets its headers
+                return documents.location()
+
+    def _object(self, request: Request, bucket: Bucket, key: str) -> Response:
+        place, found = bucket.find(key)
+        conditions = calls.with_dates_as_tags(request.headers, found.tag, found.modified_s)
+        request = replace(request, headers=conditions)
+        headers = [("Last-Modified", formatdate(found.modified_s, usegmt=True))]
+        # First without the file, so that a request that gets no bytes starts no fetch.
+        response = self._responder.file(request, Unread(found.size), tag=found.tag, headers=headers)
+        if response.status in _UNMET:
+            error = S3Error(
+                response.status, _UNMET[response.status], response.body.decode().strip()
+            )
+            return documents.error(error, request.path, *response.headers)
+        if request.method == "HEAD" or not response.length:
+            return response
+        with ExitStack() as ends:
+            self._holds.reading(place.hold, 1)
+            ends.callback(self._holds.reading, place.hold, -1)
+            file = self._open(place)
+            response = self._responder.file(request, file, tag=found.tag, headers=headers)
+            ends.callback(response.end)
+            return replace(response, end=ends.pop_all().close)
+
+    def _open(self, place: Place) -> VerifiedFile:
+        """The content is fetched to its end, also if the load reads only some of its files."""
+        hold, name = place.hold, "" if parse_content_hex(place.reference) else place.reference
+        if hold.has_room:
+            try:
+                file = self._reader.open(hold.content, place.path, keep=True, name=name)
+            except LocalError:  # the agent has printed the reason
+                hold.has_room = False
+            else:
+                if self._fetches.is_running(hold.content):
+                    with suppress(P2PError):  # it has ended meanwhile, and no other may begin
+                        self._fetches.join(hold.content, name)  # never left, so never cancelled
+                return file
+        return self._reader.open(hold.content, place.path)

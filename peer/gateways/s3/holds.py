@@ -1,0 +1,85 @@
+"""Keeps a load on one version while its tag moves.
+
+S3 has no sessions. So the requests of one access key for one reference count as one load, until
+they pause. They all get the content that the first one got.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from tracker_raft.structs import dataclass
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+PAUSE_S: Final = 60.0
+"""Without a request, or a response under way, for this long, a load has ended."""
+UNREAD_S: Final = 600.0
+"""So has one that read no file for this long: a program may poll a tag to see it move."""
+ENTRIES_MAX: Final = 50_000
+"""Of each table. What was used longest ago goes first."""
+
+
+@dataclass(slots=True)
+class Hold:
+    content: bytes
+    modified_s: int
+    asked_s: float
+    read_s: float
+    responses: int = 0
+    has_room: bool = True
+    """False: the store could not take the content, so this load reads from peers."""
+
+    def has_ended(self, now_s: float) -> bool:
+        is_idle = now_s - self.asked_s >= PAUSE_S or now_s - self.read_s >= UNREAD_S
+        return is_idle and not self.responses
+
+
+class Holds:
+    """``now_s``: a monotonic clock; ``date_s``: Unix time. Any thread."""
+
+    def __init__(self, now_s: Callable[[], float], date_s: Callable[[], float]) -> None:
+        self._now_s, self._date_s = now_s, date_s
+        self._lock = threading.RLock()
+        self._holds: dict[tuple[str, str], Hold] = {}
+        self._seen: dict[str, tuple[bytes, int]] = {}
+
+    def find(self, load: str, reference: str) -> Hold | None:
+        with self._lock:
+            hold = self._holds.get((load, reference))
+            return None if hold is None or hold.has_ended(self._now_s()) else hold
+
+    def keep(self, load: str, reference: str, content: bytes) -> Hold:
+        """What ``reference`` means for this load. ``content``: its verified meaning now."""
+        with self._lock:
+            now_s = self._now_s()
+            hold = self.find(load, reference)
+            hold = hold or Hold(content, self.modified_s(reference, content), now_s, now_s)
+            hold.asked_s = now_s
+            return _put(self._holds, (load, reference), hold)
+
+    def reading(self, hold: Hold, change: int) -> None:
+        """A response with a file begins (1) or ends (-1)."""
+        with self._lock:
+            hold.responses += change
+            hold.asked_s = hold.read_s = self._now_s()
+
+    def modified_s(self, reference: str, content: bytes) -> int:
+        """When ``reference`` was first seen to mean ``content``: contents have no dates. Each move
+        gives a later one, because programs that synchronize compare only sizes and dates."""
+        with self._lock:
+            before, time_s = self._seen.get(reference, (b"", 0))
+            if before != content:
+                time_s = max(int(self._date_s()), time_s + 1)
+            return _put(self._seen, reference, (content, time_s))[1]
+
+
+def _put(table: dict[K, V], key: K, value: V) -> V:
+    table.pop(key, None)
+    table[key] = value
+    if len(table) > ENTRIES_MAX:
+        del table[next(iter(table))]
+    return value
