@@ -34,6 +34,9 @@ class Repository:
     private: bool = False
     gated: bool = False
     token: str = ""
+    git_hash: str = "sha1"
+    siblings_max: int | None = None
+    """The list of siblings is cut short there."""
     refs: dict[str, str] = field(default_factory=dict)
     commits: dict[str, dict[str, dict[str, Any]]] = field(default_factory=dict)
     """The rows of the files, by path."""
@@ -45,12 +48,17 @@ class FakeHub:
     def __init__(self, host: str = "127.0.0.1", bytes_s: int | None = None) -> None:
         self.repositories: dict[str, Repository] = {}
         self.blobs: dict[str, bytes] = {}
+        """By ``HASH-SIZE``."""
         self.sent = 0
         """Bytes of files."""
         self.requests: list[tuple[str, str]] = []
         """Path and ``Authorization``; the paths of the CDN begin with ``/cdn/``."""
         self.status = 0
         """Every request gets this one."""
+        self.signature = "s"
+        """The CDN refuses addresses with another one. Empty: there is no CDN."""
+        self.before: Callable[[str], object] = lambda path: None
+        """Gets each request before it is answered, and may wait."""
         self.alter: Callable[[int, bytes], bytes] = lambda offset, chunk: chunk
         """Gets each chunk of a file before it is sent, and may wait."""
         self._throttle, self._lock = Throttle(bytes_s), threading.Lock()
@@ -59,21 +67,22 @@ class FakeHub:
 
     def push(self, name: str, files: Mapping[str, bytes], ref: str = "main", **more: Any) -> str:
         """Returns the commit. ``name``: ``org/model`` or ``datasets/org/name``."""
-        rows = {path: self._row(path, data) for path, data in files.items()}
-        commit = hashlib.sha1(repr((name, rows)).encode()).hexdigest()
         repository = self.repositories.setdefault(name, Repository(**more))
+        rows = {path: self._row(path, data, repository.git_hash) for path, data in files.items()}
+        commit = hashlib.new(repository.git_hash, repr((name, rows)).encode()).hexdigest()
         repository.commits[commit], repository.refs[ref] = rows, commit
         return commit
 
-    def _row(self, path: str, data: bytes) -> dict[str, Any]:
+    def _row(self, path: str, data: bytes, git_hash: str) -> dict[str, Any]:
         row: dict[str, Any] = {"type": "file", "path": path, "size": len(data)}
         if len(data) >= LFS_BYTES:
             digest = hashlib.sha256(data).hexdigest()
             lfs = {"oid": digest, "size": len(data), "pointerSize": 130}
             row |= {"oid": digest[::-1][:40], "lfs": lfs, "xetHash": digest[::-1]}
         else:
-            digest = row["oid"] = hashlib.sha1(b"blob %d\0" % len(data) + data).hexdigest()
-        self.blobs[digest] = data
+            blob = b"blob %d\0" % len(data) + data
+            digest = row["oid"] = hashlib.new(git_hash, blob).hexdigest()
+        self.blobs[f"{digest}-{len(data)}"] = data
         return row
 
     def passed(self, count: int) -> None:
@@ -91,6 +100,10 @@ class FakeHub:
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()
+
+
+def _key(row: Mapping[str, Any]) -> str:
+    return f"{(row.get('lfs') or row)['oid']}-{row['size']}"
 
 
 class _Server(ThreadingHTTPServer):
@@ -119,8 +132,11 @@ class _Handler(BaseHTTPRequestHandler):
         hub.requests.append((self.path, self.headers.get("Authorization", "")))
         form = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
         fields = parse_qs(f"{url.query}&{form}")
+        hub.before(self.path)
         if hub.status:
             self._reply(hub.status, {"Retry-After": 30} if hub.status == 429 else {})
+        elif url.path.startswith("/cdn/") and fields.get("Signature") != [hub.signature]:
+            self._reply(403, {})
         elif url.path.startswith("/cdn/"):
             self._blob(url.path.removeprefix("/cdn/"), {})
         elif found := _FILE.fullmatch(url.path):
@@ -142,20 +158,24 @@ class _Handler(BaseHTTPRequestHandler):
             self._reply(404 if given else 401, {"X-Error-Code": "RepoNotFound"} if given else {})
         elif reads and found.gated and given != found.token:
             self._reply(403 if given else 401, {"X-Error-Code": "GatedRepo"})
-        elif (commit := found.refs.get(ref, ref)) not in found.commits:
+        elif (commit := found.refs.get("main" if ref == "HEAD" else ref, ref)) not in found.commits:
             self._reply(404, {"X-Error-Code": "RevisionNotFound"})
         else:
             return found, commit
         return None
 
     def _api(self, name: str, call: str, ref: str, path: str, asked: dict[str, list[str]]) -> None:
-        if (found := self._commit(name, ref, reads=False)) is None:
+        if (found := self._commit(name, ref, reads=call == "auth-check")) is None:
             return
         repository, commit = found
         rows = dict(repository.commits[commit])
+        if call == "auth-check":
+            self._reply(200, {"Content-Length": 2})
+            self.wfile.write(b"OK")
+            return
         if call == "revision":
             rights = {"private": repository.private, "gated": repository.gated and "manual"}
-            siblings = [{"rfilename": one} for one in rows]
+            siblings = [{"rfilename": one} for one in rows][: repository.siblings_max]
             info = {"id": name.removeprefix("datasets/"), "sha": commit, "siblings": siblings}
             self._json({**info, **rights, "xetEnabled": True})
             return
@@ -167,6 +187,9 @@ class _Handler(BaseHTTPRequestHandler):
         for one in [*rows]:
             while one := one.rpartition("/")[0]:
                 rows[one] = {"type": "directory", "path": one, "oid": "d" * 40, "size": 0}
+        if asked.get("expand", [""])[0].lower() == "true":
+            last = {"id": commit, "title": "push", "date": "2025-01-01T00:00:00.000Z"}
+            rows = {one: {**row, "lastCommit": last} for one, row in rows.items()}
         if call == "paths-info":
             self._json([rows[one] for one in asked.get("paths", ()) if one in rows])
             return
@@ -190,20 +213,24 @@ class _Handler(BaseHTTPRequestHandler):
         headers = {"X-Repo-Commit": commit}
         if (row := found[0].commits[commit].get(path)) is None:
             self._reply(404, {**headers, "X-Error-Code": "EntryNotFound"})
+        elif not self.server.hub.signature:
+            self._blob(_key(row), headers)
         elif lfs := row.get("lfs"):
             linked = {"X-Linked-Etag": f'"{lfs["oid"]}"', "X-Linked-Size": row["size"]}
-            location = f"{self.server.hub.cdn}/cdn/{lfs['oid']}?Signature=s"
+            hub = self.server.hub
+            location = f"{hub.cdn}/cdn/{_key(row)}?Signature={hub.signature}"
             xet = {"X-Xet-Hash": row["xetHash"], "X-Xet-Refresh-Route": f"/api/models/{name}/xet"}
             self._reply(302, {**headers, **linked, **xet, "Location": location})
         elif is_cached:
-            self._blob(row["oid"], headers)
+            self._blob(_key(row), headers)
         else:
             location = f"/api/resolve-cache/{name}/resolve/{commit}/{quote(path)}"
             self._reply(307, {**headers, "Location": location})
 
-    def _blob(self, digest: str, more: Mapping[str, str]) -> None:
+    def _blob(self, key: str, more: Mapping[str, str]) -> None:
+        digest = key.partition("-")[0]
         hub, headers = self.server.hub, {**more, "ETag": f'"{digest}"', "Accept-Ranges": "bytes"}
-        data = hub.blobs[digest]
+        data = hub.blobs[key]
         start, end = 0, len(data)
         if wanted := self.headers.get("Range"):
             first, last = wanted.removeprefix("bytes=").split("-")

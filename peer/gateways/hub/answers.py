@@ -46,6 +46,14 @@ class Answers:
                 return json.loads((self._disk.read(place) or b"") if data is None else data)
         return None
 
+    def has(self, key: str) -> bool:
+        """Whether there seems to be an answer for everybody. It is not read."""
+        if (data := self._unwritten.get(place := self._place(key, ""))) is not None:
+            return bool(data)
+        with suppress(OSError):
+            return self._disk.exists(place)
+        return False
+
     def keep(self, key: str, value: Any, authorization: str = "") -> None:
         self._change(self._place(key, authorization), json.dumps(value).encode())
 

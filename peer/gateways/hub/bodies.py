@@ -7,16 +7,16 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
-from typing import Final
+from typing import Final, NoReturn
 
 from peer.files.destination import explained
 from peer.files.scan import Scanned
-from peer.gateways.http.files import StoredPieces
-from peer.gateways.http.pieces import PieceReader
 from peer.gateways.http.responses import OpenedFile
 from peer.gateways.hub.fetch import FileFetch
 from peer.gateways.hub.sent import SentPart
 from peer.gateways.hub.upstream import refusal_of
+from peer.reading.file import VerifiedFile
+from peer.reading.sources import StoredSource
 from peer.store import ContentStore
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.tasks import Cancel, interrupted_by, wait_for
@@ -36,35 +36,23 @@ LOOK_S: Final = 0.1
 """Between two looks for a piece. The end of the fetch wakes at once."""
 
 
-class StoredBody(OpenedFile):
-    """Hashes each piece that it reads. :meth:`close` closes ``ends``."""
+def stored_file(
+    store: ContentStore, stored: Scanned, on_close: Callable[[], object] | None = None
+) -> VerifiedFile:
+    """The file of a content that the caller holds until ``on_close``."""
+    file, source = (
+        PublishedFile(stored.manifest.files[0], stored.manifest.piece_bytes),
+        stored.sources[0],
+    )
 
-    def __init__(self, store: ContentStore, stored: Scanned, ends: ExitStack) -> None:
-        self.size = stored.manifest.size
-        self._store, self._ends, self._lock = store, ends, threading.Lock()
-        source = stored.sources[0]
-        with explained(f"read {source.path}"):
-            fd = os.open(source.path, source.flags)
-        ends.callback(os.close, fd)
-        self._file = PublishedFile(stored.manifest.files[0], stored.manifest.piece_bytes)
-        self._fd = fd
-        self._pieces = PieceReader(self.size, self._file.piece_bytes)
-        ends.callback(self._pieces.close)
+    def replace(error: P2PError, cancel: Cancel) -> NoReturn:
+        if isinstance(error, DamagedFile):
+            store.check([file])  # the client resumes, and it is fetched again
+        raise error
 
-    def read(self, position: int, count: int) -> Part:
-        with self._lock:
-            if self._fd < 0:
-                raise LocalError("the file is closed")
-            try:
-                return self._pieces.read(StoredPieces(self._fd, self._file), position, count)
-            except DamagedFile:
-                self._store.check([self._file])  # the client resumes, and it is fetched again
-                raise
-
-    def close(self) -> None:
-        with self._lock:
-            self._fd = -1
-            self._ends.close()
+    with explained(f"read {source.path}"):
+        fd = os.open(source.path, source.flags)
+    return VerifiedFile(StoredSource(fd, file, replace, on_close))
 
 
 class ArrivingBody(OpenedFile):
@@ -93,7 +81,7 @@ class ArrivingBody(OpenedFile):
         """Taken and not sent."""
         self._taken: set[SentPart] = set()
         self._lead: Future[bytes] | None = None
-        self._stored: StoredBody | None = None
+        self._stored: VerifiedFile | None = None
         self._lock, self._left = threading.Lock(), Cancel(fetch.scope.cancel)
         if not self._begins_within(FIRST_S):
             lead_end = min(start + RESERVE_BYTES, end)
@@ -153,14 +141,14 @@ class ArrivingBody(OpenedFile):
         self._next += len(new)
         return True
 
-    def _checked(self) -> StoredBody:
+    def _checked(self) -> VerifiedFile:
         if self._stored is None:
             fetch = self._fetch
             content, wrong = fetch.stored.result(), fetch.sent.wrong or frozenset()
             if wrong and (self._resumes or not wrong.isdisjoint(self._taken)):
                 raise Damaged(f"wrong bytes of {fetch.title} were sent")
             stored = self._ends.enter_context(fetch.store.hold(content))
-            self._stored = StoredBody(fetch.store, stored, self._ends)
+            self._stored = self._ends.enter_context(stored_file(fetch.store, stored))
         return self._stored
 
     def leave(self, complete: bool) -> None:

@@ -16,7 +16,7 @@ import os
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import as_completed
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any, Final
@@ -28,7 +28,7 @@ from peer.gateways.hub.listing import Repo
 from peer.gateways.hub.routes import STORED
 from peer.store.disk import DISK
 from peer.tasks import Scope
-from peer.transfer.origin.hub import HubPath
+from peer.transfer.origin.hub import PAGES_MAX, HubPath, next_query
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.net.local_users import LocalUsers
@@ -59,11 +59,11 @@ def link_snapshot(
 ) -> Path:
     """Returns the directory of the snapshot. Raises :class:`NotFound` and :class:`LocalError`."""
     repo = Repo(at.kind, at.repository)
-    info = _ask(mirror, f"{repo.api}/revision/{quote(at.revision, '')}", credentials)
+    info, _ = _ask(mirror, f"{repo.api}/revision/{quote(at.revision, '')}", credentials)
     commit, top = info["sha"], cache / f"{repo.kind}--{repo.name.replace('/', '--')}"
     paths = [
         check_path(path)
-        for path in (one["rfilename"] for one in info.get("siblings") or ())
+        for path in _files(mirror, f"{repo.api}/tree/{commit}", at.path, credentials)
         if at.has(path) and _matches(path, include or ("*",)) and not _matches(path, exclude)
     ]
     if not paths:
@@ -71,7 +71,7 @@ def link_snapshot(
     snapshot: Path = top / "snapshots" / commit
 
     def link(path: str) -> None:
-        found = _ask(mirror, f"{repo.api}/{STORED}/{commit}/{quote(path)}", credentials)
+        found, _ = _ask(mirror, f"{repo.api}/{STORED}/{commit}/{quote(path)}", credentials)
         blob, pointer = top / "blobs" / found["etag"], snapshot / path
         with explained(f"write {pointer}"):
             _link_blob(found["file"], blob)
@@ -96,6 +96,26 @@ def link_snapshot(
             ref.parent.mkdir(parents=True, exist_ok=True)
             DISK.replace(ref, commit.encode(), sync=False)
     return snapshot
+
+
+def _files(mirror: Address, tree: str, path: str, credentials: Mapping[str, str]) -> list[str]:
+    """At least those at or below ``path``. Only the tree is complete: siblings may be cut short."""
+    folder = "" if "%" in path else path  # it may be encoded or not
+    paths, query = list[str](), "recursive=true&expand=false"
+    for _ in range(PAGES_MAX):
+        try:
+            rows, query = _ask(
+                mirror, f"{tree}/{quote(folder, '')}".rstrip("/") + f"?{query}", credentials
+            )
+        except NotFound:
+            if paths or not folder:
+                raise
+            folder = folder.rpartition("/")[0]  # it may be a file
+            continue
+        paths += (row["path"] for row in rows if row["type"] == "file")
+        if not query:
+            return paths
+    raise LocalError(f"the list of files has more than {PAGES_MAX} pages; nothing was linked")
 
 
 def _matches(path: str, patterns: Sequence[str]) -> bool:
@@ -126,8 +146,9 @@ def _replace(place: Path, make: Callable[[Path], object]) -> None:
         new.unlink(missing_ok=True)  # a rename between two links of one file does nothing
 
 
-def _ask(mirror: Address, target: str, credentials: Mapping[str, str]) -> Any:
-    """Waits as long as a fetch takes. No token is sent to the process of another user."""
+def _ask(mirror: Address, target: str, credentials: Mapping[str, str]) -> tuple[Any, str]:
+    """The JSON reply, and the query of the next page. Waits as long as a fetch takes. No token is
+    sent to the process of another user."""
     try:
         with (
             closing(http.client.HTTPConnection(mirror.host, mirror.port)) as connection,
@@ -145,11 +166,14 @@ def _ask(mirror: Address, target: str, credentials: Mapping[str, str]) -> Any:
             reply = connection.getresponse()
             body = reply.read()
         if reply.status == 200:
-            return json.loads(body)
+            return json.loads(body), next_query(reply.headers.get("Link", ""))
     except (OSError, ValueError, http.client.HTTPException) as error:
         reason = getattr(error, "strerror", None) or type(error).__name__
         raise LocalError(
             f"no mirror answers at {mirror}: {reason}. 'p2p-cluster agent --hf' starts one"
         ) from None
     error_type = NotFound if reply.status in (401, 404) else LocalError
-    raise error_type(body.decode(errors="replace").strip()[:500])
+    text = body.decode(errors="replace").strip()
+    with suppress(KeyError, TypeError, ValueError):
+        text = str(json.loads(text)["error"])
+    raise error_type(text[:500])

@@ -11,7 +11,7 @@ import hashlib
 import logging
 import os
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -35,7 +35,8 @@ from peer.tasks import Job, Scope, interrupted_by
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from peer.transfer.origin.checking import new_hash
+from peer.transfer.origin.address import KeptAddress
+from peer.transfer.origin.checking import new_hashes
 from peer.transfer.origin.draft import draft_of
 from peer.transfer.origin.files import OriginChanged, OriginFile, OriginRefused, read_all
 from peer.transfer.origin.given import GivenOrigin
@@ -69,10 +70,10 @@ class _FileOrigin:
 
     has_ranges = True
 
-    def __init__(self, http: HttpOrigin, file: HubFile) -> None:
+    def __init__(self, http: HttpOrigin, address: KeptAddress, file: HubFile) -> None:
         self._http, self._lock = http, threading.Lock()
         self.bytes_read = 0
-        self.file = OriginFile("", file.size, version_of(file.digest))
+        self.file = OriginFile("", file.size, version_of(file.digest), address=address)
 
     def describe(self) -> Sequence[OriginFile]:
         return [self.file]
@@ -116,7 +117,9 @@ class FileFetch(Job[None]):
         self._encoded = self._draft.encode()
         self.draft = content_id(self._encoded)
         self.piece_bytes = self._draft.piece_bytes
-        self._origin = _FileOrigin(hub.origin(revision, file), file)
+        self._origin = _FileOrigin(
+            hub.origin(revision, file), hub.address(revision, file.path), file
+        )
         self._arriving: tuple[Path, Callable[[int], bool]] | None = None
         """Where the pieces arrive, and whether one is there."""
         self._download: Download | None = None
@@ -229,7 +232,9 @@ class FileFetch(Job[None]):
         """``kept``: pieces that ``place`` has. Raises :class:`OriginChanged` for a wrong hash, and
         :class:`LocalError` if something else has changed the file."""
         size, hashes = self.file.size, bytearray()
-        whole = new_hash(len(self.file.digest), size)
+        wholes = new_hashes(len(self.file.digest), size)
+        if len(self.file.digest) == 32 and len(self.revision.commit) == 40:
+            del wholes[1:]  # no blob of this repository has such an id
         self.bytes_done = 0
         self._arriving = place, lambda number: number * self.piece_bytes < self.bytes_done
         with explained(f"write {place}"), ExitStack() as ends:
@@ -241,6 +246,7 @@ class FileFetch(Job[None]):
             touches.opened(0, file.fileno())
             touches.note(0, os.fstat(file.fileno()))
             arriving = self._from_hub(kept.gaps(0, self._draft.pieces.count))
+            ends.callback(arriving.close)
             for number in range(self._draft.pieces.count):
                 self.pause()
                 data = file.read(self.piece_bytes) if number in kept else next(arriving)
@@ -248,13 +254,14 @@ class FileFetch(Job[None]):
                     with touches.writing(0, file.fileno()):
                         file.write(data)
                         file.flush()
-                whole.update(data)
+                for whole in wholes:
+                    whole.update(data)
                 hashes += hashlib.sha256(data).digest()
                 self.bytes_done += len(data)
-        if whole.digest() != self.file.digest:
+        if all(whole.digest() != self.file.digest for whole in wholes):
             self._arriving = None
             raise OriginChanged(
-                f"the Hub sent bytes with the hash {whole.hexdigest()}, and lists "
+                f"the Hub sent bytes with the hash {wholes[0].hexdigest()}, and lists "
                 f"{self.file.digest.hex()}; nothing was kept"
             )
         read = replace(self._draft, files=(FileEntry("", size, False, bytes(hashes)),))
@@ -268,7 +275,7 @@ class FileFetch(Job[None]):
                 raise LocalError(f"{place} was changed while it was written; ask for it again")
         return read
 
-    def _from_hub(self, runs: Iterable[tuple[int, int]]) -> Iterator[bytes]:
+    def _from_hub(self, runs: Iterable[tuple[int, int]]) -> Generator[bytes, None, None]:
         """The pieces of each (first, end), with one request for each run."""
         size, origin = self.piece_bytes, self._origin
         for first, end in runs:

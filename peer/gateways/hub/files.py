@@ -33,6 +33,8 @@ from tracker_raft.client import OriginState
 from tracker_raft.config import MIB
 from tracker_raft.errors import NotFound, P2PError, Refused
 from tracker_raft.output.units import size
+from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.hashed_files import hashed_name
 
 LARGE_BYTES: Final = 64 * MIB
 LARGE_MAX, SMALL_MAX = 4, 16
@@ -40,12 +42,15 @@ LARGE_MAX, SMALL_MAX = 4, 16
 WAITING_MAX: Final = 1024
 OUTAGE_S: Final = 15.0
 """After trackers did not answer, files are read alone for this long."""
+OFFERED_S: Final = 2.0
+"""For the trackers to say whether peers have a file."""
 _NAME: Final = re.compile(r"hf://([^:]+):[^#]*#((?:[0-9a-f]{2}){20,32})")
 
 _log = logging.getLogger(__name__)
 
-Key = tuple[str, bytes]
-"""The repository if it is private or gated, and the hash."""
+Key = tuple[str, bytes, int]
+"""The repository if it is private or gated, the hash and the size. The id of a git blob is also the
+plain hash of a longer file."""
 
 
 class HubFiles:
@@ -79,7 +84,7 @@ class HubFiles:
             for one in store.contents():
                 for found in filter(None, map(_NAME.fullmatch, one.names)):
                     repo, digest = found[1] if store is private else "", bytes.fromhex(found[2])
-                    self._stored[repo, digest] = one.content
+                    self._stored[repo, digest, one.size] = one.content
                     if store is public:
                         self._drafts.add(one.content, partial(_encoded_draft, digest, one.size))
 
@@ -99,6 +104,17 @@ class HubFiles:
 
     def is_fetched(self, revision: Revision, file: HubFile) -> bool:
         return self._fetches.get(_key(revision, file)) is not None
+
+    def is_offered(self, revision: Revision, file: HubFile) -> bool:
+        """Whether the trackers know peers with pieces of it."""
+        if revision.is_restricted or self._scope.now_s() < self._alone_until_s:
+            return False
+        name = hashed_name(file.digest, file.size)
+        try:
+            update = self._peer.trackers.origin(name, level=Level.SESSION, deadline_s=OFFERED_S)
+        except P2PError:
+            return False
+        return update.peers > 0
 
     def sent_wrong(self, file: HubFile) -> bool:
         """Whether a caller may have wrong bytes of a file that is stored by now."""
@@ -197,4 +213,4 @@ def _encoded_draft(digest: bytes, size: int) -> bytes:
 
 
 def _key(revision: Revision, file: HubFile) -> Key:
-    return str(revision.repo) if revision.is_restricted else "", file.digest
+    return str(revision.repo) if revision.is_restricted else "", file.digest, file.size

@@ -11,8 +11,8 @@ from urllib.parse import quote
 from tracker_raft.errors import P2PError
 from tracker_raft.structs import dataclass
 
-COMMIT: Final = re.compile("[0-9a-f]{40}")
-_DIGEST: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")
+COMMIT: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")
+"""Also the form of a file's hash: a repository uses SHA-1 or SHA-256."""
 
 Row = Mapping[str, Any]
 """A file or folder in the reply to ``tree``."""
@@ -74,7 +74,7 @@ class HubFile:
     @classmethod
     def of(cls, path: str, size: Any, digest: Any) -> HubFile:
         """Raises :class:`HubRefusal` for a file that could not be checked."""
-        if not _DIGEST.fullmatch(str(digest)) or not re.fullmatch("[0-9]{1,18}", str(size)):
+        if not COMMIT.fullmatch(str(digest)) or not re.fullmatch("[0-9]{1,18}", str(size)):
             raise HubRefusal(f"the Hub names no hash or no size for {path!r}", 502)
         return cls(path, int(size), bytes.fromhex(digest))
 

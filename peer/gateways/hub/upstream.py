@@ -2,7 +2,10 @@
 
 Rules
 -----
-* The Hub decides who is entitled. A file of a private or gated repository is asked for each time.
+* The Hub decides who is entitled. A file of a private or gated repository is asked for each time
+  that its bytes are sent.
+* The Hub limits requests. So a token's answers count for some seconds, and what a commit of a
+  public repository has is asked for once.
 * Every answer is kept: one about a public repository for everybody, any other for the same token.
   It is used when the Hub fails or is slow, and forgotten when the Hub refuses the question.
 """
@@ -10,12 +13,14 @@ Rules
 from __future__ import annotations
 
 import logging
+import math
+import re
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
-from urllib.parse import quote, urljoin
+from urllib.parse import quote, urljoin, urlsplit
 
 from peer.gateways.hub.answers import Answers
 from peer.gateways.hub.listing import (
@@ -26,9 +31,9 @@ from peer.gateways.hub.listing import (
     Revision,
     Tree,
     is_restricted,
-    without_xet,
 )
-from peer.tasks import Job, Jobs, Scope, interrupted_by, result_of, wait_for
+from peer.tasks import Cancel, Job, Jobs, Scope, interrupted_by, result_of, wait_for
+from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import WAIT_MAX_S, OriginError, OriginFile, OriginRefused
 from peer.transfer.origin.http import HttpOrigin
 from peer.transfer.origin.hub import PAGES_MAX, ask_json
@@ -36,9 +41,16 @@ from peer.transfer.origin.session import REDIRECTS_MAX, Session, is_same_server
 from tracker_raft.errors import P2PError, Unavailable
 
 PATIENCE_S: Final = 3.0
-"""For the Hub, if an earlier answer is known. Clients give up after 10 s."""
+"""For a silent Hub."""
+FIRST_S: Final = 8.0
+"""For a commit, list or hash that this host has never seen: there is nothing to serve instead, and
+the Hub may only be slow. Clients give up after 10 s."""
 SILENT_S: Final = 15.0
-"""After that, known answers are used for this long without a question."""
+"""After a silence, known answers are used for this long without a question."""
+BRIEF_S: Final = 1.0
+"""For other answers during that time."""
+BRANCH_S: Final = 5.0
+"""The commit of a branch or tag is asked for again after this time."""
 COMMIT_S: Final = 60.0
 """A commit never changes, but who may see it does. It is asked for again after this time."""
 ASKING_S: Final = 120.0
@@ -46,10 +58,14 @@ ASKING_S: Final = 120.0
 QUESTIONS_MAX: Final = 1024
 RECENT_MAX: Final = 32
 """Commits and trees in memory."""
+FILES_MAX: Final = 4096
+"""Addresses and hashes of files in memory."""
 LISTED_MAX: Final = 2000
 """Files. The tree of a larger repository is not read for the sake of one file."""
 VIA: Final = "X-P2P-Mirror"
 """Has the id of the mirror that asks, so that it notices when it asks itself."""
+_CHECKS_ACCESS: Final = re.compile(r"/api/\w+/[^/]+(/[^/]+)?/auth-check(/write)?/?(\?.*)?")
+"""Its status is the answer, and its body is no JSON."""
 _CAUSES: Final = {
     "RepoNotFound": "there is no such repository, or it needs a valid token with access",
     "GatedRepo": "the repository is gated, and needs the token of an accepted user",
@@ -69,6 +85,25 @@ class _Question(Job[Any]):
             return self._ask()
 
 
+class _Recent:
+    """The newest values, each for some time and for one ``Authorization`` header. Any thread."""
+
+    def __init__(self, count_max: int, now_s: Callable[[], float]) -> None:
+        self._count_max, self._now_s, self._lock = count_max, now_s, threading.Lock()
+        self._values: dict[tuple[str, str], tuple[float, Any]] = {}
+
+    def recall(self, key: str, authorization: str) -> Any:
+        until_s, value = self._values.get((key, authorization), (0.0, None))
+        return value if self._now_s() < until_s else None
+
+    def keep(self, key: str, authorization: str, value: Any, for_s: float) -> None:
+        with self._lock:
+            self._values.pop((key, authorization), None)
+            self._values[key, authorization] = self._now_s() + for_s, value
+            if len(self._values) > self._count_max:
+                del self._values[next(iter(self._values))]
+
+
 class Hub:
     """The Hub at ``endpoint``, until :meth:`close`. Any thread. ``own``: the id of this mirror.
 
@@ -84,8 +119,11 @@ class Hub:
         self._questions = Jobs[tuple[str, str], _Question](
             self._scope, "hub-ask", limit=QUESTIONS_MAX, what="questions to the Hub"
         )
-        self._recent: dict[tuple[str, str], tuple[float, Any]] = {}
-        self._silent_until_s = 0.0
+        self._recent = _Recent(RECENT_MAX, scope.now_s)
+        self._of_files = _Recent(FILES_MAX, scope.now_s)
+        self._silent_until_s = self._limited_until_s = 0.0
+        self._answered_s: dict[tuple[str, str], float] = {}
+        """When each running question with pages got its last one."""
         self._is_failing = False
 
     def close(self) -> None:
@@ -117,10 +155,11 @@ class Hub:
 
         hidden = f"hidden {repo.api}"  # then nothing that is known of any revision counts
         is_hidden = self._answers.recall(hidden, authorization)
-        if is_hidden or (found := self._recall_recent(key(revision), authorization)) is None:
+        if is_hidden or (found := self._recent.recall(key(revision), authorization)) is None:
             info, closed = self._answer(key(revision), authorization, ask, fresh=is_hidden)
             found = Revision(repo, info["sha"], info, closed, authorization)
-            self._keep_recent(key(found.commit), authorization, found)
+            self._recent.keep(key(revision), authorization, found, BRANCH_S)
+            self._recent.keep(key(found.commit), authorization, found, COMMIT_S)
         assert isinstance(found, Revision)
         return found
 
@@ -135,45 +174,52 @@ class Hub:
                 if not isinstance(page, list) or not all(map(_is_row, page)):
                     raise OriginError(f"{self.endpoint} sends a malformed list of files")
                 rows += page
+                self._answered_s[key, revision.authorization] = self._scope.now_s()
                 if not query:
                     self._answers.keep(key, rows, scope)
                     return rows
             raise OriginError(f"the list of {revision.repo} has more than {PAGES_MAX} pages")
 
-        if (tree := self._recall_recent(key, scope)) is None:
+        if (tree := self._recent.recall(key, scope)) is None:
             # The hashes of a gated repository are masked until the caller is accepted.
             rows = None if ask and revision.is_restricted else self._answers.recall(key, scope)
             if rows is None and not ask:
                 raise Unavailable(f"the Hub is down, and the files of {revision.repo} are unknown")
             tree = Tree(self._answer(key, revision.authorization, pages) if rows is None else rows)
-            if is_small(revision):
-                self._keep_recent(key, scope, tree)
+            if is_small(revision) or not ask:
+                self._recent.keep(key, scope, tree, COMMIT_S)
         assert isinstance(tree, Tree)
         return tree
 
-    def file(self, revision: Revision, path: str) -> HubFile:
-        """A file that the caller is entitled to."""
-        if is_small(revision) and not revision.is_restricted:
-            if (file := self.tree(revision).file(path)) is None:
-                raise revision.lacks(path)
-            return file
-        ask = partial(self._head, revision, path)
+    def file(self, revision: Revision, path: str, *, sends: bool = True) -> HubFile:
+        """A file that the caller is entitled to. ``sends``: False if it gets no bytes."""
+        key, authorization = revision.target(path), revision.authorization
+        if revision.is_restricted:
+            known = None if sends else self._of_files.recall(key, authorization)
+        elif is_small(revision):
+            return _file_in(self.tree(revision), revision, path)
+        else:
+            known = self._answers.recall(key)
+        if known is not None:
+            return _file_of(known, revision, path)
+        tree = f"{revision.repo.api}/tree/{revision.commit}"
+        if not revision.is_restricted and self._answers.has(tree):
+            with suppress(Unavailable):
+                return _file_in(self.tree(revision, ask=False), revision, path)
         try:
-            return HubFile.of(
-                path, *self._answer(revision.target(path), revision.authorization, ask)
-            )
+            answer = self._answer(key, authorization, partial(self._head, revision, path))
         except HubRefusal as error:
-            raise revision.lacks(path) if error.reason == "EntryNotFound" else error from None
-        except Unavailable:
-            siblings = revision.info.get("siblings")
-            if siblings and not any(one.get("rfilename") == path for one in siblings):
-                raise revision.lacks(path) from None
-            if (
-                revision.is_restricted
-                or (file := self.tree(revision, ask=False).file(path)) is None
-            ):
+            self._of_files.keep(key, authorization, None, 0)
+            if error.reason != "EntryNotFound":
                 raise
-            return file
+            self._answers.keep(key, answer := [], _scope(revision))
+        except Unavailable as error:
+            with suppress(Unavailable):  # only the tree is complete: siblings may be cut short
+                if not self.tree(revision, ask=False).rows([path]):
+                    raise revision.lacks(path) from None
+            raise error from None
+        self._of_files.keep(key, authorization, answer, BRANCH_S)
+        return _file_of(answer, revision, path)
 
     def relay(self, target: str, authorization: str, form: bytes = b"") -> tuple[Any, str]:
         """Any other question: its JSON reply, and the query of the next page."""
@@ -184,7 +230,7 @@ class Hub:
             self._answers.keep(key, reply, authorization)
             return reply
 
-        reply, query = self._answer(key, authorization, ask)
+        reply, query = self._answer(key, authorization, ask, is_urgent=True)
         return reply, query
 
     def origin(self, revision: Revision, file: HubFile) -> HttpOrigin:
@@ -192,26 +238,70 @@ class Hub:
         url = self.endpoint + revision.target(file.path)
         return HttpOrigin(url, self._session, self._headers(revision.authorization))
 
+    def address(self, revision: Revision, path: str) -> KeptAddress:
+        """Where the Hub has sent this caller for the file."""
+        key = f"address {revision.target(path)}", revision.authorization
+        with self._lock:
+            address: KeptAddress = self._of_files.recall(*key) or KeptAddress()
+            self._of_files.keep(*key, address, math.inf)
+        return address
+
     def read(self, revision: Revision, file: HubFile, start: int, end: int) -> Iterator[bytes]:
         """Unchecked bytes. Raises what :meth:`HttpOrigin.read` raises."""
-        return self.origin(revision, file).read(OriginFile("", file.size, ""), start, end)
+        wanted = OriginFile("", file.size, "", address=self.address(revision, file.path))
+        return self.origin(revision, file).read(wanted, start, end)
+
+    def read_soon(self, revision: Revision, file: HubFile, start: int, end: int) -> Iterator[bytes]:
+        """As :meth:`read`, but the first chunk raises :class:`Unavailable` if the Hub is silent."""
+        chunks, late = self.read(revision, file, start, end), Cancel(self._scope.cancel)
+
+        def begin() -> bytes:
+            with interrupted_by(late):
+                return next(chunks, b"")
+
+        first = self._scope.spawn("hub-range", begin, abandon=True)
+        if not wait_for([first], late, BRIEF_S if self._is_silent() else PATIENCE_S):
+            late.set()
+            raise self._fell_silent()
+        if chunk := first.result():
+            try:
+                yield chunk
+                yield from chunks
+            finally:
+                if hasattr(chunks, "close"):
+                    chunks.close()
 
     # -- one question -----------------------------------------------------------------------------
 
     def _answer(
-        self, key: str, authorization: str, ask: Callable[[], Any], *, fresh: bool = False
+        self,
+        key: str,
+        authorization: str,
+        ask: Callable[[], Any],
+        *,
+        fresh: bool = False,
+        is_urgent: bool = False,
     ) -> Any:
-        """``ask`` keeps its answer under ``key``. It runs once for all who ask meanwhile."""
+        """``ask`` keeps its answer under ``key``. It runs once for all who ask meanwhile.
+        ``is_urgent``: the caller may have another way, so a slow Hub gets no more time."""
         known = None if fresh else self._answers.recall(key, authorization)
-        if known is not None and self._scope.now_s() < self._silent_until_s:
+        now_s, cancel = self._scope.now_s, self._scope.cancel
+        if known is not None and (self._is_silent() or now_s() < self._limited_until_s):
             return known
+        if self._is_silent():
+            patience_s = BRIEF_S if is_urgent else PATIENCE_S
+        else:
+            patience_s = FIRST_S if known is None and not is_urgent else PATIENCE_S
         make = partial(_Question, partial(self._ask, key, authorization, ask))
-        cancel = self._scope.cancel
         try:
             with self._questions.joined((key, authorization), make, linger_s=ASKING_S) as question:
-                if known is None or wait_for([question.done], cancel, PATIENCE_S):
-                    return result_of(question.done, cancel)
-            self._failed(f"no answer within {PATIENCE_S:.0f} s", SILENT_S)
+                left_s = patience_s
+                while not wait_for([question.done], cancel, left_s):
+                    page_s = self._answered_s.get((key, authorization), -math.inf)
+                    left_s = page_s + patience_s - now_s()
+                    if left_s <= 0 or known is not None or cancel.is_set():
+                        raise self._fell_silent()
+                return result_of(question.done, cancel)
         except Unavailable:
             if known is None:
                 raise
@@ -227,13 +317,25 @@ class Hub:
                 if refusal.status != 401:  # that may be just a wrong token
                     self._answers.forget(key)
             else:
-                self._failed(error.message, min(error.retry_after_s or 0, WAIT_MAX_S))
+                until_s = self._scope.now_s() + min(error.retry_after_s or 0, WAIT_MAX_S)
+                self._limited_until_s = max(self._limited_until_s, until_s)
+                self._failed(error.message)
             raise refusal from None
+        finally:
+            self._answered_s.pop((key, authorization), None)
         self._is_failing = False
         return answer
 
-    def _failed(self, why: str, silent_s: float) -> None:
-        self._silent_until_s = max(self._silent_until_s, self._scope.now_s() + silent_s)
+    def _is_silent(self) -> bool:
+        return self._scope.now_s() < self._silent_until_s
+
+    def _fell_silent(self) -> Unavailable:
+        if not self._is_silent():
+            self._silent_until_s = self._scope.now_s() + SILENT_S
+        self._failed("it does not answer in time")
+        return Unavailable(f"{self.endpoint} does not answer in time; try again later")
+
+    def _failed(self, why: str) -> None:
         if not self._is_failing and not self._scope.cancel.is_set():
             _log.warning("the Hub fails, so known revisions are served: %s", why)
         self._is_failing = True
@@ -244,12 +346,15 @@ class Hub:
 
     def _json(self, target: str, authorization: str, form: bytes = b"") -> tuple[Any, str]:
         headers = self._headers(authorization)
-        reply, query = ask_json(self._session, self.endpoint + target, headers, form)
-        return without_xet(reply), query
+        if _CHECKS_ACCESS.fullmatch(target):
+            with self._session.request(self.endpoint + target, credentials=headers):
+                return {}, ""
+        return ask_json(self._session, self.endpoint + target, headers, form)
 
     def _head(self, revision: Revision, path: str) -> Any:
         """Size and hash. A redirect to a CDN has them itself."""
         url, headers = self.endpoint + revision.target(path), self._headers(revision.authorization)
+        first = url
         for _ in range(REDIRECTS_MAX):
             with self._session.request(
                 url, credentials=headers, method="HEAD", accept=range(301, 309)
@@ -262,25 +367,30 @@ class Hub:
             tag = said.get("X-Linked-Etag") or said.get("ETag", "")
             size = said.get("X-Linked-Size") or (None if location else said.get("Content-Length"))
             file = HubFile.of(path, size, tag.removeprefix("W/").strip('"'))
+            if target != first and urlsplit(target).scheme in ("https", urlsplit(url).scheme):
+                self.address(revision, path).url = target
             answer = [file.size, file.digest.hex()]
             self._answers.keep(revision.target(path), answer, _scope(revision))
             return answer
         raise OriginError(f"{self.endpoint} redirects more than {REDIRECTS_MAX} times")
 
-    def _recall_recent(self, key: str, scope: str) -> Any:
-        until_s, value = self._recent.get((key, scope), (0.0, None))
-        return value if self._scope.now_s() < until_s else None
-
-    def _keep_recent(self, key: str, scope: str, value: Any) -> None:
-        with self._lock:
-            self._recent.pop((key, scope), None)
-            self._recent[key, scope] = self._scope.now_s() + COMMIT_S, value
-            if len(self._recent) > RECENT_MAX:
-                del self._recent[next(iter(self._recent))]
-
 
 def is_small(revision: Revision) -> bool:
-    return len(revision.info.get("siblings") or ()) <= LISTED_MAX
+    """The Hub leaves the siblings of a large repository out, or cuts them short."""
+    return 0 < len(revision.info.get("siblings") or ()) <= LISTED_MAX
+
+
+def _file_of(answer: list[Any], revision: Revision, path: str) -> HubFile:
+    """``answer``: size and hash, or nothing if the commit has no such file."""
+    if not answer:
+        raise revision.lacks(path)
+    return HubFile.of(path, *answer)
+
+
+def _file_in(tree: Tree, revision: Revision, path: str) -> HubFile:
+    if (file := tree.file(path)) is None:
+        raise revision.lacks(path)
+    return file
 
 
 def refusal_of(error: P2PError) -> HubRefusal | Unavailable:

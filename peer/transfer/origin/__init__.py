@@ -14,6 +14,7 @@ reading it.
   :mod:`others`: the kinds; :mod:`opening`: chooses one, and refuses what this machine does not
   allow; :mod:`urls`: their spelling.
 * :mod:`session`: HTTP requests; :mod:`connections`: pools, proxies and the address guard;
-  :mod:`waking`: cancels a request; :mod:`credentials`: passwords and tokens of this user.
+  :mod:`address`: keeps a signed address; :mod:`waking`: cancels a request;
+  :mod:`credentials`: passwords and tokens of this user.
 * :mod:`lingering`: serves a complete content under the id of its draft.
 """

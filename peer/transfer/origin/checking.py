@@ -13,7 +13,7 @@ from tracker_raft.client import OriginState
 
 def check_expected(store: Store, state: OriginState) -> None:
     """Raise :class:`OriginError` unless the content has the hash that its publisher gave."""
-    found = digest_of(store, 0)
+    found = next(digests_of(store, 0))
     if found != state.sha256:
         raise OriginError(
             f"{state.url} has SHA-256 {found.hex()}, expected {state.sha256.hex()}; "
@@ -29,27 +29,25 @@ def damaged_file(store: Store) -> str | None:
         if (
             (length := digest_bytes(entry))
             and store.has(run.first, run.count)  # else it is not selected
-            and not any(matches_digest(entry, one) for one in _digests(store, number, length))
+            and not any(matches_digest(entry, one) for one in digests_of(store, number, length))
         ):
             return entry.path
     return None
 
 
-def _digests(store: Store, file: int, length: int) -> Iterator[bytes]:
-    """A hub without git behind it may list the plain SHA-1, which pins the bytes as well."""
-    yield digest_of(store, file, length)
+def new_hashes(length: int, size: int) -> list[hashlib._Hash]:
+    """What a listed digest of ``length`` bytes may be, for a file of ``size`` bytes: the id of its
+    git blob, or its plain hash. With the size, either pins the bytes. The usual one is first."""
+    head = b"blob %d\0" % size
     if length == 20:
-        yield _hashed(store, file, hashlib.sha1())
+        return [hashlib.sha1(head), hashlib.sha1()]
+    return [hashlib.sha256(), hashlib.sha256(head)]
 
 
-def new_hash(length: int, size: int) -> hashlib._Hash:
-    """For a file of ``size`` bytes: SHA-256, or with a ``length`` of 20 the id of its git blob."""
-    return hashlib.sha1(b"blob %d\0" % size) if length == 20 else hashlib.sha256()
-
-
-def digest_of(store: Store, file: int, length: int = 32) -> bytes:
-    """The :func:`new_hash` of a complete file."""
-    return _hashed(store, file, new_hash(length, store.manifest.files[file].size))
+def digests_of(store: Store, file: int, length: int = 32) -> Iterator[bytes]:
+    """The :func:`new_hashes` of a complete file. Each one reads it."""
+    for digest in new_hashes(length, store.manifest.files[file].size):
+        yield _hashed(store, file, digest)
 
 
 def _hashed(store: Store, file: int, digest: hashlib._Hash) -> bytes:

@@ -33,6 +33,8 @@ class ClaimHolder:
         self._claim: PartClaim | None = None
         self._others: list[PartClaim] = []
         """Held only to keep other peers from reading."""
+        self.ahead: list[PartClaim] = []
+        """Those that the reader takes next. It changes the list, and releases what is left."""
         self._renewed_at_s = 0.0
         self._stalls_at_s = self._scope.now_s() + STALL_S
 
@@ -89,7 +91,7 @@ class ClaimHolder:
             self._is_renewing = True
 
     def _renew(self, every_s: float, now_s: float) -> float:
-        claims = [*self._others]
+        claims = [*self._others, *self.ahead]
         if self._claim is not None and now_s - self._renewed_at_s >= every_s:
             claims.insert(0, self._claim)
         for claim in claims if now_s < self._stalls_at_s else ():

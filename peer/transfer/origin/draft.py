@@ -31,8 +31,10 @@ PART_BYTES_MAX: Final = 64 * MIB
 """Larger only if there would be more than ``PARTS_MAX``."""
 PARTS_WANTED: Final = 64
 """So many peers can read at a time, and a dead one holds up little."""
-_HAS_DIGEST: Final = {32: b"\0sha256\0", 20: b"\0git\0blob\0id"}
-"""By the length of a digest: begins a stand-in whose other bytes are the first ones of that."""
+_SHA256: Final = b"\0sha256\0"
+_GIT_BLOB: Final = {20: b"\0git\0blob\0id", 32: b"\0git\0sha256\0"}
+_MARKS: Final = ((32, _SHA256), *_GIT_BLOB.items())
+"""With the length of a digest: each begins a stand-in whose other bytes are the first of that."""
 
 
 def draft_of(files: Sequence[OriginFile]) -> Manifest:
@@ -49,18 +51,18 @@ def draft_of(files: Sequence[OriginFile]) -> Manifest:
 
 def _stand_ins(file: OriginFile, piece_bytes: int) -> bytes:
     text = f"draft\0{file.path}\0{file.size}\0{file.version}"
-    digest = file.sha256 or file.git_blob
-    one = _of_digest(digest) if digest else hashlib.sha256(text.encode()).digest()
-    return one * -(-file.size // piece_bytes)
-
-
-def _of_digest(digest: bytes) -> bytes:
-    return (_HAS_DIGEST[len(digest)] + digest)[:HASH_BYTES]
+    if file.sha256:
+        one = _SHA256 + file.sha256
+    elif file.git_blob:
+        one = _GIT_BLOB[len(file.git_blob)] + file.git_blob
+    else:
+        one = hashlib.sha256(text.encode()).digest()
+    return one[:HASH_BYTES] * -(-file.size // piece_bytes)
 
 
 def digest_bytes(entry: FileEntry) -> int:
     """The length of the known hash of this file of a draft; 0: none is known."""
-    return next((count for count, mark in _HAS_DIGEST.items() if entry.hashes.startswith(mark)), 0)
+    return next((count for count, mark in _MARKS if entry.hashes.startswith(mark)), 0)
 
 
 def has_digest(entry: FileEntry) -> bool:
@@ -70,7 +72,8 @@ def has_digest(entry: FileEntry) -> bool:
 
 def matches_digest(entry: FileEntry, digest: bytes) -> bool:
     """Whether a file that :func:`has_digest` should have this one."""
-    return entry.hashes.startswith(_of_digest(digest))
+    marks = (mark for count, mark in _MARKS if count == len(digest))
+    return any(entry.hashes.startswith((mark + digest)[:HASH_BYTES]) for mark in marks)
 
 
 def part_pieces_for(size: int, pieces: int, piece_bytes: int) -> int:

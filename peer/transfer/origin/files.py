@@ -6,13 +6,16 @@ import logging
 import random
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
-from typing import Protocol
+from dataclasses import field, replace
+from typing import TYPE_CHECKING, Protocol
 
 from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import LocalError, P2PError, Unavailable
 from tracker_raft.protocol.origins import REASON_BYTES_MAX
 from tracker_raft.structs import dataclass
+
+if TYPE_CHECKING:
+    from peer.transfer.origin.address import KeptAddress
 
 CHUNK_BYTES = 256 * 1024
 """Read at a time."""
@@ -77,6 +80,8 @@ class OriginFile:
     origin that has described the file knows what it means."""
     git_blob: bytes = b""
     """The id that git gives its bytes; empty: not known. Checked if there is no SHA-256."""
+    address: KeptAddress | None = field(default=None, compare=False, repr=False)
+    """Shared by its readers, if its URL names bytes that never change."""
 
     @property
     def is_pinned(self) -> bool:

@@ -14,8 +14,9 @@ from typing import Final
 
 from urllib3 import BaseHTTPResponse as Reply
 
+from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import OriginChanged, OriginError, OriginFile
-from peer.transfer.origin.session import Session, chunks_of
+from peer.transfer.origin.session import Session, chunks_of, is_same_server
 
 CLOCK_STEP_S: Final = 1.0
 """Of ``Last-Modified``, and of the ETags that servers make of it."""
@@ -45,7 +46,7 @@ class HttpOrigin:
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
         """The version is not compared if the file has none, or a hash: servers behind one address
         often have different ETags for the same bytes."""
-        with self._get(start, end) as reply:
+        with self._get(start, end, file.address) as reply:
             version, size = _version_of(reply.headers), _size_of(reply)
             if reply.status == 416:
                 raise OriginChanged(f"{self._url} changed while it was read: it is shorter")
@@ -68,10 +69,18 @@ class HttpOrigin:
     def close(self) -> None:
         self._session.close()
 
-    def _get(self, start: int, end: int) -> AbstractContextManager[Reply]:
+    def _get(
+        self, start: int, end: int, address: KeptAddress | None = None
+    ) -> AbstractContextManager[Reply]:
         """The reply to a request for these bytes, which may have all of them."""
         wanted = {"Range": f"bytes={start}-{end - 1}"}
-        return self._session.request(self._url, wanted, credentials=self._credentials, accept=[416])
+
+        def send(url: str) -> AbstractContextManager[Reply]:
+            is_own = url == self._url or is_same_server(self._url, url)
+            credentials = self._credentials if is_own else None
+            return self._session.request(url, wanted, credentials=credentials, accept=[416])
+
+        return send(self._url) if address is None else address.request(self._url, send)
 
 
 def _version_of(headers: Mapping[str, str]) -> str:

@@ -13,6 +13,8 @@ from dataclasses import replace
 from typing import Any, Final, Self
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
+from peer.transfer.origin.address import KeptAddress
+from peer.transfer.origin.draft import PART_BYTES_MIN
 from peer.transfer.origin.files import OriginError, OriginFile, OriginRefused
 from peer.transfer.origin.http import HttpOrigin
 from peer.transfer.origin.session import Session, chunks_of
@@ -22,6 +24,8 @@ from tracker_raft.structs import dataclass
 
 REPLY_BYTES_MAX: Final = 64 * MIB
 PAGES_MAX: Final = 10_000
+GIT_ID: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")
+"""Of a commit or a blob: a repository uses SHA-1 or SHA-256."""
 _URL: Final = re.compile(
     r"hf://(?:(models|datasets|spaces|kernels)/)?+(\w[\w.-]*(?:/\w[\w.-]*)?+)"
     r"(?:@(refs/pr/\d+|refs/convert/[\w.-]+|[^/]+))?(?:/(.*))?",
@@ -77,7 +81,7 @@ class HubOrigin:
         """That of the revision, now. Raises what :meth:`describe` raises."""
         found, _ = self._ask(f"{self._api}/revision/{quote(self._at.revision, '')}")
         commit = str(found.get("sha")) if isinstance(found, dict) else ""
-        if not re.fullmatch("[0-9a-f]{40}", commit):
+        if not GIT_ID.fullmatch(commit):
             raise OriginError(f"{self._endpoint} names no commit for {self._url}; nothing was read")
         return commit
 
@@ -135,14 +139,23 @@ class HubOrigin:
         digest = (row.get("lfs") or {}).get("oid", "")  # masked in some gated repositories
         sha256 = bytes.fromhex(digest) if re.fullmatch("[0-9a-f]{64}", digest) else b""
         blob = row.get("oid") or ""
-        version = blob if re.fullmatch("[0-9a-f]{40}", blob) else commit
+        version = blob if GIT_ID.fullmatch(blob) else commit
         # The blob of a large file is its LFS pointer.
         git_blob = bytes.fromhex(blob) if version == blob and not row.get("lfs") else b""
         size = int(row["size"])
-        return OriginFile(path, size, version, sha256=sha256, place=place, git_blob=git_blob)
+        address = KeptAddress() if size > PART_BYTES_MIN else None
+        return OriginFile(
+            path, size, version, sha256=sha256, place=place, git_blob=git_blob, address=address
+        )
 
     def _ask(self, url: str, form: Mapping[str, str] | None = None) -> tuple[Any, str]:
         return ask_json(self._session, url, self._credentials, urlencode(form or {}).encode())
+
+
+def next_query(link: str) -> str:
+    """The query of the next page in a ``Link`` header; empty: there is none."""
+    more = _NEXT.search(link)
+    return urlsplit(more[1]).query if more else ""
 
 
 def ask_json(
@@ -162,8 +175,8 @@ def ask_json(
             text += chunk
             if len(text) > REPLY_BYTES_MAX:
                 raise OriginError(f"{url} answers with over {REPLY_BYTES_MAX} bytes; not read")
-        more = _NEXT.search(reply.headers.get("Link", ""))
+        query = next_query(reply.headers.get("Link", ""))
     try:
-        return json.loads(text), urlsplit(more[1]).query if more else ""
+        return json.loads(text), query
     except (ValueError, RecursionError):
         raise OriginError(f"{url} does not answer with JSON. Is HF_ENDPOINT right?") from None

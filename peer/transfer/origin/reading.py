@@ -151,13 +151,18 @@ class PartReader:
         self._reported_at_s = time.monotonic()
         begin = 0 if lost else claim.done
         gone = self._download.unavailable()
+        end = first + count
+        for one in self._holder.ahead:  # one request also covers the parts that follow
+            if one.done or (one.part - 1) * self._state.part_pieces != end:
+                break
+            end += self._state.part_pieces
         try:
             for span in self._draft.pieces.spans(first + begin, count - begin):
                 if cancel.is_set():
                     break
                 is_reported = span.piece - first < claim.done
                 if not is_reported or span.piece in gone:
-                    self._take(span, first + count, is_reported=is_reported)
+                    self._take(span, end, is_reported=is_reported)
         finally:
             # What was read must not be read again, whatever ended this.
             if self._unreported:

@@ -62,7 +62,8 @@ class Session:
         body: bytes | None = None,
         accept: Container[int] = (),
     ) -> Iterator[Reply]:
-        """The reply after all redirects, with its body unread (:func:`chunks_of`).
+        """The reply after all redirects, with their end as its ``url`` and its body unread
+        (:func:`chunks_of`).
 
         ``credentials``: headers that follow a redirect only while it stays on the same server.
         ``accept``: statuses to return besides 200, 203 and 206; such a redirect is not followed.
@@ -77,6 +78,7 @@ class Session:
                 reply = self._send(method, at, {**plain, **(credentials or {})}, body)
             try:
                 if reply.status in (200, 203, 206) or reply.status in accept:
+                    reply.url = at
                     yield reply
                     return
                 if not (location := reply.get_redirect_location()):

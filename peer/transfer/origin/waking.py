@@ -6,7 +6,7 @@ from __future__ import annotations
 import functools
 import socket
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -35,8 +35,10 @@ def reading(reply: urllib3.BaseHTTPResponse) -> AbstractContextManager[None]:
 class _Wakeable(HTTPConnection):
     def getresponse(self) -> urllib3.HTTPResponse:  # type: ignore[override]  # as in urllib3
         sock = self.sock
-        with _waiting(sock):
-            reply = super().getresponse()
+        with ExitStack() as unwanted:
+            with _waiting(sock):  # it may raise after the reply is here
+                reply = unwanted.enter_context(super().getresponse())
+            unwanted.pop_all()
         _sockets[reply] = sock
         return reply
 

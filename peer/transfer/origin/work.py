@@ -21,9 +21,10 @@ from peer.files.store import Store
 from peer.tasks import Scope, interrupted_by
 from peer.tasks.foreign import call_aside
 from peer.trackers import Trackers
-from peer.transfer.origin.checking import check_expected, damaged_file, digest_of
+from peer.transfer.origin.address import KeptAddress
+from peer.transfer.origin.checking import check_expected, damaged_file, digests_of
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
-from peer.transfer.origin.draft import Draft, draft_of
+from peer.transfer.origin.draft import PART_BYTES_MIN, Draft, draft_of
 from peer.transfer.origin.files import (
     Interrupted,
     Origin,
@@ -48,6 +49,8 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol.commands import Level
 
+AHEAD_MAX: Final = 15
+"""Parts that a reader claims beyond the next one, to save requests."""
 POLL_S: Final = 0.2
 """Between two questions for new hashes."""
 DESCRIBE_S: Final = 2.0
@@ -99,6 +102,9 @@ class OriginWork:
         self._lock, self._listing = threading.Lock(), threading.Lock()
         self._scope = Scope()
         self._seen, self._known = 0, state.known
+        self._addresses: list[KeptAddress] = []
+        self._last_reader: ClaimHolder | None = None
+        """The one that stays if requests are counted."""
         self._readers: set[ClaimHolder] = set()
         self._reading: list[Future[None]] = []
         self._is_describing = False
@@ -147,7 +153,7 @@ class OriginWork:
     def check(self, store: Store) -> None:
         """Compare the files with the hashes that the publisher or the origin has given."""
         if (given := self._given) is not None:
-            if digest_of(store, 0, len(given.digest)) != given.digest:
+            if given.digest not in digests_of(store, 0, len(given.digest)):
                 error = OriginChanged("its bytes do not have the hash that its origin lists")
                 self.close()
                 given.scope.spawn("origin-reset", partial(self._reset, error, only_complete=True))
@@ -290,6 +296,9 @@ class OriginWork:
         encoded = draft_of(files).encode()
         if content_id(encoded) != self._state.draft:
             raise OriginChanged(f"{self._state.url} changed since it was described")
+        self._addresses = [
+            file.address for file in files if file.address and file.size > PART_BYTES_MIN
+        ]
         self._files = {file.path: file for file in files}
         return encoded
 
@@ -308,7 +317,7 @@ class OriginWork:
             return
         # Shared fairly, so that a killed peer holds up little and its uplink is not the limit.
         own_max = max(self._state.readers // max(update.peers, 1), 1)
-        if len(self._readers) < (1 if self._state.in_order else own_max):
+        if len(self._readers) < (1 if self._state.in_order or self._is_counted() else own_max):
             holder = self._holder()
             self._readers.add(holder)
             try:
@@ -317,6 +326,12 @@ class OriginWork:
                 self._readers.remove(holder)
                 raise
             self._reading = [new, *(one for one in self._reading if not one.done())]
+
+    def _is_counted(self) -> bool:
+        """Whether each request for a part counts against a limit of the origin. Then this peer has
+        one reader, which claims several parts for each request. Not with a limited rate, of which
+        each claim gets a share."""
+        return not self._state.bytes_s and any(one.is_direct for one in self._addresses)
 
     def _find_lost(self, update: OriginUpdate, now_s: float) -> None:
         """Find the parts of which known pieces are missing here and at all connected peers."""
@@ -346,6 +361,29 @@ class OriginWork:
         # Its last reader may have died with the pieces, so they need not be waited for again.
         now_s = self._scope.now_s()
         return claim, now_s - self._missing.get(claim.part, now_s) >= LOST_ALONE_S
+
+    @interrupted_by(None)
+    def _claim_next(self, holder: ClaimHolder) -> tuple[PartClaim | None, bool]:
+        """As :meth:`_claim`, for a reader that has finished a part."""
+        if self._scope.cancel.is_set():
+            return None, False
+        if holder.ahead:
+            return holder.ahead.pop(0), False
+        if not self._is_counted():
+            return self._claim()
+        with self._lock:
+            if self._last_reader not in self._readers:
+                self._last_reader = holder
+        if self._last_reader is not holder:
+            return None, False
+        claim, lost = self._claim()
+        name, draft = self._state.name, self._state.draft
+        with suppress(P2PError):
+            while claim and not lost and len(holder.ahead) < AHEAD_MAX:
+                if (more := self._trackers.claim_part(name, self._peer, draft=draft)) is None:
+                    break
+                holder.ahead.append(more)
+        return claim, lost
 
     def _read(self, holder: ClaimHolder) -> None:
         """Read parts until there is none."""
@@ -404,9 +442,11 @@ class OriginWork:
                 try:
                     while claim is not None:
                         reader.read(claim, self._scope.cancel, lost=lost)
-                        claim, lost = self._claim()
+                        claim, lost = self._claim_next(holder)
                 finally:
                     stream.close()
+                    while holder.ahead:
+                        holder.release(holder.ahead.pop())
                     with self._lock:
                         self.bytes_read += reader.bytes_read
         except Interrupted:  # closed during a pause

@@ -1,0 +1,56 @@
+"""Remembers where a file that never changes is served.
+
+The Hub counts each request for a file against a limit, and redirects to a signed address, which it
+does not count. So all ranges go to that address until it fails, which is how its end shows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from typing import TYPE_CHECKING
+
+from peer.tasks import Cancel, Slots
+from peer.transfer.origin.files import Interrupted, OriginError
+from tracker_raft.system.cancel import interrupting
+
+if TYPE_CHECKING:
+    from urllib3 import BaseHTTPResponse as Reply
+
+
+class KeptAddress:
+    """Of one file, for one set of credentials. Any thread."""
+
+    def __init__(self) -> None:
+        self.url = ""
+        """A secret, as it may be signed. Empty: none is known."""
+        self.is_direct = False
+        """Whether the server has sent the file without a redirect, so that each request counts."""
+        self._asking = Slots(1)
+
+    @contextmanager
+    def request(
+        self, url: str, send: Callable[[str], AbstractContextManager[Reply]]
+    ) -> Iterator[Reply]:
+        """The reply of ``send`` for the kept address, else for ``url``. Only errors of the latter
+        are raised, so none has the signature."""
+        with ExitStack() as ends:
+            yield self._reply(url, lambda at: ends.enter_context(send(at)))
+
+    def _reply(self, url: str, send: Callable[[str], Reply]) -> Reply:
+        while True:
+            if kept := self.url:
+                with suppress(OriginError, Interrupted):
+                    return send(kept)
+            with ExitStack() as ends:
+                if not self.is_direct:  # one reader asks for all
+                    if not self._asking.acquire(interrupting() or Cancel()):
+                        raise Interrupted("this peer stops reading")
+                    ends.callback(self._asking.release)
+                if self.url not in ("", kept):
+                    continue
+                self.url = ""
+                reply = send(url)
+                self.is_direct = reply.url == url
+                self.url = "" if self.is_direct else reply.url or ""
+                return reply
