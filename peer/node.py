@@ -68,7 +68,9 @@ from tracker_raft.system.this_machine import host_name
 
 if TYPE_CHECKING:
     from peer.monitoring import PeerMonitoring
+    from peer.reading.index import Index
     from peer.store import ContentStore
+    from peer.transfer.fetcher.opening import Opener
     from peer.transfer.origin.fetching import Read
     from peer.transfer.origin.lingering import Lingering
     from tracker_raft.http.port import Handler
@@ -192,6 +194,7 @@ class Peer:
             host,
         )
         self._fetcher = Fetcher(self._resolver, sources, self.publish_read)
+        self._openers: dict[int, Opener] = {}
 
     def _serve_http(self, bind: str) -> PeerMonitoring:
         # Imported here: it loads libraries that others do not need.
@@ -420,9 +423,10 @@ class Peer:
         ``path``: a file of a directory. ``signed_by``, ``fresh`` and ``offline`` as in
         :meth:`fetch`. ``deadline_s`` limits the time until the file is open; ``stall_timeout_s``
         also applies to its reads. ``on_close`` is called when the file is closed. Until then the
-        fetched data is in the directory for temporary files. ``on_demand``: fetch only the pieces
-        that are read, and some ahead of sequential reads. This method and the reads raise what
-        :meth:`fetch` raises.
+        fetched data is in the directory for temporary files; that of a directory stays for some
+        seconds more, unless the peer is closed. ``on_demand``: fetch only the pieces that are read,
+        and some ahead of sequential reads. This method and the reads raise what :meth:`fetch`
+        raises.
         """
         include = (f"/{glob.escape(path)}",) if path else ()
         request = FetchRequest(
@@ -434,7 +438,40 @@ class Peer:
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
         )
-        return self._fetcher.open(request, path, on_close, on_demand=on_demand)
+        resolved = self._fetcher.resolved(request)
+        return self._opener().open(resolved, path, on_close, on_demand=on_demand)
+
+    def open_content(
+        self, content: bytes, path: str, stall_timeout_s: float | None, *, on_demand: bool
+    ) -> BinaryIO:
+        """Internal: as :meth:`open`, for a content that was looked up before."""
+        request = self._request_for(content, stall_timeout_s).resolved(content, None, Path())
+        return self._opener().open(request, path, on_demand=on_demand)
+
+    def index(self, content: bytes, stall_timeout_s: float | None) -> Index:
+        """Internal: the files of a content. The reader remembers them."""
+        return self._opener().reader.index(content, self._request_for(content, stall_timeout_s))
+
+    def _request_for(self, content: bytes, stall_timeout_s: float | None) -> FetchRequest:
+        return FetchRequest(
+            content.hex(),
+            DownloadOptions(),
+            stall_timeout_s=stall_timeout_s,
+            offline=self._offline,
+            is_local=True,
+        )
+
+    def _opener(self) -> Opener:
+        """That of this process: a forked one cannot use the threads of its parent."""
+        if (opener := self._openers.get(os.getpid())) is None:
+            # Imported here: most programs open nothing.
+            from peer.reading.reader import Reader
+            from peer.transfer.fetcher.opening import Opener
+
+            made = Opener(self.sources, lambda scope: Reader(self, scope))
+            if (opener := self._openers.setdefault(os.getpid(), made)) is not made:
+                made.close()
+        return opener
 
     def list_files(
         self,
@@ -594,6 +631,8 @@ class Peer:
             self._monitoring.close()
         if self._lingering is not None:
             self._lingering.close()
+        if (opener := self._openers.pop(self._process, None)) is not None:
+            opener.release()
         self._service.close()
         self.scope.close()
         self._close_trackers()

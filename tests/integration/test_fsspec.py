@@ -228,6 +228,66 @@ def test_a_failed_get_keeps_the_local_file(trackers, giver, tree, tmp_path):
     assert local.read_bytes() == DATA
 
 
+def test_duckdb_sees_each_version_of_a_tag(trackers, giver, name, tmp_path):
+    duckdb, fs = pytest.importorskip("duckdb"), file_system(trackers)
+    with duckdb.connect(config={"autoinstall_known_extensions": False}) as db:
+        db.register_filesystem(fs)
+        db.sql("set parquet_metadata_cache = true")
+        for number in (1, 2):  # files of the same size, within a second
+            (top := tmp_path / f"v{number}/day=7").mkdir(parents=True)
+            for file in ("a.parquet", "b.parquet", "c.csv"):
+                db.sql(f"copy (select {number} as n) to '{top / file}'")
+            giver.share(top.parent, name, replace=True)
+        for version in (1, 2, 1):
+            giver.trackers.tag(name, "stable", version)
+            fs.invalidate_cache()
+            for files, count in (("day=7/a.parquet", 1), ("**/*.parquet", 2), ("*/c.csv", 1)):
+                rows = db.sql(f"select n, day from 'p2p://{name}@stable/{files}'").fetchall()
+                assert rows == [(version, 7)] * count
+        with pytest.raises(duckdb.IOException, match="No files found"):
+            db.sql(f"from 'p2p://{name}/no.parquet'")
+    fs.close()
+
+
+def test_a_time_stands_for_the_version(fs, giver, tree, tmp_path):
+    first = fs.modified(f"p2p://{tree}/a/empty")
+    assert first == fs.created(f"{tree}@v1/a") == fs.modified(tree)
+    assert 1980 < first.year < 2016
+    (tmp_path / "other").write_text("other")
+    giver.share(tmp_path / "other", tree, replace=True)
+    assert fs.modified(f"{tree}@v2") != first
+    with pytest.raises(FileNotFoundError):
+        fs.modified(f"{tree}@v1/no")
+
+
+def test_small_files_share_their_look_ups_and_one_download(fs, giver, name, tmp_path, monkeypatch):
+    files = {f"{number}.jpg": DATA[number : number + 2000] for number in range(50)}
+    for group in ("cats", "dogs"):
+        (tmp_path / "set" / group).mkdir(parents=True)
+        for path, data in files.items():
+            (tmp_path / "set" / group / path).write_bytes(group.encode() + data)
+    giver.share(tmp_path / "set", name)
+    downloads, lookups, start, lookup = [], [], Download.__init__, TrackerClient.lookup
+    monkeypatch.setattr(
+        Download, "__init__", lambda *given, **more: downloads.append(start(*given, **more))
+    )
+    monkeypatch.setattr(
+        TrackerClient, "lookup", lambda *given, **more: lookups.append(1) or lookup(*given, **more)
+    )
+    fs.get(f"{name}/cats", str(tmp_path / "got"), recursive=True)
+    assert {one.name: one.read_bytes()[4:] for one in (tmp_path / "got").iterdir()} == files
+    assert len(downloads) <= 2
+    assert len(lookups) < 10
+    assert giver.bytes_served < 60 * 2000
+
+
+def test_the_longest_name_is_meant_also_after_a_listing(fs, giver, tree, tmp_path):
+    (tmp_path / "own").write_text("own")
+    giver.share(tmp_path / "own", f"{tree}/a/empty")
+    assert fs.ls(tree)
+    assert fs.cat(f"{tree}/a/empty") == b"own"
+
+
 def test_tags_may_have_digits_and_capitals(fs, giver, name, tmp_path):
     for tag in ("1.0.3", "RC1", "rc1"):
         (tmp_path / tag).write_text(tag)

@@ -41,10 +41,10 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
         with self._lock, as_os_errors(self.path):
             if self._file is None:
                 names, place = self.fs.names, self._place
-                self._file = names.peer.open(
-                    place.content.hex(),
+                self._file = names.peer.open_content(
+                    place.content,
                     place.path,
-                    stall_timeout_s=names.stall_timeout_s,
+                    names.stall_timeout_s,
                     on_demand=not self._whole and end - start < self.size,
                 )
             try:

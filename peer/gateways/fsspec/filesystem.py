@@ -12,6 +12,7 @@ import os
 import secrets
 import weakref
 from collections.abc import Iterator, Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
@@ -141,6 +142,15 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
     def ukey(self, path: str) -> str:
         """The same for as long as ``path`` is in the same content."""
         return self._file(self._strip_protocol(path)).pinned
+
+    def modified(self, path: str) -> datetime:
+        """No real time: it is the same on every host, and changes with the content id."""
+        path = self._strip_protocol(path)
+        with as_os_errors(path):
+            place = self.names.place(path)
+        return (place or self._file(path)).time
+
+    created = modified
 
     # -- reading ----------------------------------------------------------------------------------
 

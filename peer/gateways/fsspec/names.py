@@ -6,18 +6,22 @@ import math
 import threading
 import time
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from peer.content.tree import FileTree, is_one_file
-from peer.gateways.http.references import meanings
 from peer.node import Peer
+from peer.reading.references import meanings
 from peer.transfer.fetcher.resolver import Resolved
-from tracker_raft.errors import BadRequest, NotFound
+from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.structs import dataclass
 
-TREES_MAX: Final = 16
 LOOKUPS_MAX: Final = 10_000
+BELOW_S: Final = 1.0
+"""For the trackers to say whether names lie below a name. The answer only saves look-ups."""
+_EARLIEST: Final = datetime(1981, 1, 1, tzinfo=UTC)
+"""Archives take no earlier year in every time zone."""
 _OLD: Final = -math.inf, None
 
 Info = dict[str, Any]
@@ -38,6 +42,12 @@ class Place:
         return {"name": name, "size": self.size or 0, "type": kind, "content": self.content.hex()}
 
     @property
+    def time(self) -> datetime:
+        """Made from the content id, because files have no times. Caches such as DuckDB's compare
+        whole seconds, so it must differ between versions, and lie in the past."""
+        return _EARLIEST + timedelta(seconds=int.from_bytes(self.content[:4]) >> 2)
+
+    @property
     def pinned(self) -> str:
         """A path that means this place whatever is published later."""
         return f"{self.content.hex()}/{self.path}".rstrip("/")
@@ -52,12 +62,13 @@ class Names:
         self._expiry_s = expiry_s
         self._lock = threading.Lock()
         self._lookups: dict[str, tuple[float, Resolved | None]] = {}
-        self._trees: dict[bytes, FileTree] = {}
-        self._listing = threading.Lock()
+        self._alone: dict[str, tuple[Resolved, bool]] = {}
+        """For a look-up: whether no other name begins with its name and a slash."""
 
     def forget(self) -> None:
         with self._lock:
             self._lookups.clear()
+            self._alone.clear()
 
     def place(self, path: str) -> Place | None:
         """None: no content has it."""
@@ -65,18 +76,53 @@ class Names:
         for name, inside in insides.items():
             if (content := parse_content_hex(name)) is not None:
                 return self._inside(content, inside)
+        if (place := self._in_known(insides)) is not None:
+            return place
         if (found := self._first(list(insides))) is None or found.record is None:
             return None
         inside = insides[found.asked]
         return self._inside(found.content, inside) if inside else self._top(found.record)
 
+    def _in_known(self, insides: dict[str, str]) -> Place | None:
+        """Each path may be a name of its own. One question rules that out for a whole directory."""
+        for name, inside in insides.items():
+            until_s, found = self._lookups.get(name, _OLD)
+            if found is not None and until_s > time.monotonic():
+                is_sure = inside and "@" not in name and self._is_alone(found)
+                return self._inside(found.content, inside) if is_sure else None
+        return None
+
+    def _is_alone(self, found: Resolved) -> bool:
+        asked, is_alone = self._alone.get(found.asked, (None, False))
+        if asked is not found:
+            is_alone = False
+            if not found.is_local:
+                with suppress(P2PError):
+                    below = self.peer.client.list(f"{found.asked}/", limit=1, deadline_s=BELOW_S)
+                    is_alone = not below.files
+            if len(self._alone) >= LOOKUPS_MAX:
+                self._alone.clear()
+            self._alone[found.asked] = found, is_alone
+        return is_alone
+
     def info(self, path: str) -> Info | None:
         if (place := self.place(path)) is not None:
             return place.info(path)
+        if self._ends_at(path) is not None:
+            return None
         with suppress(BadRequest):  # no name can begin so
             if not path or self.peer.client.list(f"{path}/", limit=1).files:
                 return _prefix(path)
         return None
+
+    def _ends_at(self, path: str) -> str | None:
+        """The name or id in ``path``, if only its content can say what lies below: it is a version,
+        or no tracker answers."""
+        names = list(meanings(path))
+        if names and parse_content_hex(names[0]) is not None:
+            return names[0]
+        found = self._first(names)
+        return found.asked if found and (found.is_local or "@" in found.asked) else None
 
     def entries(self, path: str) -> list[Info] | None:
         """What a directory has, or the file itself. Links that lead nowhere are left out."""
@@ -90,8 +136,11 @@ class Names:
 
     def is_link_upward(self, path: str) -> bool:
         """Whether a directory is a link to one that ``path`` has passed, so a walk would loop."""
-        place = self.place(path)
-        while place is not None and "/" in path:
+        place, names = self.place(path), list(meanings(path))
+        if place is None:
+            return False
+        found = None if parse_content_hex(names[0]) else self._first(names)
+        while len(path) > len(found.asked if found else names[0]):
             path = path.rpartition("/")[0]
             if (above := self.place(path)) is None or above.content != place.content:
                 break
@@ -101,8 +150,10 @@ class Names:
 
     def why_not(self, path: str) -> str:
         """For a path that does not exist."""
+        if (name := self._ends_at(path)) is not None:
+            return f"{name} has no file {meanings(path)[name]!r}"
         for name, inside in meanings(path).items():
-            if parse_content_hex(name) or self._first([name]):
+            if self._first([name]):
                 return f"{name} has no file {inside!r}"
             with suppress(NotFound, BadRequest):
                 self.peer.client.origin(name)
@@ -131,15 +182,7 @@ class Names:
         return None if found is None else Place(content, found, tree.sizes.get(found))
 
     def _tree(self, content: bytes) -> FileTree:
-        if (tree := self._trees.get(content)) is not None:
-            return tree
-        with self._listing:  # many threads open files of one content at once
-            if (tree := self._trees.get(content)) is None:
-                manifest = self.peer.list_files(content.hex(), stall_timeout_s=self.stall_timeout_s)
-                tree = self._trees[content] = FileTree(manifest)
-                if len(self._trees) > TREES_MAX:
-                    del self._trees[next(iter(self._trees))]
-        return tree
+        return self.peer.index(content, self.stall_timeout_s).tree
 
     def _first(self, names: list[str]) -> Resolved | None:
         """The first of these that exists."""

@@ -11,4 +11,5 @@
 5. **Deliver**: give it its final name (:mod:`peer.files.final_name`), and serve it on request.
 
 :mod:`fetcher` runs the steps; read it first. :mod:`cancelling` adapts the ``cancel=`` argument.
+:mod:`opening` replaces the steps after the first for a file that is read in place.
 """

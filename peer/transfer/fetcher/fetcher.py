@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import logging
 import os
 import tempfile
@@ -11,12 +10,10 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import TYPE_CHECKING, Final
 
 from peer.agent.client.connection import AgentFailed
 from peer.agent.client.fetching import AgentFetch
-from peer.agent.client.reading import open_through
-from peer.agent.client.stored_file import StoredFileReader
 from peer.content.manifest import Manifest
 from peer.files.destination import place_for
 from peer.files.local_copy import LocalCopy
@@ -27,7 +24,6 @@ from peer.store.local.linked import already_linked, looks_linked
 from peer.store.local.versions import VersionPaths
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.interfaces import PieceSource
-from peer.transfer.download.reader import ContentReader, buffered
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.fetcher.cancelling import reading_until
 from peer.transfer.fetcher.resolver import Resolved, Resolver
@@ -125,34 +121,10 @@ class Fetcher:
                 # Without the files that are elsewhere on this machine, there is nothing to serve.
                 return store.scanned() if store and store.selected.whole else None, fetched
 
-    def open(
-        self,
-        request: FetchRequest,
-        path: str,
-        on_close: Callable[[], object] | None,
-        *,
-        on_demand: bool = False,
-    ) -> BinaryIO:
+    def resolved(self, request: FetchRequest) -> ResolvedRequest:
+        """Only the first step, for a request without a destination."""
         request, found = self._resolve(request)
-        content, record = found.content, found.record
-        # The deadline is for opening: the download lasts as long as the file is open.
-        lasting = replace(request, options=replace(request.options, until_s=None, update=True))
-
-        def start(to: Path, source: PieceSource | None) -> Download:
-            return self._sources.download(lasting.resolved(content, record, to), source=source)
-
-        def direct() -> ContentReader:
-            return ContentReader(start, path, request.options.until_s, on_demand=on_demand)
-
-        agent = None if request.offline else self._sources.agent()
-        if agent is not None:
-            return open_through(agent, content, path, direct, on_close, on_demand=on_demand)
-        if request.is_local and (store := self._sources.host.store_with(content)) is not None:
-            stored = StoredFileReader(store, content, path)
-            if on_close is not None:
-                on_close()  # the file needs nothing more
-            return io.BufferedReader(stored)
-        return buffered(direct(), on_close)
+        return request.resolved(found.content, found.record, Path())
 
     def path(self, request: FetchRequest) -> Path:
         request, found = self._resolve(request)
