@@ -19,6 +19,7 @@ The packages, in the order to read them. The docstring of each one lists its mod
 * :mod:`peer.transfer`: moves pieces between peers, and from origins.
 * :mod:`peer.store`: the content-addressed store of a host, with its bindings and paths.
 * :mod:`peer.agent`: keeps in the store what the trackers assign to the host.
+* :mod:`peer.reading`: the verified reader behind ``peer.open`` and the gateways.
 * :mod:`peer.gateways`: HTTP, the Hugging Face mirror and fsspec.
 * :mod:`peer.node`: the composition root, :class:`Peer`. :mod:`peer.api` and :mod:`peer.following`
   have the functions :func:`share`, :func:`fetch`, :func:`open`, :func:`path`, :func:`list_files`

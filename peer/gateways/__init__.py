@@ -1,6 +1,7 @@
 """Lets unchanged programs read the cluster's files. Each gateway translates one protocol.
 
 * :mod:`host`: :class:`~peer.gateways.host.HostAgent`, the agent with its gateways; read it first.
+* :mod:`access`: who may read through any of them.
 * :mod:`http`: the agent's own HTTP interface.
 * :mod:`hub`: a mirror of the Hugging Face Hub.
 * :mod:`s3`: a read-only S3 bucket.

@@ -27,6 +27,8 @@ class Source(Protocol):
 
     size: int
     piece_bytes: int
+    is_complete: bool = False
+    """Whether all pieces are there."""
 
     def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
         """Wait for the piece at ``position``. The ``wanted`` bytes from there on are read soon."""
@@ -81,7 +83,8 @@ class VerifiedFile:
     def _read(self, position: int, count: int, wanted: int) -> memoryview:
         self._check_open()
         pieces = self._source.pieces(position, wanted, self._left)
-        return self._pieces.read(pieces, position, count)
+        read = self._pieces.read_run if self._source.is_complete else self._pieces.read
+        return read(pieces, position, count)
 
     def _replace(self, error: P2PError) -> None:
         self._check_open()

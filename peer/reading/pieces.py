@@ -9,12 +9,17 @@ from __future__ import annotations
 
 import hashlib
 import threading
+from contextlib import suppress
 from typing import Final, Protocol
 
 from tracker_raft.errors import P2PError
 
 BUDGET_BYTES: Final = 48 * 1024 * 1024
 CHUNK_BYTES: Final = 128 * 1024
+RUN_BYTES: Final = 1024 * 1024
+"""Small pieces are read together up to this size: each read costs a gateway a change of thread."""
+RUNS_SHARE: Final = 0.75
+"""Of the budget. The rest stays for readers that have no whole piece yet."""
 
 
 class Pieces(Protocol):
@@ -36,10 +41,10 @@ class Budget:
         self._lock = threading.RLock()  # the garbage collector closes files at any moment
         self.used_bytes = 0
 
-    def take(self, count: int) -> int:
-        """``count``, or 0 if that is too much."""
+    def take(self, count: int, share: float = 1.0) -> int:
+        """``count``, or 0 if more than this ``share`` of the budget would be in use."""
         with self._lock:
-            taken = count if self.used_bytes + count <= BUDGET_BYTES else 0
+            taken = count if self.used_bytes + count <= BUDGET_BYTES * share else 0
             self.used_bytes += taken
             return taken
 
@@ -62,12 +67,15 @@ class PieceReader:
         self._piece = memoryview(b"")
         self._states: list[hashlib._Hash] = []
         """In place of ``_piece``: its hash before each chunk, and after the last."""
+        self._buffers: list[bytearray] = []
 
     def read(self, file: Pieces, position: int, count: int) -> memoryview:
         """Up to ``count`` verified bytes of the piece at ``position``, which is inside the file."""
         inside = position % self._piece_bytes
         start = position - inside
         length = min(self._piece_bytes, self._size - start)
+        if self._piece and 0 <= (kept := position - self._start) < len(self._piece):
+            return self._piece[kept : kept + count]
         if start != self._start:
             self._hash(file, start, length)
         if self._piece:
@@ -81,8 +89,35 @@ class PieceReader:
             raise file.changed()
         return chunk[skipped : skipped + count]
 
+    def read_run(self, file: Pieces, position: int, count: int) -> memoryview:
+        """As :meth:`read`, but it may go on into the next pieces, which must be there."""
+        step, inside = self._piece_bytes, position % self._piece_bytes
+        start = position - inside
+        length = min((inside + count) // step * step, RUN_BYTES, self._size - start)
+        if length > step and self._taken < 2 * RUN_BYTES:
+            self._taken += BUDGET.take(2 * RUN_BYTES - self._taken, RUNS_SHARE)
+        if length <= step or self._taken < 2 * RUN_BYTES:
+            return self.read(file, position, count)
+        self._start, self._piece = -1, memoryview(b"")
+        run = memoryview(self._free_buffer())[:length]
+        file.fill(run, start)
+        for offset in range(0, length, step):
+            if hashlib.sha256(run[offset : offset + step]).digest() != file.hash_at(start + offset):
+                raise file.changed()
+        self._start, self._piece = start, run
+        return run[inside : inside + count]
+
+    def _free_buffer(self) -> bytearray:
+        """One of the last two, if no view of it is left. New memory costs page faults."""
+        for buffer in self._buffers:
+            with suppress(BufferError):  # a bytearray with a view cannot change its size
+                buffer.append(buffer.pop())
+                return buffer
+        self._buffers = [*self._buffers[-1:], bytearray(RUN_BYTES)]
+        return self._buffers[-1]
+
     def _hash(self, file: Pieces, start: int, length: int) -> None:
-        self._start, self._piece, self._states = -1, memoryview(b""), []
+        self._start, self._piece, self._states, self._buffers = -1, memoryview(b""), [], []
         if length > CHUNK_BYTES and not self._taken:
             # The piece before may still be on its way to the client.
             self._taken = BUDGET.take(2 * min(self._piece_bytes, self._size))
@@ -103,4 +138,5 @@ class PieceReader:
     def close(self) -> None:
         """Idempotent."""
         BUDGET.give_back(self._taken)
+        self._buffers = []
         self._taken, self._start, self._piece = 0, -1, memoryview(b"")

@@ -37,7 +37,7 @@ from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.fetcher.resolver import Resolved
-from tracker_raft.errors import Damaged, LocalError, NotFound, P2PError
+from tracker_raft.errors import Busy, Damaged, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import parse_content_hex
 from tracker_raft.structs import dataclass
 
@@ -48,6 +48,8 @@ if TYPE_CHECKING:
 INDEXES_MAX: Final = 16
 """Contents whose files are remembered. A data set may have a million, read one by one."""
 LISTING_LOCKS: Final = 256
+REFUSED_S: Final = 60.0
+"""After the store could not take a directory, its files come from peers for this long."""
 
 _log = logging.getLogger(__name__)
 
@@ -70,6 +72,7 @@ class _Known:
     index: Index
     store: ContentStore | None = None
     """It had the content when it was asked last."""
+    refused_until_s: float = -math.inf
 
 
 class Reader:
@@ -78,6 +81,7 @@ class Reader:
 
     def __init__(self, peer: Peer, scope: Scope, fetches: Fetches | None = None) -> None:
         self._peer, self._fetches, self._cancel = peer, fetches, scope.cancel
+        self._now_s = scope.now_s
         self._lookups, self._downloads = Lookups(peer, scope), Downloads(scope)
         self._lock = threading.Lock()
         self._known: dict[bytes, _Known] = {}
@@ -208,7 +212,8 @@ class Reader:
         """The file ``path``; ``""`` for a content that is one file. Raises :class:`NotFound`.
 
         ``keep``: an agent fetches the whole content into its store meanwhile, under ``name``. For
-        a directory it goes on to the end once a caller has read what it wanted.
+        a directory it goes on to the end once a caller has read what it wanted. A directory
+        that the store cannot take is read as without ``keep``.
         ``eager``: request all of the file at once, not only what is read. ``linger``: the download
         waits a while for a next reader. ``request``: its limits; the deadline is for opening.
         """
@@ -232,8 +237,19 @@ class Reader:
             return stored
         if (known := self._recall(wanted.content)) is not None:
             known.index.number(wanted.path)  # a wrong path begins no transfer
-        if self._fetches is not None and (wanted.keep or self._is_fetched(wanted.content)):
-            return self._from_fetch(self._fetches, wanted, cancel)
+        is_refused = known is not None and self._now_s() < known.refused_until_s
+        keeps = wanted.keep and not is_refused
+        if self._fetches is not None and (keeps or self._is_fetched(wanted.content)):
+            try:
+                return self._from_fetch(self._fetches, wanted, cancel)
+            except (LocalError, Busy) as error:
+                if not wanted.path or cancel.is_set():
+                    raise
+                _log.warning("%s; reading %r without storing it", error, wanted.path)
+            source = self._from_peers(wanted, cancel)
+            if (known := self._recall(wanted.content)) is not None:
+                known.refused_until_s = self._now_s() + REFUSED_S
+            return source
         return self._from_peers(wanted, cancel)
 
     def _from_store(self, wanted: _Wanted) -> Source | None:

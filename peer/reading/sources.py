@@ -62,6 +62,8 @@ class StoredSource(Source):
     """It owns ``fd``, which stays readable if the store removes the file. ``on_leave`` gets the
     argument of the first :meth:`leave`."""
 
+    is_complete = True
+
     def __init__(
         self,
         fd: int,

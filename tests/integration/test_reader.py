@@ -147,6 +147,14 @@ def test_keep_stores_the_whole_content_and_fetches_each_byte_once(world, monkeyp
     assert world.giver.bytes_served == 2 * len(DATA)
 
 
+def test_a_directory_that_is_larger_than_the_store_is_read_all_the_same(world):
+    world.agent.store.limit_bytes = len(DATA)
+    assert read_all(world.in_agent, world.content, "a", keep=True) == DATA
+    started = len(world.downloads)
+    assert read_all(world.in_agent, world.content, "b", keep=True) == DATA[::-1]
+    assert (len(world.downloads), world.agent.store.contents()) == (started, [])
+
+
 def stored(world):
     read_all(world.in_agent, world.content, "b", keep=True)
     wait_until(lambda: not world.agent.agent.agent.core.fetches.running(), "it is stored")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -140,28 +139,6 @@ class ArrivingFile:
         self.piece_bytes = manifest.piece_bytes
         self._pieces = manifest.pieces.pieces_of(self._file)
         self.size = self.entry.size
-        self._last = -1, memoryview(b"")
-        """The piece that was read last, and its verified bytes."""
-
-    def read_into(self, view: memoryview, position: int, wanted: int = 0) -> int:
-        """Read up to the end of the piece at ``position``, and return the number of bytes; 0 at the
-        end of the file. Raises what :meth:`wait_for` raises, and :class:`PartialChanged` if the
-        piece has changed on disk."""
-        start = position - position % self.piece_bytes
-        end = min(start + self.piece_bytes, self.size)
-        view = view[: max(end - position, 0)]
-        if not view:
-            return 0
-        last, data = self._last
-        if last != start:
-            self.wait_for(position, wanted)
-            data = memoryview(bytearray(end - start))
-            self.fill(data, start)
-            if hashlib.sha256(data).digest() != self.hash_at(start):
-                raise self.changed()
-            self._last = start, data
-        view[:] = data[position - start :][: len(view)]
-        return len(view)
 
     def fill(self, view: memoryview, position: int) -> None:
         """Read from a piece that has arrived, without hashing. Raises :class:`PartialChanged`."""

@@ -50,6 +50,31 @@ def test_reads_at_any_position(reader):
     assert file.longest == (PIECE if pieces.BUDGET_BYTES else 300)
 
 
+@pytest.mark.parametrize("budget", [0, 2 * PIECE, 10 * PIECE])
+def test_runs_of_pieces_are_hashed_and_stay_in_the_budget(monkeypatch, budget):
+    monkeypatch.setattr(pieces, "BUDGET", pieces.Budget())
+    monkeypatch.setattr(pieces, "BUDGET_BYTES", budget)
+    monkeypatch.setattr(pieces, "CHUNK_BYTES", 300)
+    monkeypatch.setattr(pieces, "RUN_BYTES", 2 * PIECE)
+    reader, file, chance = PieceReader(len(DATA), PIECE), File(), random.Random(3)
+    held = {}
+    for _ in range(500):
+        position, count = chance.randrange(len(DATA)), chance.randint(1, 4000)
+        data = reader.read_run(file, position, count)
+        assert 0 < len(data) <= count
+        assert data == DATA[position : position + len(data)]
+        if chance.random() < 0.2:
+            held[position] = data[:]
+    assert all(data == DATA[at : at + len(data)] for at, data in held.items())
+    assert file.longest == min(budget // 2 or 300, 2 * PIECE)
+    reader.close()
+    file.data[PIECE + 1] ^= 1
+    with pytest.raises(Damaged):
+        reader.read_run(file, 0 if budget > 2 * PIECE else PIECE, 2 * PIECE)
+    reader.close()
+    assert pieces.BUDGET.used_bytes == 0
+
+
 def test_no_byte_of_a_wrong_piece_is_returned(reader):
     file = File()
     file.data[PIECE - 1] ^= 1
