@@ -86,6 +86,12 @@ def test_raw_head_and_auth_check(world, repo):
     assert host.ask(f"/{repo}/blob/main/config.json").status == 501
 
 
+@BOTH
+def test_the_first_byte_of_an_empty_file_tells_its_size(world, repo):
+    reply = world.host().ask(f"/{repo}/resolve/main/empty", Range="bytes=0-0")
+    assert (reply.status, reply.data, reply.headers["Content-Range"]) == (200, b"", "bytes */0")
+
+
 def test_raw_gives_the_pointer_of_a_large_file(world):
     lines = world.host().ask("/org/model/raw/main/d/weights").data.decode().splitlines()
     assert lines[1:] == [f"oid sha256:{SHA256}", f"size {len(WEIGHTS)}"]
@@ -147,6 +153,7 @@ def test_without_the_hub_an_answer_is_whole_or_fails(world):
 
 def test_a_name_lists_the_hashes_of_its_files(world):
     host = world.host()
+    assert host.ask(f"{OWN}/p2p-stored/main/config.json").status == 200  # stores the whole name
     rows = files_of(host, OWN)
     assert rows["d/weights"]["lfs"]["oid"] == SHA256
     assert rows["config.json"]["lfs"]["oid"] == hashlib.sha256(b"{}").hexdigest()
@@ -158,8 +165,7 @@ def test_a_name_lists_the_hashes_of_its_files(world):
     )
 
 
-def test_a_large_file_is_hashed_when_it_is_sent_whole(world, monkeypatch):
-    monkeypatch.setattr(digests, "FETCHED_BYTES_MAX", 0)
+def test_a_large_file_is_hashed_when_it_is_sent_whole(world):
     host = world.host()
     host.read("d/weights", "team/a", Range="bytes=1-")
     row = files_of(host, OWN)["d/weights"]
@@ -167,6 +173,14 @@ def test_a_large_file_is_hashed_when_it_is_sent_whole(world, monkeypatch):
     host.read("d/weights", "team/a")
     host.close()
     assert files_of(world.host(), OWN)["d/weights"]["lfs"]["oid"] == SHA256
+
+
+def test_a_list_hashes_only_so_much_and_a_link_any_file(world, monkeypatch):
+    monkeypatch.setattr(digests, "LISTED_BYTES_MAX", len(WEIGHTS) - 1)
+    host = world.host()
+    for path, is_hashed in {"config.json": False, "d/weights": True}.items():
+        assert host.ask(f"{OWN}/p2p-stored/main/{path}").status == 200
+        assert ("lfs" in files_of(host, OWN)["d/weights"]) is is_hashed
 
 
 def test_links_stand_for_their_targets(world, monkeypatch):

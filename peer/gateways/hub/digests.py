@@ -1,14 +1,14 @@
 """The SHA-256 of files of the cluster's names, which clients expect in a list of files.
 
 A manifest has the hashes of pieces, so it tells that of a file only if the file is one piece. Any
-other is hashed when a response sends all of it, or for a list if that takes little time.
+other is hashed when a response sends all of it, or read from the store. A list fetches no file.
 """
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Final
 
 from peer.content.manifest import FileEntry
@@ -21,10 +21,8 @@ from tracker_raft.errors import P2PError
 from tracker_raft.http.messages import Part
 from tracker_raft.structs import dataclass
 
-STORED_BYTES_MAX: Final = 1024 * MIB
+LISTED_BYTES_MAX: Final = 1024 * MIB
 """That one list reads from the store, to hash them."""
-FETCHED_BYTES_MAX: Final = 32 * MIB
-"""That it reads from peers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,23 +47,20 @@ class Digests:
         return None if known is None else bytes.fromhex(known)
 
     def learn(self, files: Iterable[OwnFile]) -> None:
-        """Read the unknown ones of one content, unless they are too large or out of reach."""
-        unknown = [*{one.key: one for one in files if self.of(one) is None}.values()]
-        size = sum(one.entry.size for one in unknown)
-        if size > FETCHED_BYTES_MAX and (
-            size > STORED_BYTES_MAX
-            or not all(self._reader.stored(one.content, one.entry.path) for one in unknown)
-        ):
-            return
-        with suppress(P2PError):
+        """For a list: hash the unknown ones if they are in the store, and not too large."""
+        unknown = {one.key: one for one in files if self.of(one) is None}.values()
+        if sum(one.entry.size for one in unknown) <= LISTED_BYTES_MAX:
             for file in unknown:
-                body, position = self.open(file), 0
-                try:
-                    while position < body.size:
-                        position += len(body.read(position, PART_BYTES))
-                finally:
-                    body.leave(complete=position == body.size)
-                    body.close()
+                with suppress(P2PError):  # a read reports the damage, and a list needs no bytes
+                    self.hash_stored(file)
+
+    def hash_stored(self, file: OwnFile) -> None:
+        """Unless it is known or not in the store. Raises what a read raises."""
+        if self.of(file) is None and self._reader.stored(file.content, file.entry.path):
+            with closing(self.open(file)) as body:
+                position = 0
+                while position < body.size:
+                    position += len(body.read(position, PART_BYTES))
 
     def open(self, file: OwnFile) -> OpenedFile:
         """A single file is fetched into the store. Raises what :meth:`Reader.open` raises."""

@@ -82,7 +82,7 @@ class OwnApi:
         file = HubFile(route.path, found.entry.size, found.key[:20])
         if route.call == STORED:
             stored = self._store_whole(own.content, name_of(own.revision.repo))
-            self._digests.learn([found])
+            self._digests.hash_stored(found)
             paths = [one.path for one in stored.manifest.files]
             return as_stored(file, stored.sources[paths.index(found.entry.path)].path)
         return as_file(

@@ -104,6 +104,8 @@ def as_file(
         name = quote(file.path.rpartition("/")[2], "")
         headers.append(("Content-Disposition", f"attachment; filename*=UTF-8''{name}"))
     body, is_whole = open_body() if file.size and request.method != "HEAD" else (None, False)
+    if not file.size and request.range == "bytes=0-0":  # npm's client asks so for the size
+        is_whole, headers = True, [*headers, ("Content-Range", "bytes */0")]
     if is_whole:
         request = replace(request, range="")
     return responder.file(request, body or Unread(file.size), tag=tag_of(file), headers=headers)
