@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 
 import pytest
 from gateways import ANY_PORT, site_in
-from peer_world import Gate
+from peer_world import Gate, send_only_for_readers
 from waiting import LIMIT_S, wait_until
 
 from peer.gateways.s3 import bucket, holds
@@ -168,13 +168,15 @@ def test_others_get_only_opened_names(site, s3, monkeypatch):
     assert s3.error("/p2p/open/a/f") == (404, "NoSuchKey")
 
 
-def test_a_cold_load_streams_and_stores_each_byte_once(site, s3):
-    content = site.publish("m", {**FILES, "unread": DATA[::-1]}).record.content
-    gate = Gate(holds=lambda upload: site.giver.bytes_served > len(DATA) * 1.5)
-    gate.hold_all(site.patch)
-    assert s3.read("m/config") == b"one"
+def test_a_cold_load_streams(site, s3, monkeypatch):
+    send_only_for_readers(monkeypatch)
+    content = site.publish("m", {"weights": DATA * 4}).record.content
+    assert s3.read("m/weights", Range="bytes=-9") == DATA[-9:]
     assert site.store.find(content) is None
-    gate.open()
+
+
+def test_a_cold_load_stores_each_byte_once(site, s3):
+    content = site.publish("m", {**FILES, "unread": DATA[::-1]}).record.content
     ranges = [f"bytes={at}-{at + 199_999}" for at in range(0, len(DATA), 200_000)]
     with ThreadPoolExecutor(len(ranges)) as pool:
         assert b"".join(pool.map(lambda one: s3.read("m/weights", Range=one), ranges)) == DATA
@@ -185,9 +187,10 @@ def test_a_cold_load_streams_and_stores_each_byte_once(site, s3):
 
 def test_the_fetch_outlasts_the_load(site, s3, monkeypatch):
     monkeypatch.setattr("peer.reading.file.GRACE_S", 0)
+    site.publish("other", {"config": b"one"})
+    site.keep("other")
     content = site.publish("m", FILES).record.content
-    gate = Gate(holds=lambda upload: site.giver.bytes_served > len(DATA) / 3)
-    gate.hold_all(monkeypatch)
+    gate = Gate().hold_all(monkeypatch)
     assert s3.read("m/config") == b"one"
     gate.wait_reached()
     gate.open()

@@ -65,7 +65,7 @@ assert urllib.request.urlopen(s3.generate_presigned_url("get_object", key)).read
 import s3fs
 fs = s3fs.S3FileSystem()
 assert fs.ls("p2p/team") == ["p2p/team/llm"] and fs.isdir("p2p/" + TOP + "d")
-assert fs.cat_file("p2p/" + TOP + WEIGHTS, 9, 99) == FILES[WEIGHTS][9:99]
+assert fs.cat_file("p2p/" + TOP + WEIGHTS, start=9, end=99) == FILES[WEIGHTS][9:99]
 fs.get("p2p/" + TOP, "copy", recursive=True)
 assert files("copy") == FILES and not fs.exists("p2p/" + TOP + "none")
 with pytest.raises(PermissionError):

@@ -64,6 +64,7 @@ class Request:
     ) -> Request:
         """Parse a request target, and the headers ``Host``, ``Origin``, ``Sec-Fetch-Site`` and
         ``Range``. Raises :class:`BadRequest`."""
+        target = target.removeprefix(f"http://{host}")  # the absolute form, as Amazon's CRT sends
         path, _, query = target.partition("?")
         if not path.startswith("/"):
             raise BadRequest("expected a path that begins with /")

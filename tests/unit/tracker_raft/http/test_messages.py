@@ -73,3 +73,9 @@ def test_a_part_that_there_is_not(wanted: str) -> None:
     """Broken: a reader takes an empty answer for the end of the file."""
     with pytest.raises(BadRequest):
         part_of(wanted, 100)
+
+
+def test_a_target_may_repeat_its_host() -> None:
+    assert Request.parse("http://h:1/a%40b?c", "h:1") == Request.parse("/a%40b?c", "h:1")
+    with pytest.raises(BadRequest):
+        Request.parse("http://h:12/a", "h:1")
