@@ -21,7 +21,7 @@ from peer.store import ContentStore
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.tasks import Cancel, interrupted_by, wait_for
 from peer.transfer.origin.files import OriginError
-from tracker_raft.errors import Damaged, LocalError, P2PError
+from tracker_raft.errors import Damaged, LocalError, P2PError, Unavailable
 from tracker_raft.http.messages import Part
 
 RESERVE_BYTES: Final = 1024
@@ -32,6 +32,8 @@ FIRST_S: Final = 2.0
 """If no piece arrives within this time, the reserve is read at the Hub."""
 LEAD_S: Final = 2.0
 """The headers wait this long for that, to report a Hub that is down."""
+ANSWER_S: Final = 4.0
+"""And so much longer if the Hub has not even begun to reply, unless it is known to be silent."""
 LOOK_S: Final = 0.1
 """Between two looks for a piece. The end of the fetch wakes at once."""
 
@@ -83,6 +85,7 @@ class ArrivingBody(OpenedFile):
         self._lead: Future[bytes] | None = None
         self._stored: VerifiedFile | None = None
         self._lock, self._left = threading.Lock(), Cancel(fetch.scope.cancel)
+        replies = fetch.address.replies
         if not self._begins_within(FIRST_S):
             lead_end = min(start + RESERVE_BYTES, end)
 
@@ -92,6 +95,15 @@ class ArrivingBody(OpenedFile):
 
             self._lead = lead = fetch.scope.spawn("hub-lead", read_lead)
             wait_for([lead], self._left, LEAD_S)
+
+            def is_ignored() -> bool:
+                return not (lead.done() or fetch.has_company or fetch.address.replies > replies)
+
+            if is_ignored() and not fetch.hub.is_silent():
+                wait_for([lead, fetch.stored], self._left, ANSWER_S)
+            if is_ignored() and not self._begins_within(0):
+                self._left.set()
+                raise Unavailable(f"the Hub does not answer, and no peer has {fetch.title}")
             error = lead.exception() if lead.done() else None
             if isinstance(error, P2PError) and not fetch.has_company and not self._begins_within(0):
                 raise refusal_of(error)

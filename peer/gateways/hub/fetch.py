@@ -117,9 +117,8 @@ class FileFetch(Job[None]):
         self._encoded = self._draft.encode()
         self.draft = content_id(self._encoded)
         self.piece_bytes = self._draft.piece_bytes
-        self._origin = _FileOrigin(
-            hub.origin(revision, file), hub.address(revision, file.path), file
-        )
+        self.hub, self.address = hub, hub.address(revision, file.path)
+        self._origin = _FileOrigin(hub.origin(revision, file), self.address, file)
         self._arriving: tuple[Path, Callable[[int], bool]] | None = None
         """Where the pieces arrive, and whether one is there."""
         self._download: Download | None = None

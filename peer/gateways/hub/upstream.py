@@ -56,8 +56,10 @@ COMMIT_S: Final = 60.0
 ASKING_S: Final = 120.0
 """A question goes on for this long without a caller, so that its answer is kept for the next."""
 QUESTIONS_MAX: Final = 1024
-RECENT_MAX: Final = 32
-"""Commits and trees in memory."""
+TREES_MAX: Final = 32
+"""Trees in memory."""
+REVISIONS_MAX: Final = 256
+"""In memory, of all tokens."""
 FILES_MAX: Final = 4096
 """Addresses and hashes of files in memory."""
 LISTED_MAX: Final = 2000
@@ -119,7 +121,8 @@ class Hub:
         self._questions = Jobs[tuple[str, str], _Question](
             self._scope, "hub-ask", limit=QUESTIONS_MAX, what="questions to the Hub"
         )
-        self._recent = _Recent(RECENT_MAX, scope.now_s)
+        self._trees = _Recent(TREES_MAX, scope.now_s)
+        self._revisions = _Recent(REVISIONS_MAX, scope.now_s)
         self._of_files = _Recent(FILES_MAX, scope.now_s)
         self._silent_until_s = self._limited_until_s = 0.0
         self._answered_s: dict[tuple[str, str], float] = {}
@@ -155,11 +158,11 @@ class Hub:
 
         hidden = f"hidden {repo.api}"  # then nothing that is known of any revision counts
         is_hidden = self._answers.recall(hidden, authorization)
-        if is_hidden or (found := self._recent.recall(key(revision), authorization)) is None:
+        if is_hidden or (found := self._revisions.recall(key(revision), authorization)) is None:
             info, closed = self._answer(key(revision), authorization, ask, fresh=is_hidden)
             found = Revision(repo, info["sha"], info, closed, authorization)
-            self._recent.keep(key(revision), authorization, found, BRANCH_S)
-            self._recent.keep(key(found.commit), authorization, found, COMMIT_S)
+            self._revisions.keep(key(revision), authorization, found, BRANCH_S)
+            self._revisions.keep(key(found.commit), authorization, found, COMMIT_S)
         assert isinstance(found, Revision)
         return found
 
@@ -180,14 +183,14 @@ class Hub:
                     return rows
             raise OriginError(f"the list of {revision.repo} has more than {PAGES_MAX} pages")
 
-        if (tree := self._recent.recall(key, scope)) is None:
+        if (tree := self._trees.recall(key, scope)) is None:
             # The hashes of a gated repository are masked until the caller is accepted.
             rows = None if ask and revision.is_restricted else self._answers.recall(key, scope)
             if rows is None and not ask:
                 raise Unavailable(f"the Hub is down, and the files of {revision.repo} are unknown")
             tree = Tree(self._answer(key, revision.authorization, pages) if rows is None else rows)
             if is_small(revision) or not ask:
-                self._recent.keep(key, scope, tree, COMMIT_S)
+                self._trees.keep(key, scope, tree, COMMIT_S)
         assert isinstance(tree, Tree)
         return tree
 
@@ -260,7 +263,7 @@ class Hub:
                 return next(chunks, b"")
 
         first = self._scope.spawn("hub-range", begin, abandon=True)
-        if not wait_for([first], late, BRIEF_S if self._is_silent() else PATIENCE_S):
+        if not wait_for([first], late, BRIEF_S if self.is_silent() else PATIENCE_S):
             late.set()
             raise self._fell_silent()
         if chunk := first.result():
@@ -286,9 +289,9 @@ class Hub:
         ``is_urgent``: the caller may have another way, so a slow Hub gets no more time."""
         known = None if fresh else self._answers.recall(key, authorization)
         now_s, cancel = self._scope.now_s, self._scope.cancel
-        if known is not None and (self._is_silent() or now_s() < self._limited_until_s):
+        if known is not None and (self.is_silent() or now_s() < self._limited_until_s):
             return known
-        if self._is_silent():
+        if self.is_silent():
             patience_s = BRIEF_S if is_urgent else PATIENCE_S
         else:
             patience_s = FIRST_S if known is None and not is_urgent else PATIENCE_S
@@ -326,11 +329,12 @@ class Hub:
         self._is_failing = False
         return answer
 
-    def _is_silent(self) -> bool:
+    def is_silent(self) -> bool:
+        """Whether the Hub has just let a caller wait too long."""
         return self._scope.now_s() < self._silent_until_s
 
     def _fell_silent(self) -> Unavailable:
-        if not self._is_silent():
+        if not self.is_silent():
             self._silent_until_s = self._scope.now_s() + SILENT_S
         self._failed("it does not answer in time")
         return Unavailable(f"{self.endpoint} does not answer in time; try again later")

@@ -26,6 +26,8 @@ class KeptAddress:
         """A secret, as it may be signed. Empty: none is known."""
         self.is_direct = False
         """Whether the server has sent the file without a redirect, so that each request counts."""
+        self.replies = 0
+        """Grows with each reply."""
         self._asking = Slots(1)
 
     @contextmanager
@@ -35,7 +37,9 @@ class KeptAddress:
         """The reply of ``send`` for the kept address, else for ``url``. Only errors of the latter
         are raised, so none has the signature."""
         with ExitStack() as ends:
-            yield self._reply(url, lambda at: ends.enter_context(send(at)))
+            reply = self._reply(url, lambda at: ends.enter_context(send(at)))
+            self.replies += 1
+            yield reply
 
     def _reply(self, url: str, send: Callable[[str], Reply]) -> Reply:
         while True:
