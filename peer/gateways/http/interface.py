@@ -242,6 +242,8 @@ class Interface:
         try:
             return self._resolved(*(found := self._find(reference, request)), request)
         except NotFound:
+            if found and found[0].is_local:
+                raise  # only a tracker knows origins
             for name, path in meanings(reference).items():
                 if parse_content_hex(name) or (found and name == found[0].asked):
                     break  # the longest name is meant, and that is published
