@@ -168,7 +168,7 @@ def test_names_and_their_files_are_one_tree(fs, giver, tree, tmp_path):
         assert list(text) == ["one\n", "two\n"]
 
 
-def test_ranges(fs, tree):
+def test_slices(fs, tree):
     path = f"{tree}/a/b/data"
     ranges = [(None, None), (5, 9), (-7, None), (-9, -2), (9, 5), (len(DATA), None), (3, 10**10)]
     parts = [DATA[start:end] for start, end in ranges]
@@ -288,15 +288,6 @@ def test_the_longest_name_is_meant_also_after_a_listing(fs, giver, tree, tmp_pat
     assert fs.cat(f"{tree}/a/empty") == b"own"
 
 
-def test_tags_may_have_digits_and_capitals(fs, giver, name, tmp_path):
-    for tag in ("1.0.3", "RC1", "rc1"):
-        (tmp_path / tag).write_text(tag)
-        giver.share(tmp_path / tag, name, replace=True)
-        giver.trackers.tag(name, tag, giver.trackers.lookup(name).version)
-    for tag in ("1.0.3", "RC1", "rc1"):
-        assert fs.cat(f"p2p://{name}@{tag}") == tag.encode()
-
-
 def test_an_open_file_stays_at_its_version(trackers, giver, name, tmp_path):
     fs = file_system(trackers, listings_expiry_time=None)
     (tmp_path / "old").write_bytes(b"old bytes")
@@ -394,6 +385,7 @@ def test_the_collector_closes_a_file_under_a_lock_of_its_download(
         cancel(download)
 
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setattr("peer.reading.file.GRACE_S", 0)
     if kind.startswith("p2p://"):
         file = fs.open(f"{tree}/a/b/data")
     else:

@@ -118,6 +118,14 @@ def test_odd_names(site, gateway):
         assert {path: gateway.read(reference, path) for path in files} == files
 
 
+def test_tags_may_have_digits_and_capitals(site, gateway):
+    tags = "1.0.3", "RC1", "rc1"
+    for tag in tags:
+        site.publish(NAME, tag.encode(), tag)
+    for tag in tags:
+        assert gateway.read(f"{NAME}@{tag}") == tag.encode()
+
+
 def test_what_does_not_exist_is_missing(site, gateway):
     site.publish(NAME, FILES)
     site.publish("team/one", b"one")
