@@ -264,6 +264,7 @@ WALL_CLOCK = {
     "tracker_raft/system/process_start.py": "the start of a process, for earlier releases",
     "peer/cli/store.py": "how long ago, for people",
     "peer/agent/guard.py": "the age of a file, also after a restart",
+    "peer/gateways/hub/xet.py": "clients expect the end of a token by it",
     "peer/store/local/bindings.py": "the age of a binding, also after a reboot",
     "peer/cli/display.py": "how long ago, for people",
     "peer/store/upkeep.py": "the age of verifications, also after a restart",
