@@ -11,13 +11,14 @@ from urllib3.connection import HTTPConnection
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.gateways.hub import opening, upstream
+from peer.gateways.hub import bodies, opening, upstream
 from peer.gateways.hub.cache import link_snapshot
 from peer.tasks import Cancel, interrupted_by
 from peer.transfer.origin.files import Interrupted
 from peer.transfer.origin.hub import HubPath, ask_json
 from peer.transfer.origin.session import Session
 from tracker_raft.config import MIB, Address
+from tracker_raft.protocol.placed_repos import repo_name
 
 WEIGHTS = random.Random(1).randbytes(13 * MIB)
 SMALL = {f"d/{number}.json": b"%d" % number for number in range(5)}
@@ -171,6 +172,24 @@ def test_a_question_to_a_silent_hub_fails_soon(world, monkeypatch, target):
     fall_silent(world, monkeypatch)
     reply = host.ask(target)
     assert (reply.status, b"in time" in reply.data) == (503, True)
+
+
+def test_a_file_that_nobody_has_fails_soon_if_the_hub_is_silent(world, monkeypatch):
+    """Broken: the client gets 200, and then no byte."""
+    host = world.host()
+    host.read("d/1.json")
+    fall_silent(world, monkeypatch)
+    for limit in ("FIRST_S", "LEAD_S", "ANSWER_S"):
+        monkeypatch.setattr(bodies, limit, 0.01)
+    assert host.ask("/org/model/resolve/main/weights").status == 503
+
+
+@pytest.mark.full
+def test_a_placed_repository_has_the_files_that_its_siblings_lack(world):
+    world.hub.push("org/cut", SMALL, siblings_max=2)
+    host = world.host()
+    world.trackers.place(repo_name("hf://org/cut"), ahead=True)
+    wait_until(lambda: len(host.store.contents()) == len(SMALL), "all files are here")
 
 
 @pytest.mark.full
