@@ -18,7 +18,7 @@ from peer.transfer.origin.files import Interrupted
 from peer.transfer.origin.hub import HubPath, ask_json
 from peer.transfer.origin.session import Session
 from tracker_raft.config import MIB, Address
-from tracker_raft.protocol.placed_repos import repo_name
+from tracker_raft.protocol.placed_repos import BOUND_TO, repo_name
 
 WEIGHTS = random.Random(1).randbytes(13 * MIB)
 SMALL = {f"d/{number}.json": b"%d" % number for number in range(5)}
@@ -188,7 +188,8 @@ def test_a_file_that_nobody_has_fails_soon_if_the_hub_is_silent(world, monkeypat
 def test_a_placed_repository_has_the_files_that_its_siblings_lack(world):
     world.hub.push("org/cut", SMALL, siblings_max=2)
     host = world.host()
-    world.trackers.place(repo_name("hf://org/cut"), ahead=True)
+    world.trackers.bind_origin(name := repo_name("hf://org/cut"), BOUND_TO)
+    world.trackers.place(name)
     wait_until(lambda: len(host.store.contents()) == len(SMALL), "all files are here")
 
 
