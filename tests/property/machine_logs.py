@@ -285,7 +285,18 @@ def broken_bodies(draw: st.DrawFn) -> dict[str, Any]:
     return broken
 
 
-rows = st.tuples(small, small, small, valid_bodies | broken_bodies())
+def briefly(strategy: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
+    """The same draws with a short ``repr``. A state machine formats the strategies of its rules,
+    and Hypothesis warns of one over 30 kB."""
+
+    @st.composite
+    def drawn(draw: st.DrawFn) -> Any:
+        return draw(strategy)
+
+    return drawn()
+
+
+rows = st.tuples(small, small, small, briefly(valid_bodies | broken_bodies()))
 
 
 def as_array(body: dict[str, Any]) -> Any:

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
-from machine_logs import LIMITS, OPEN, RISE_3, Logged, as_array, rows, run, valid_bodies
+from machine_logs import LIMITS, OPEN, RISE_3, Logged, as_array, briefly, rows, run, valid_bodies
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine import SnapshotCursor, TrackerMachine
@@ -113,7 +113,7 @@ class SlicesBetweenEntries(RuleBasedStateMachine):
     @rule(
         session=st.sampled_from([1, 2]),
         waiting=st.integers(0, 3),
-        bodies=st.lists(valid_bodies, min_size=1, max_size=4),
+        bodies=st.lists(briefly(valid_bodies), min_size=1, max_size=4),
     )
     def write(self, session: int, waiting: int, bodies: list[dict[str, Any]]) -> None:
         """``waiting`` writes are unanswered, so fewer of them drop replies."""
