@@ -281,6 +281,18 @@ def test_small_files_share_their_look_ups_and_one_download(fs, giver, name, tmp_
     assert giver.bytes_served < 60 * 2000
 
 
+def test_get_copies_in_order_across_batches(fs, tree, tmp_path, monkeypatch):
+    monkeypatch.setattr("peer.gateways.fsspec.filesystem.BATCH_FILES", 3)
+    monkeypatch.setattr("peer.gateways.fsspec.filesystem.BATCH_BYTES", 100)
+    paths = ["ü [1]@2x.txt", "a/b/data", "void", "a/empty", "link/data", "no", "a/empty"]
+    targets, progress = [tmp_path / f"{n}" for n in range(len(paths))], fsspec.Callback()
+    with pytest.raises(FileNotFoundError, match="no file 'no'"):
+        fs.get([f"{tree}/{one}" for one in paths], [*map(str, targets)], callback=progress)
+    copied = [one.read_bytes() if one.is_file() else one.exists() for one in targets]
+    assert copied == [b"one\ntwo\n", DATA, True, b"", DATA, False, False]
+    assert progress.size == len(paths)
+
+
 def test_the_longest_name_is_meant_also_after_a_listing(fs, giver, tree, tmp_path):
     (tmp_path / "own").write_text("own")
     giver.share(tmp_path / "own", f"{tree}/a/empty")

@@ -39,20 +39,26 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
         if start >= end:
             return b""
         with self._lock, as_os_errors(self.path):
-            if self._file is None:
-                names, place = self.fs.names, self._place
-                self._file = names.peer.open_content(
-                    place.content,
-                    place.path,
-                    names.stall_timeout_s,
-                    on_demand=not self._whole and end - start < self.size,
-                )
+            file = self._opened(on_demand=not self._whole and end - start < self.size)
             try:
-                self._file.seek(start)
-                return self._file.read(end - start)
+                file.seek(start)
+                return file.read(end - start)
             except P2PError:
                 self._close_file()  # the next read tries again
                 raise
+
+    def prefetch(self) -> None:
+        """Request all of it now."""
+        with self._lock, as_os_errors(self.path):
+            self._opened(on_demand=False)
+
+    def _opened(self, *, on_demand: bool) -> BinaryIO:
+        if self._file is None:
+            names, place = self.fs.names, self._place
+            self._file = names.peer.open_content(
+                place.content, place.path, names.stall_timeout_s, on_demand=on_demand
+            )
+        return self._file
 
     def close(self) -> None:
         super().close()

@@ -12,6 +12,7 @@ import os
 import secrets
 import weakref
 from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, suppress
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -27,6 +28,9 @@ from peer.node import Peer
 
 EXPIRY_S: Final = 10.0
 """A name keeps its version for this long, unless ``listings_expiry_time`` says otherwise."""
+BATCH_FILES: Final = 128
+BATCH_BYTES: Final = 16 * 1024 * 1024
+"""``get`` requests files together up to these limits, so a small one costs no round trip."""
 
 
 class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
@@ -163,9 +167,13 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
                 raise os_error(errno.EISDIR, path)
             raise FileNotFoundError(errno.ENOENT, self.names.why_not(path), f"p2p://{path}")
 
-    def _open(self, path: str, mode: str = "rb", **options: Any) -> P2PFile:
+    def _open(
+        self, path: str, mode: str = "rb", opened: P2PFile | None = None, **options: Any
+    ) -> P2PFile:
         if mode != "rb":
             self._refuse(path)
+        if opened is not None:
+            return opened
         options.pop("size", None)
         path = self._strip_protocol(path)
         return P2PFile(self, path, self._file(path), **options)
@@ -203,10 +211,53 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
                 found.update((number, error) for number, *_ in ranges if number not in found)
         return [found[number] for number in range(len(paths))]
 
+    def get(
+        self,
+        rpath: Any,
+        lpath: Any,
+        recursive: bool = False,
+        callback: Any = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **kwargs: Any,
+    ) -> None:
+        """The inherited method only plans what goes where."""
+        plan: list[tuple[str, Any]] = []
+        super().get(rpath, lpath, recursive=recursive, maxdepth=maxdepth, plan=plan, **kwargs)
+        callback.set_size(len(plan))
+        ahead: dict[int, P2PFile | None] = {}
+        with ExitStack() as ends:
+            for number, (source, target) in callback.wrap(enumerate(plan)):
+                if number not in ahead:
+                    ends.close()
+                    batch = [path for path, _ in plan[number : number + BATCH_FILES]]
+                    ahead = dict(enumerate(self._prefetched(batch, ends), number))
+                with callback.branched(source, target) as child:
+                    self.get_file(source, target, child, opened=ahead.get(number), **kwargs)
+
+    def _prefetched(self, paths: list[str], ends: ExitStack) -> Iterator[P2PFile | None]:
+        """Opens the first of ``paths``; None for a directory. It stops before one that fails, which
+        then fails in its turn."""
+        left = BATCH_BYTES
+        with suppress(OSError):
+            for path in paths:
+                try:
+                    file = ends.enter_context(self._open(path, whole=True, cache_type="none"))
+                except IsADirectoryError:
+                    yield None
+                    continue
+                if (left := left - file.size) < 0:
+                    return
+                if file.size:
+                    file.prefetch()
+                yield file
+
     def get_file(
         self, rpath: str, lpath: Any = None, callback: Any = DEFAULT_CALLBACK, **kwargs: Any
     ) -> None:
         """A local file is replaced only by a complete one."""
+        if (plan := kwargs.get("plan")) is not None:
+            plan.append((rpath, lpath))
+            return
         kwargs.update(whole=True, cache_type="none")
         is_path = isinstance(lpath, str | os.PathLike) and kwargs.get("outfile") is None
         target = Path(os.path.realpath(lpath)) if is_path else None

@@ -62,6 +62,7 @@ class Names:
         self._expiry_s = expiry_s
         self._lock = threading.Lock()
         self._lookups: dict[str, tuple[float, Resolved | None]] = {}
+        self._last: tuple[bytes, FileTree] | None = None
         self._alone: dict[str, tuple[Resolved, bool]] = {}
         """For a look-up: whether no other name begins with its name and a slash."""
 
@@ -182,7 +183,9 @@ class Names:
         return None if found is None else Place(content, found, tree.sizes.get(found))
 
     def _tree(self, content: bytes) -> FileTree:
-        return self.peer.index(content, self.stall_timeout_s).tree
+        if (last := self._last) is None or last[0] != content:
+            last = self._last = content, self.peer.index(content, self.stall_timeout_s).tree
+        return last[1]
 
     def _first(self, names: list[str]) -> Resolved | None:
         """The first of these that exists."""
