@@ -7,6 +7,7 @@ import gc
 import os
 import signal
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from types import ModuleType
 from unittest import mock
@@ -52,11 +53,23 @@ def pytest_configure(config):
         print_blob=True,
     )
     settings.load_profile("any")
+    if is_fixed:
+        draw_no_constants_from_modules()
     if is_fixed and config.option.chaos_seed is None:
         config.option.chaos_seed = CHAOS_SEED
     config.pluginmanager.register(kept_logs)
     if config.getoption("--pauses"):
         config.pluginmanager.register(pauses)
+
+
+def draw_no_constants_from_modules():
+    """Hypothesis mixes the literals of all imported modules into its draws. With that, the input
+    of a test would depend on the tests before it. It has no setting for this."""
+    with suppress(ImportError, AttributeError, TypeError):  # a release that works in another way
+        from hypothesis.internal.conjecture import providers
+
+        none = providers.Constants()
+        providers._get_local_constants = lambda: none
 
 
 def pytest_xdist_auto_num_workers():
