@@ -107,8 +107,7 @@ class HostAgent:
                 )
                 ends.callback(self.mirror.close)
             if s3 is not None:
-                parts = reader, core.fetches, peer.trackers, interface.responder
-                self.s3 = S3Gateway(s3, scope, *parts)
+                self.s3 = S3Gateway(s3, scope, reader, peer.trackers, interface.responder)
                 ends.callback(self.s3.close)
             agent.start(bound=bound, repos=None if self.mirror is None else self.mirror.preheat)
             ends.callback(HttpThread(scope, listener, interface.answer, limits=DATA).close)

@@ -4,22 +4,20 @@ from __future__ import annotations
 
 import socket
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import replace
 from email.utils import formatdate
 from typing import Final
 
-from peer.agent.fetches import Fetches
 from peer.gateways.access import Access
 from peer.gateways.http.responses import Responder, Unread
 from peer.gateways.s3 import calls, documents
-from peer.gateways.s3.bucket import Bucket, Place
+from peer.gateways.s3.bucket import Bucket
 from peer.gateways.s3.calls import Call, GetObject, ListObjects, S3Error
 from peer.gateways.s3.holds import Holds
 from peer.gateways.s3.listing import page
 from peer.gateways.s3.options import S3Options
 from peer.http_thread import HttpThread
-from peer.reading.file import VerifiedFile
 from peer.reading.reader import Reader
 from peer.tasks import Scope
 from peer.trackers import Trackers
@@ -28,7 +26,6 @@ from tracker_raft.errors import (
     BadRequest,
     Busy,
     Forbidden,
-    LocalError,
     NotFound,
     NotTrusted,
     P2PError,
@@ -63,11 +60,10 @@ class S3Gateway:
         options: S3Options,
         scope: Scope,
         reader: Reader,
-        fetches: Fetches,
         trackers: Trackers,
         responder: Responder,
     ) -> None:
-        bind, self._fetches = options.bind, fetches
+        bind = options.bind
         self._reader, self._trackers, self._responder = reader, trackers, responder
         hosts = socket.gethostname().lower(), bind.host.lower()
         self._access = Access(hosts, options.names, is_local=is_loopback(bind.host))
@@ -123,22 +119,8 @@ class S3Gateway:
         with ExitStack() as ends:
             self._holds.reading(place.hold, 1)
             ends.callback(self._holds.reading, place.hold, -1)
-            file = self._open(place)
+            name = "" if parse_content_hex(place.reference) else place.reference
+            file = self._reader.open(place.hold.content, place.path, keep=True, name=name)
             response = self._responder.file(request, file, tag=found.tag, headers=headers)
             ends.callback(response.end)
             return replace(response, end=ends.pop_all().close)
-
-    def _open(self, place: Place) -> VerifiedFile:
-        """The content is fetched to its end, also if the load reads only some of its files."""
-        hold, name = place.hold, "" if parse_content_hex(place.reference) else place.reference
-        if hold.has_room:
-            try:
-                file = self._reader.open(hold.content, place.path, keep=True, name=name)
-            except LocalError:  # the agent has printed the reason
-                hold.has_room = False
-            else:
-                if self._fetches.is_running(hold.content):
-                    with suppress(P2PError):  # it has ended meanwhile, and no other may begin
-                        self._fetches.join(hold.content, name)  # never left, so never cancelled
-                return file
-        return self._reader.open(hold.content, place.path)

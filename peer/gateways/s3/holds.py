@@ -30,8 +30,6 @@ class Hold:
     asked_s: float
     read_s: float
     responses: int = 0
-    has_room: bool = True
-    """False: the store could not take the content, so this load reads from peers."""
 
     def has_ended(self, now_s: float) -> bool:
         is_idle = now_s - self.asked_s >= PAUSE_S or now_s - self.read_s >= UNREAD_S
