@@ -20,6 +20,7 @@ from bench.data.paths import paths
 from bench.data.picker import picker
 from bench.data.repair import repair
 from bench.data.rollout import rollout
+from bench.data.s3 import s3
 from bench.data.small import one, small
 from bench.data.tls import tls
 from bench.report.command import report
@@ -69,6 +70,7 @@ main.add_command(reads)
 main.add_command(repair)
 main.add_command(report)
 main.add_command(rollout)
+main.add_command(s3)
 main.add_command(scale)
 main.add_command(snapshot)
 main.add_command(one)

@@ -82,6 +82,7 @@ RUNS = [
         )
     ),
     run("rollout --agents 2 --pieces 10 --runs 1 --seconds 0.1", "tenth"),
+    run("s3 --mb 2 --runs 1", "warm_of_nginx", needs_namespaces, needs_nginx),
     run("scale --runs 1 --seconds 0.5 --clients 5 --operations 100 --files 0", "catch-up"),
     slow("scale --runs 1 --seconds 0.5 --clients 5 --operations 0 --files 1000", "1000 files"),
     run("small --files 20 --runs 1", "peer_to_tar"),
