@@ -398,13 +398,14 @@ def test_the_collector_closes_a_file_under_a_lock_of_its_download(
 
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setattr("peer.reading.file.GRACE_S", 0)
+    monkeypatch.setattr(Download, "cancel", cancel_under_lock)
     if kind.startswith("p2p://"):
         file = fs.open(f"{tree}/a/b/data")
     else:
         file = fs.names.peer.open(tree, "a/b/data", on_demand=True)
     assert file.read(10) == DATA[:10]
     assert list(tmp_path.glob("p2p-open-*"))
-    monkeypatch.setattr(Download, "cancel", cancel_under_lock)
+    could_lock.clear()
     cycle = [io.TextIOWrapper(file) if kind.endswith("text") else file]
     cycle.append(cycle)
     with lock:

@@ -261,15 +261,19 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         kwargs.update(whole=True, cache_type="none")
         is_path = isinstance(lpath, str | os.PathLike) and kwargs.get("outfile") is None
         target = Path(os.path.realpath(lpath)) if is_path else None
-        if target is None or (target.exists() and not target.is_file()) or self.isdir(rpath):
+        is_directory = kwargs.get("opened") is None and self.isdir(rpath)
+        if target is None or is_directory or (target.exists() and not target.is_file()):
             super().get_file(rpath, lpath, callback=callback, **kwargs)
             return
         partial = target.with_name(f".p2p-{secrets.token_hex(8)}")
+        target.parent.mkdir(parents=True, exist_ok=True)
         try:
-            super().get_file(rpath, str(partial), callback=callback, **kwargs)
+            with partial.open("xb") as file:
+                super().get_file(rpath, file, callback=callback, **kwargs)
             partial.replace(target)
-        finally:
+        except BaseException:
             partial.unlink(missing_ok=True)
+            raise
 
     # -- writing ----------------------------------------------------------------------------------
 
