@@ -54,6 +54,7 @@ CLOCKS_SOCKETS_TASKS_FILES = {
 """What a pure module must be handed instead of importing it."""
 
 VALUES = {"random.Random", "pathlib.Path", "datetime.datetime", "threading.Lock", "threading.local"}
+VALUES |= {"datetime.UTC"}
 """Types that a pure module may name: it is handed them, or they reach nothing outside."""
 
 PURE_PACKAGES = ("tracker_raft/machine/", "tracker_raft/protocol/", "tracker_raft/raft/")
@@ -265,6 +266,7 @@ WALL_CLOCK = {
     "peer/cli/store.py": "how long ago, for people",
     "peer/agent/guard.py": "the age of a file, also after a restart",
     "peer/gateways/hub/xet.py": "clients expect the end of a token by it",
+    "peer/gateways/s3/gateway.py": "clients compare the dates of objects",
     "peer/store/local/bindings.py": "the age of a binding, also after a reboot",
     "peer/cli/display.py": "how long ago, for people",
     "peer/store/upkeep.py": "the age of verifications, also after a restart",

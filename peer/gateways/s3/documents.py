@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-import time
+from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import quote
 
@@ -84,7 +84,7 @@ def _escaped(found: re.Match[str]) -> str:
 
 
 def _date(time_s: int) -> str:
-    return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(time_s))
+    return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%dT%H:%M:%S}.000Z"
 
 
 def _result(root: str, body: str) -> Response:
