@@ -8,7 +8,6 @@ from agent_world import socket_directory
 from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK
-from waiting import LIMIT_S
 
 from bench.harness.hub import FakeHub
 from peer import Peer
@@ -88,7 +87,6 @@ def mirror_world(directory, patch):
     be_patient(patch.setattr)
     with FakeHub() as hub, ExitStack() as ends:
         patch.setenv("HF_ENDPOINT", hub.url)
-        patch.setattr(upstream, "FIRST_S", LIMIT_S)
         patch.setattr(upstream, "BRANCH_S", 0)  # a push shows at once
         patch.setattr(files, "PAUSE_MIN_S", 0.001)
         patch.setattr(work, "POLL_S", 0.02)

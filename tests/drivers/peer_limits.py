@@ -31,7 +31,7 @@ LIMITS = {
     "peer.gateways.hub.bodies": {"FIRST_S": LIMIT_S, "LEAD_S": LIMIT_S},
     "peer.gateways.hub.fetch": {"TRACKERS_S": LIMIT_S, "SILENT_S": LIMIT_S},
     "peer.gateways.hub.names": {"TRACKERS_S": LIMIT_S},
-    "peer.gateways.hub.upstream": {"PATIENCE_S": LIMIT_S},
+    "peer.gateways.hub.upstream": {"PATIENCE_S": LIMIT_S, "FIRST_S": LIMIT_S},
     "peer.transfer.origin.work": dict.fromkeys(
         ("ALONE_S", "LOST_S", "LOST_ALONE_S", "RESET_S", "JOIN_S"), LIMIT_S
     ),
