@@ -17,6 +17,7 @@ import peer
 import tracker_raft
 from peer import FileEntry, Kind, Manifest, Symlink
 from peer.gateways.hub.listing import HubRefusal
+from peer.gateways.s3.calls import S3Error
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.transfer.protocol.messages import Answered
 from tracker_raft import Address, ContentId, FileRecord, NewFile, PeerRecord, errors
@@ -49,6 +50,7 @@ SPECIAL: dict[type[BaseException], BaseException] = {
     DamagedFile: DamagedFile(PublishedFile(FileEntry("a", 0, False, b""), 1 << 14)),
     HubRefusal: HubRefusal("gated", 403, "GatedRepo"),
     NotLinearizable: NotLinearizable(check([], Register())),
+    S3Error: S3Error(404, "NoSuchKey", "no such key"),
 }
 """Of those that are made of more than a text."""
 
