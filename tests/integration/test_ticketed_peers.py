@@ -215,12 +215,10 @@ def test_what_has_no_name_is_for_ones_own_peers(cluster: CertifiedPeers, tmp_pat
 
 @pytest.mark.full
 def test_a_fetch_outlives_its_tickets_and_an_outage(
-    cluster: CertifiedPeers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    cluster: CertifiedPeers, tmp_path: Path
 ) -> None:
     """Broken: a download that takes longer than a ticket lasts stops in the middle, or one stops
     with the trackers."""
-    # Each ticket may let all requests in flight pass. Longer runs would use up the content.
-    monkeypatch.setattr("peer.transfer.swarm.rates.RUN_BYTES_TARGET", 1)
     (tmp_path / "f").write_bytes(os.urandom(32 * MIB))
     started, left = list[Download](), list[float]()
     with (
