@@ -215,11 +215,13 @@ def test_what_has_no_name_is_for_ones_own_peers(cluster: CertifiedPeers, tmp_pat
 
 @pytest.mark.full
 def test_a_fetch_outlives_its_tickets_and_an_outage(
-    cluster: CertifiedPeers, tmp_path: Path
+    cluster: CertifiedPeers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a download that takes longer than a ticket lasts stops in the middle, or one stops
     with the trackers."""
-    (tmp_path / "f").write_bytes(os.urandom(32 * MIB))
+    # Each ticket may let all requests in flight pass, and pieces must be left after the last.
+    monkeypatch.setattr("peer.transfer.swarm.widening.PEER_CONNECTIONS_MAX", 2)
+    (tmp_path / "f").write_bytes(os.urandom(96 * MIB))
     started, left = list[Download](), list[float]()
     with (
         cluster.peer(cluster.user("ann")) as sharing,
