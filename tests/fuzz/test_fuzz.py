@@ -33,6 +33,7 @@ def _logging_comes_back() -> Iterator[None]:
     logging.disable(logging.NOTSET)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", sorted(TARGETS))
 def test_a_decoder_refuses_in_words_or_gives_a_value(name: str) -> None:
     """Broken: some bytes make this decoder raise what nobody expects, or hang."""

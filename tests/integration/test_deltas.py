@@ -135,6 +135,7 @@ MOVES = {
 }
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("move", MOVES)
 def test_moved_bytes_stay_even_if_the_sender_has_no_old_version(
     versions: Versions, move: str

@@ -282,6 +282,7 @@ def test_certificates_decide_who_sees_what(alone: Cluster, tmp_path: Path) -> No
     assert statuses == [200, 200, 403, 403, 403]
 
 
+@pytest.mark.full
 def test_a_revoked_operator_follows_no_longer(alone: Cluster, tmp_path: Path) -> None:
     """Broken: an open page shows the names of all files to somebody whose key was revoked."""
     address = ports(alone)["n1"]
@@ -320,6 +321,7 @@ def test_pages_leave_connections_to_others(alone: Cluster) -> None:
         assert http_client.get(address, "/livez")[0] == 200
 
 
+@pytest.mark.full
 def test_a_page_of_a_stranger_gets_nothing(alone: Cluster) -> None:
     """Broken: a web page in the operator's browser reads the names of all files (DNS rebinding)."""
     address = ports(alone)["n1"]
@@ -345,6 +347,7 @@ def test_an_error_leads_to_the_log_of_the_tracker(cluster: Cluster) -> None:
     wait_until(lambda: f" request {request}: " in cluster.log_path(last).read_text(), "its line")
 
 
+@pytest.mark.full
 def test_names_without_a_seeder_are_found_for_the_terminal_too(alone: Cluster) -> None:
     """Broken: 'top' never says that nobody can fetch a name, unless somebody also opens the
     page."""

@@ -206,6 +206,7 @@ def test_help_shows_an_example(word: str) -> None:
     assert f"p2p-cluster {word} " in result.output.partition("Example")[2]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_share_serves_until_it_is_stopped(tmp_path: Path, number: int) -> None:
     """Broken if share ends early, cannot be stopped, or stops with an error or a traceback."""

@@ -193,6 +193,7 @@ def recorded(machine: TrackerMachine) -> dict[int, int]:
 # -- exactly once ---------------------------------------------------------------------------------
 
 
+@pytest.mark.full
 @given(logs())
 def test_repeating_an_entry_at_once_changes_nothing(log: list[Logged]) -> None:
     """If this fails, an operation sent through two trackers runs twice.

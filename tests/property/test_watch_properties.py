@@ -161,6 +161,7 @@ def test_a_watch_tells_what_the_state_shows(
     assert [Change.from_wire(change.to_wire()) for change in wanted] == wanted
 
 
+@pytest.mark.full
 @settings(deadline=None)
 @given(logs(), st.data())
 def test_any_replica_goes_on_with_a_watch_or_says_that_it_is_compacted(

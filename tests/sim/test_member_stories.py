@@ -311,6 +311,7 @@ def test_a_node_that_sleeps_through_its_own_removal_and_all_others_learns_it(see
         assert it.until(lambda: away.removed)
 
 
+@pytest.mark.full
 def test_a_node_that_was_removed_before_it_learned_anything_stops() -> None:
     """Broken: one that waits to join, and was added and removed meanwhile, waits for ever."""
     outcome = run(7700054, members=True)

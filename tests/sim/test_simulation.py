@@ -90,6 +90,7 @@ def test_a_few_seeds_hold() -> None:
     check(simulate("--seeds", "6", "--jobs", "2", "--json"), 6)
 
 
+@pytest.mark.full
 def test_a_seed_with_identity_holds() -> None:
     """Broken: a revoked key writes, or the trackers disagree on who may connect."""
     outcome = run(1, identity=True)
@@ -228,6 +229,7 @@ def test_a_failing_run_is_shrunk_to_what_it_takes() -> None:
     assert len(faults) < len(found.faults)
 
 
+@pytest.mark.full
 def test_faults_do_not_depend_on_what_a_run_does() -> None:
     """Broken: leaving a fault out while shrinking changes all the others."""
     assert draw(5, ids_of(5), FAULTY_S) == draw(5, ids_of(5), FAULTY_S) == run(5).faults

@@ -68,6 +68,7 @@ def test_a_disk_that_becomes_slow_holds_the_loop_once(seed: int, which: str) -> 
         assert all(node.disk.held_s for node in slow), "it is trusted again"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", seeds(*range(2)))
 @pytest.mark.parametrize("sync_s", [0.2, 0.4])
 @pytest.mark.parametrize("before_s", [0.0, 5.0])

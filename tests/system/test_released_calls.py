@@ -69,6 +69,7 @@ def test_retention_takes_and_shows_its_former_names(client):
     assert client.retention().remove_unseeded_after_s == 900
 
 
+@pytest.mark.full
 def test_the_command_retention_takes_its_former_flags(run):
     done = run("retention", "--unsourced-after", "600", "--remove-unsourced-after", "0", "--json")
     assert "--unsourced-after is deprecated; use --unseeded-after" in done.stderr
@@ -83,6 +84,7 @@ def test_the_command_retention_takes_its_former_flags(run):
     assert "unsourced" not in run("retention", "--help").output
 
 
+@pytest.mark.full
 def test_an_empty_selector_ends_no_placement_with_labels(client, run):
     client.publish("placed", **FILE)
     client.place("placed", "gpu=h200")

@@ -134,6 +134,7 @@ def test_any_changed_byte_is_found(driver: Driver) -> None:
         data[position] ^= 0x20
 
 
+@pytest.mark.full
 def test_a_snapshot_that_breaks_off_is_found_wherever_it_does(driver: Driver) -> None:
     """If this fails, a tracker that lost power while saving starts with half of the state."""
     data = b"".join(driver.machine.snapshot())

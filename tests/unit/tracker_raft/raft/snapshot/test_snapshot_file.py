@@ -176,6 +176,7 @@ def taken(data: bytes, size: int, offer: Snapshot = OFFER) -> TrackerMachine:
     return coming.finish()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("size", [37, len(FILE)])
 def test_a_flipped_bit_anywhere_is_found(size: int) -> None:
     """Broken (S3): what was changed on its way becomes the state, or lies on the disk until the
