@@ -19,6 +19,7 @@ from hypothesis import HealthCheck, settings
 
 from peer.files.hash_cache import ENVIRONMENT
 from tracker_raft.system import port_range
+from tracker_raft.testing.plugin import reserve_ports
 
 os.environ[ENVIRONMENT] = "off"  # for the processes that tests start as well
 # Containers often set this. Then each tracker compiles the package anew: two thirds of its start.
@@ -100,8 +101,9 @@ def seconds(item: pytest.Item) -> float:
     return float(marker.args[0]) if marker else 0.0
 
 
-def pytest_collection_finish() -> None:
+def pytest_collection_finish(session: pytest.Session) -> None:
     """What was imported and collected stays: no later collection of garbage has to walk it."""
+    reserve_ports(session.config)  # here, as the process that only starts workers collects nothing
     gc.collect()
     gc.freeze()
 

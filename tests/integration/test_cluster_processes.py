@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import itertools
 import os
 import random
@@ -10,7 +11,9 @@ import stat
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -177,15 +180,27 @@ def test_a_process_that_is_no_node_is_nobodys_whatever_a_mark_says(
     assert bystander.poll() is None
 
 
-def test_parallel_test_workers_choose_ports_apart(monkeypatch, tmp_path):
-    (tmp_path / "range").write_text("32768 60999")
-    monkeypatch.setattr(port_range, "KERNEL_RANGE", tmp_path / "range")
+def test_parallel_test_runs_choose_ports_apart(monkeypatch):
+    """Other runs on this machine hold shares too, so the locks are those of a pretended one."""
+    bound = set()
 
-    def chosen_by(worker):
-        monkeypatch.setenv("P2P_PORTS", port_range.share(worker))
-        return [one.port for place in LOOPBACK.places(9) for one in (place.endpoint, place.raft)]
+    class Lock(ExitStack):
+        def bind(self, address):
+            if address in bound:
+                raise OSError(errno.EADDRINUSE, "in use")
+            bound.add(address)
+            self.callback(bound.remove, address)
 
-    assert max(chosen_by(13)) + HTTP_PORT_OFFSET < min(chosen_by(14))
+    monkeypatch.setattr(port_range, "socket", SimpleNamespace(socket=Lock))
+    monkeypatch.setattr(port_range, "_usual", lambda: range(10_000, 32_768))
+    with ExitStack() as runs:
+        shares = [runs.enter_context(port_range.share()) for _ in range(port_range.SHARES)]
+        assert runs.enter_context(port_range.share()) == "10000-32767"
+        edges = [tuple(map(int, share.split("-"))) for share in shares]
+        for (_, last), (_, lock), (first, _) in zip(edges, sorted(bound), edges[1:], strict=False):
+            assert last + HTTP_PORT_OFFSET < lock < first
+    with port_range.share() as again:
+        assert again == shares[0]
 
 
 @pytest.mark.parametrize("text", ["12000", "13000-12000", "0-99", "1-70000", "low-high"])

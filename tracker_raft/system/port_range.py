@@ -8,6 +8,9 @@ from __future__ import annotations
 
 import os
 import re
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -35,16 +38,26 @@ def chosen() -> range:
     return range(int(found[1]), int(found[2]) + 1)
 
 
-def share(number: int) -> str:
+@contextmanager
+def share() -> Iterator[str]:
     """A value of ``P2P_PORTS`` for one of several programs that start clusters side by side.
 
-    Without it, one of them could take the ports of a tracker that another has killed.
+    Without it, one of them could take the ports of a tracker that another has killed. A program
+    holds its share by binding the last port of the gap above it, so a kill frees it too. If no
+    share is free, the value names all ports.
     """
     ports = _usual()
     size = len(ports) // SHARES
-    if size >= COUNT_MIN:
-        ports = ports[number % SHARES * size :][: size - GAP]
-    return f"{ports[0]}-{ports[-1]}"
+    with socket.socket() as lock:
+        for number in range(SHARES if size >= COUNT_MIN else 0):
+            part = ports[number * size :][:size]
+            try:
+                lock.bind(("127.0.0.1", part[-1]))
+            except OSError:
+                continue
+            ports = part[:-GAP]
+            break
+        yield f"{ports[0]}-{ports[-1]}"
 
 
 def _usual() -> range:

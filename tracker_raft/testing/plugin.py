@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable, Generator, Iterator
+from contextlib import ExitStack
 from typing import Any
 
 import pytest
@@ -41,11 +42,20 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARKER)
-    if worker := getattr(config, "workerinput", None):  # of pytest-xdist
-        from tracker_raft.system import port_range
+    if hasattr(config, "workerinput"):  # of pytest-xdist
+        reserve_ports(config)
 
-        number = int("0" + "".join(filter(str.isdecimal, worker["workerid"])))
-        os.environ.setdefault(port_range.VARIABLE, port_range.share(number))
+
+def reserve_ports(config: pytest.Config) -> None:
+    """Until the run ends, its clusters use ports that no other run or worker on this machine uses.
+    A ``P2P_PORTS`` that is set already stays."""
+    from tracker_raft.system import port_range
+
+    if port_range.VARIABLE not in os.environ:
+        held = ExitStack()
+        config.add_cleanup(held.close)
+        os.environ[port_range.VARIABLE] = held.enter_context(port_range.share())
+        held.callback(os.environ.pop, port_range.VARIABLE, None)
 
 
 @pytest.fixture
@@ -61,7 +71,7 @@ def chaos_seed(request: pytest.FixtureRequest) -> int:
 
 
 @pytest.fixture(scope="session")
-def make_tracker_cluster() -> Iterator[Callable[..., Any]]:
+def make_tracker_cluster(pytestconfig: pytest.Config) -> Iterator[Callable[..., Any]]:
     """Starts a :class:`~tracker_raft.testing.ChaosCluster` with each call; the arguments are those
     of its ``up``. For fixtures of your own with another scope::
 
@@ -75,6 +85,7 @@ def make_tracker_cluster() -> Iterator[Callable[..., Any]]:
     from tracker_raft.testing.cluster import ChaosCluster
     from tracker_raft.testing.directories import remove_leftovers
 
+    reserve_ports(pytestconfig)
     remove_leftovers()
     made: list[ChaosCluster] = []
 
