@@ -34,3 +34,9 @@ def python(*arguments: str, cwd: Path, limit_s: float = 120) -> str:
     )
     assert run.returncode == 0, run.stdout + run.stderr
     return run.stdout
+
+
+def run_pytest(*arguments: str, cwd: Path) -> str:
+    """As :func:`python`, for tests from the docs. A warning fails them, as it does in CI."""
+    options = "-W", "error", "-p", "tracker_raft.testing.plugin", f"--basetemp={cwd / 'inner'}"
+    return python("-m", "pytest", *options, *arguments, cwd=cwd, limit_s=280)

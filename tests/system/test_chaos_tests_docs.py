@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from processes import python
+from processes import python, run_pytest
 
 from tracker_raft.testing.linearizability.command import main
 
@@ -38,10 +38,7 @@ def test_the_suite_passes(tmp_path: Path) -> None:
     (suite,) = [block for block in blocks("python") if "import pytest" in block]
     assert len([line for line in suite.splitlines() if line]) <= 40
     (tmp_path / "test_board.py").write_text(suite, encoding="utf-8")
-    said = python(
-        "-m", "pytest", "-p", "tracker_raft.testing.plugin", "--chaos-seed=1", cwd=tmp_path
-    )
-    assert "2 passed" in said
+    assert "2 passed" in run_pytest("--chaos-seed=1", cwd=tmp_path)
 
 
 def test_the_report_and_the_picture_are_those_of_the_command(
@@ -65,4 +62,4 @@ def test_the_example_with_agents_passes(tmp_path: Path) -> None:
     (example,) = blocks("py")
     imports = "import pytest\nimport peer\nfrom tracker_raft.testing import rot_store\n"
     (tmp_path / "test_rot.py").write_text(imports + example, encoding="utf-8")
-    assert "1 passed" in python("-m", "pytest", "-p", "tracker_raft.testing.plugin", cwd=tmp_path)
+    assert "1 passed" in run_pytest(cwd=tmp_path)
