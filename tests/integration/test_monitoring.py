@@ -20,7 +20,7 @@ from authorities import Authorities
 from patient import patient_client, reports
 from patient_status import patient_status  # noqa: F401 a fixture
 from prometheus_client.parser import text_string_to_metric_families
-from waiting import wait_until
+from waiting import succeeding, wait_until
 
 from peer import Peer
 from tracker_raft.backup.take import take_backup
@@ -67,18 +67,17 @@ def test_every_tracker_shows_all_of_them(cluster: Cluster) -> None:
     leader = cluster.leader()
     for address in ports(cluster).values():
 
-        def knows_all(address: str = address) -> bool:
-            members = http_client.stats(address)["members"]
-            others = [one for one in members if one["round_trip_ms"] is not None]
-            return len(others) == 2 and all(one["applied"] for one in members)
+        def shows_all(address: str = address) -> None:
+            shown = http_client.stats(address)
+            members = shown["members"]
+            assert len([one for one in members if one["round_trip_ms"] is not None]) == 2
+            assert shown["leader"] == leader
+            roles = {one["node"]: one["role"] for one in members}
+            assert roles == {n: "leader" if n == leader else "follower" for n in cluster.nodes}
+            assert {one["node"]: one["http"] for one in members} == ports(cluster)
+            assert all(one["applied"] and one["free_bytes"] and one["linked"] for one in members)
 
-        wait_until(knows_all, "reports of all members")
-        shown = http_client.stats(address)
-        assert shown["leader"] == leader
-        roles = {one["node"]: one["role"] for one in shown["members"]}
-        assert roles == {n: "leader" if n == leader else "follower" for n in cluster.nodes}
-        assert {one["node"]: one["http"] for one in shown["members"]} == ports(cluster)
-        assert all(one["free_bytes"] > 0 and one["linked"] for one in shown["members"])
+        succeeding(shows_all)
 
 
 @pytest.mark.full
@@ -102,17 +101,37 @@ def test_a_killed_leader_is_an_event(cluster: Cluster) -> None:
     """Broken: the live page shows a leader that is dead, or does not say why another one leads."""
     old = cluster.leader()
     address = next(http for node, http in ports(cluster).items() if node != old)
-    wait_until(lambda: http_client.stats(address)["leader"] == old, "it shows the leader")
+
+    def has_reported_as_leader() -> bool:
+        """A report comes each second, so the last one may be from before the election."""
+        shown = http_client.stats(address)
+        report = member(shown, old)
+        is_current = report["term"] == shown["term"] and report["commit"] >= written
+        return shown["leader"] == old and is_current
+
+    with patient_client(cluster.endpoints) as client:
+        client.publish("a", content=bytes(32), size=1, manifest_bytes=1, piece_bytes=1 << 19)
+        written = client.seen
+    wait_until(has_reported_as_leader, "a report of the leader")
     with http_client.events(address) as documents:
         assert next(documents)["leader"] == old
         cluster.kill(old)
-        shown = next(one for one in documents if one["leader"] not in (None, old))
-    new = shown["leader"]
-    happened = next(one for one in shown["events"] if one["kind"] == "leader_elected")
-    assert happened["node"] == new
-    assert f"leader {old} is gone" in happened["text"]
-    dead = next(one for one in shown["members"] if one["node"] == old)
-    assert (dead["role"], dead["linked"]) == ("follower", False)
+
+        def check_next() -> None:
+            """A document may name the new leader a moment before it has the event."""
+            shown = next(documents)
+            elected = [one for one in shown["events"] if one["kind"] == "leader_elected"]
+            assert shown["leader"] not in (None, old)
+            assert elected and elected[0]["node"] == shown["leader"]
+            assert any(f"leader {old} is gone" in one["text"] for one in elected), elected
+            dead = member(shown, old)
+            assert (dead["role"], dead["linked"]) == ("follower", False)
+
+        succeeding(check_next)
+
+
+def member(shown: dict[str, Any], node: str) -> dict[str, Any]:
+    return next(one for one in shown["members"] if one["node"] == node)
 
 
 @pytest.mark.full
