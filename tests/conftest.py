@@ -13,6 +13,7 @@ from types import ModuleType
 from unittest import mock
 
 import kept_logs
+import leftovers
 import pauses
 import pytest
 from hypothesis import HealthCheck, settings
@@ -59,6 +60,7 @@ def pytest_configure(config):
     if is_fixed and config.option.chaos_seed is None:
         config.option.chaos_seed = CHAOS_SEED
     config.pluginmanager.register(kept_logs)
+    config.pluginmanager.register(leftovers)
     if config.getoption("--pauses"):
         config.pluginmanager.register(pauses)
 

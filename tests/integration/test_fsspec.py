@@ -31,6 +31,7 @@ abstract = pytest.importorskip("fsspec.tests.abstract")
 pytestmark = pytest.mark.full
 
 DATA = random.Random(3).randbytes(3_000_000)
+_made = []
 
 
 @pytest.fixture(autouse=True)
@@ -42,6 +43,11 @@ def _patient(monkeypatch):
 def trackers(tmp_path_factory):
     with Cluster.up(1, data_dir=tmp_path_factory.mktemp("trackers")) as cluster:
         yield list(cluster.endpoints)
+        kind = fsspec.get_filesystem_class("p2p")
+        _made.extend(kind._cache.values())  # those of pandas, of URLs and of pickles
+        kind.clear_instance_cache()
+        while _made:  # else their threads go on calling the trackers
+            _made.pop().close()
 
 
 @pytest.fixture
@@ -52,14 +58,13 @@ def giver(trackers):
 
 def file_system(trackers, **options):
     options = {"agent": False, "stall_timeout_s": 60, **options}
-    return fsspec.filesystem("p2p", trackers=trackers, skip_instance_cache=True, **options)
+    _made.append(fsspec.filesystem("p2p", trackers=trackers, skip_instance_cache=True, **options))
+    return _made[-1]
 
 
 @pytest.fixture
 def fs(trackers):
-    made = file_system(trackers)
-    yield made
-    made.close()
+    return file_system(trackers)
 
 
 @pytest.fixture
@@ -95,7 +100,6 @@ def host(request, trackers, tmp_path):
         if request.param == "stored":
             program = ends.enter_context(Peer(**options))
             prepare = lambda name: program.fetch(name, tmp_path / "copy")  # noqa: E731
-        ends.callback(fsspec.get_filesystem_class("p2p").clear_instance_cache)
         yield SimpleNamespace(options=options, prepare=prepare, stored=request.param == "stored")
 
 
@@ -106,9 +110,7 @@ class TestGet(abstract.AbstractGetTests, abstract.AbstractFixtures):
 
     @pytest.fixture
     def fs(self, trackers):
-        made = file_system(trackers)
-        yield made
-        made.close()
+        return file_system(trackers)
 
     @pytest.fixture
     def fs_path(self, name):

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from leftovers import is_of_this_test
 
 create = socket.socket.__init__
 
@@ -22,7 +23,8 @@ def no_socket_and_no_process(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     refused: list[str] = []
 
     def refuse(what: str) -> None:
-        refused.append(what)
+        if is_of_this_test():  # not a thread that an earlier test has left
+            refused.append(what)
         raise AssertionError(f"a unit test {what}; move it to tests/integration")
 
     def socket_init(
