@@ -153,6 +153,8 @@ class Peer:
             origins=None if origins is None else tuple(origins),
         )
         self.zone = meant.zone
+        self.settings = meant
+        """Internal: an agent takes its switch commands from them."""
         self.scope = Scope()
         """Internal: it owns the threads of this peer."""
         limits, self._fetches = _with_rates(limits or PeerLimits(), meant), FetchCounters()

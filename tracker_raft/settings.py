@@ -23,6 +23,13 @@ from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.protocol.fields import brief
 from tracker_raft.structs import dataclass
+from tracker_raft.switch_settings import (
+    SWITCH_TIMEOUT_S,
+    NameCommand,
+    command_of,
+    name_commands_of,
+    timeout_of,
+)
 from tracker_raft.system.own_files import read_own
 from tracker_raft.system.user_dirs import APP, user_config, user_state
 from tracker_raft.values import decoded, rate_of, switch_of, text_of
@@ -85,6 +92,14 @@ class Settings:
     bind_is_shared: bool = dataclasses.field(default=False, compare=False)
     """``bind`` comes from the environment or the file, which other processes of this host read too.
     If its port is in use, the peer takes one of the next ones."""
+    on_switch: str | None = None
+    """The shell command that an agent runs when a placed name switches to a version."""
+    switch_timeout_s: float = SWITCH_TIMEOUT_S
+    """The time limit of that command."""
+    switch: tuple[NameCommand, ...] = ()
+    """Other commands and limits for single names."""
+    commands_file: Path | None = dataclasses.field(default=None, compare=False)
+    """The file that has set commands. An agent checks who can write to it."""
 
     @classmethod
     def load(cls, file: Path | None = None, environment: Mapping[str, str] = os.environ) -> Self:
@@ -251,6 +266,8 @@ def _from_file(named: Path | None, environment: Mapping[str, str]) -> dict[str, 
             raise BadRequest(f"{path}: unknown setting {key!a}; expected one of {', '.join(_KEYS)}")
         name, read = _KEYS[key]
         found[name] = _read(f"{path}: {key}", read, value)
+    if found.keys() & {"on_switch", "switch"}:
+        found["commands_file"] = path.absolute()
     return found
 
 
@@ -309,6 +326,9 @@ _KEYS: Final[dict[str, tuple[str, Callable[[Any], Any]]]] = {
     "origins": ("origins", _urls),
     "agent": ("agent", _text),
     "offline": ("offline", switch_of),
+    "on_switch": ("on_switch", command_of),
+    "switch_timeout": ("switch_timeout_s", timeout_of),
+    "switch": ("switch", name_commands_of),
 }
 """Keys of the file, named like the options of the commands."""
-_VARIABLES: Final = {f"P2P_{key.upper()}": field for key, field in _KEYS.items()}
+_VARIABLES: Final = {f"P2P_{key.upper()}": field for key, field in _KEYS.items() if key != "switch"}

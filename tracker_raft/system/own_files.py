@@ -8,6 +8,7 @@ and they are not links. File modes are explicit and do not depend on the umask.
 from __future__ import annotations
 
 import errno
+import grp
 import os
 import pwd
 import stat
@@ -63,6 +64,47 @@ def require_own_directory(path: Path) -> None:
             f"other users may write into data directory {path} (mode {mode:04o}); nothing was "
             f"done: 'chmod go-w {path}' first"
         )
+
+
+def other_writer(path: Path) -> str | None:
+    """How a user other than this one and root can change what ``path`` leads to, with the cure;
+    None if none can. It follows links, and trusts what is above the home directory."""
+    path, home = path.absolute(), os.environ.get("HOME")
+    for part in (path, *path.parents):
+        try:
+            found = part.lstat()
+            if found.st_uid not in (0, os.geteuid()):
+                return f"user {user_name(found.st_uid)} owns {part}; use a place of your own"
+            if stat.S_ISLNK(found.st_mode):
+                part.stat()  # raises for a loop
+                if problem := other_writer(part.parent / part.readlink()):
+                    return problem
+            elif _is_open_to_others(part, found):
+                return f"other users may write to {part}; run 'chmod go-w {part}'"
+        except OSError as error:
+            return f"{part} cannot be checked ({error.strerror}); use a regular file"
+        if str(part) == home:
+            break
+    return None
+
+
+def _is_open_to_others(path: Path, found: os.stat_result) -> bool:
+    if not (found.st_mode & 0o002 or (found.st_mode & 0o020 and not _is_private(found.st_gid))):
+        return False
+    if not stat.S_ISDIR(found.st_mode):
+        return True
+    # Kubernetes mounts a ConfigMap read-only, as a directory of root with mode 0777.
+    is_mounted = found.st_uid == 0 and path.is_mount() and os.statvfs(path).f_flag & os.ST_RDONLY
+    return not (found.st_mode & stat.S_ISVTX or is_mounted)
+
+
+def _is_private(gid: int) -> bool:
+    """Whether it is the group that many systems give each user alone."""
+    try:
+        group, user = grp.getgrgid(gid), user_name(os.geteuid())
+    except KeyError:
+        return False
+    return group.gr_name == user and set(group.gr_mem) <= {user}
 
 
 def open_own(path: Path, flags: int, *, or_root: bool = False) -> int:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import count
@@ -42,6 +43,9 @@ class Agents:
         self.prefix = ""
         """Only pushed versions of names with this prefix are looked for on the disks. Set it if a
         test publishes thousands of other names."""
+        self.options: dict[str, Sequence[object]] = {}
+        """More options for an agent, from its next start on: ``options["a1"] = "--on-switch",
+        "./reload.sh"``, then :meth:`kill` and :meth:`start`."""
         self._cluster = cluster
         self._directory = directory
         # Not in the directory, nor in $TMPDIR: the path of a socket may have about 100 bytes.
@@ -82,7 +86,8 @@ class Agents:
         for name in stopped:
             self.kill(name)
             words = "--store", self.store(name), "--limit", STORE_BYTES, "--zone", name
-            started = self._parent.submit(self._command, name, "agent", "agent", *words)
+            more = self.options.get(name, ())
+            started = self._parent.submit(self._command, name, "agent", "agent", *words, *more)
             self._processes[name] = started.result()
         for name in stopped:
             self._peers[name] = self._processes[name].line(START_S).split()[-1]
@@ -107,6 +112,9 @@ class Agents:
             "XDG_CACHE_HOME": str(home / "cache"),
             "P2P_STATE_DIR": str(home / "state"),
             "P2P_HASH_CACHE": "off",
+            # The user's own switch commands must not reload real servers with a test's versions.
+            "P2P_CONFIG": os.environ.get("P2P_CONFIG") or os.devnull,
+            "P2P_ON_SWITCH": "",
         }
         return CommandProcess(label, "peer", words, home, environment)
 

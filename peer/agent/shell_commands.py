@@ -1,0 +1,242 @@
+"""Runs the owner's switch commands in a shell, each under a :mod:`~peer.agent.command_watcher`.
+
+The shell's text is the owner's alone. Names and paths reach it only in the environment.
+
+Each command has a lock file, which the agent and the watcher hold and the command does not inherit.
+During a run the file has a random mark, and so has the environment of the command. If the watcher
+itself is killed, the next holder of the lock finds the processes by that mark.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import select
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from peer.agent import command_watcher as watcher
+from peer.agent.command_output import CommandOutput
+from peer.agent.switch_commands import Switch
+from peer.tasks import Cancel
+from peer.tasks.scope import Closing
+from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.output.escape import shown
+from tracker_raft.protocol.fields import brief
+from tracker_raft.settings import Settings
+from tracker_raft.switch_settings import command_and_limit
+from tracker_raft.system.locks import lock_within
+from tracker_raft.system.own_files import make_directories, open_own, other_writer
+
+LOCKS: Final = "switch-locks"
+"""A directory of the store."""
+GRACE_S: Final = 5.0
+"""Between SIGTERM and SIGKILL."""
+LOOK_S: Final = 0.05
+"""Between two looks at the token, or at a lock that is taken."""
+MARK_ENV: Final = "P2P_SWITCH_RUN"
+SECRETS: Final = frozenset(
+    {"P2P_JOIN", "P2P_NODE_JOIN", "HF_TOKEN", "HUGGING_FACE_HUB_TOKEN"}
+    | {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"}
+)
+"""Variables that let this host join, or read origins. A command's last line goes to the cluster."""
+
+_READ_BYTES: Final = 1 << 20
+"""The most that a pipe holds."""
+
+
+def check_commands(settings: Settings, store: Path, paths: Path | None) -> None:
+    """Raises :class:`BadRequest` for a command that the shell cannot parse, and for commands in a
+    file that somebody else can change. Publishers can change what is in ``store`` and ``paths``."""
+    if (file := settings.commands_file) is not None:
+        refused = f"{file} sets switch commands, but"
+        for directory in filter(None, (store, paths)):
+            if file.resolve().is_relative_to(directory.resolve()):
+                raise BadRequest(f"{refused} publishers fill {directory}; use a file of your own")
+        if (problem := other_writer(file)) is not None:
+            raise BadRequest(f"{refused} {problem}")
+    for command in _commands(settings):
+        words = [watcher.SHELL, "-n", "-c", "--", command]
+        try:
+            parsed = subprocess.run(
+                words, stdin=subprocess.DEVNULL, capture_output=True, check=False
+            )
+        except OSError as error:
+            raise LocalError(f"switch commands need {watcher.SHELL}: {error.strerror}") from error
+        if parsed.returncode:
+            why = shown(parsed.stderr.decode(errors="replace").strip())
+            raise BadRequest(f"the switch command {brief(command)} is not valid: {why}")
+
+
+def shell_commands(
+    settings: Settings, store: Path, on_event: Callable[[str], object]
+) -> ShellCommands | None:
+    """None if ``settings`` have no command."""
+    return ShellCommands(settings, store / LOCKS, on_event) if _commands(settings) else None
+
+
+def _commands(settings: Settings) -> list[str]:
+    named = (one.command for one in settings.switch)
+    return [one for one in dict.fromkeys((settings.on_switch, *named)) if one]
+
+
+class ShellCommands:
+    """:class:`~peer.agent.switch_commands.SwitchCommands` with processes. Any thread."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        locks: Path,
+        on_event: Callable[[str], object],
+        *,
+        grace_s: float = GRACE_S,
+    ) -> None:
+        self._settings, self._locks = settings, locks
+        self._on_event, self._grace_s = on_event, grace_s
+
+    def _chosen(self, name: str) -> tuple[str | None, float]:
+        given = self._settings
+        return command_and_limit(name, given.switch, given.on_switch, given.switch_timeout_s)
+
+    def command_for(self, name: str) -> str | None:
+        return self._chosen(name)[0]
+
+    def run(self, switch: Switch, cancel: Cancel) -> str | None:
+        command, limit_s = self._chosen(switch.name)
+        if command is None:
+            return None
+
+        def log(lines: Iterable[str]) -> None:
+            for line in lines:
+                self._on_event(f"{shown(switch.name)} v{switch.version} command: {line}")
+
+        output = CommandOutput()
+        try:
+            with self._locked(command, cancel, log) as (lock, mark):
+                environment = _environment(switch) | {watcher.COMMAND_ENV: command, MARK_ENV: mark}
+                outcome = self._watch(
+                    environment, limit_s, lock, cancel, lambda data: log(output.add(data))
+                )
+                if not outcome:
+                    _end_marked(mark)
+        except OSError as error:
+            raise LocalError(f"this host cannot run the switch command: {error}") from error
+        log(output.end())
+        if outcome == "0":
+            return None
+        if cancel.is_set():
+            raise Closing("the switch command was stopped")
+        if outcome in ("", watcher.STOPPED):
+            raise LocalError("another process has ended the watcher of the switch command")
+        return output.failure(_cause(outcome, limit_s))
+
+    @contextmanager
+    def _locked(
+        self, command: str, cancel: Cancel, log: Callable[[list[str]], None]
+    ) -> Iterator[tuple[int, str]]:
+        """The lock of ``command``, and the mark of a new run."""
+        make_directories(self._locks)
+        name = hashlib.sha256(os.fsencode(command)).hexdigest()
+        lock = open_own(self._locks / name, os.O_RDWR | os.O_CREAT)
+        try:
+            if not lock_within(lock, 0):
+                log(["waits until its other run has ended"])
+                while not cancel.wait(LOOK_S) and not lock_within(lock, 0):
+                    pass
+            if cancel.is_set():
+                raise Closing("the switch command was stopped before it began")
+            mark = os.urandom(16).hex()
+            if left := os.pread(lock, len(mark), 0):
+                _end_marked(left.decode(errors="replace"))
+            os.pwrite(lock, mark.encode(), 0)
+            yield lock, mark
+        finally:
+            os.close(lock)
+
+    def _watch(
+        self,
+        environment: dict[str, str],
+        limit_s: float,
+        lock: int,
+        cancel: Cancel,
+        on_output: Callable[[bytes], None],
+    ) -> str:
+        """The watcher's line; empty if it was killed."""
+        with ExitStack() as ends:
+            read_end, write_end = os.pipe()
+            ends.callback(os.close, read_end)
+            ends.callback(os.close, write_end)  # while it is open, no read meets the end
+            handles = lock, read_end, write_end
+            words = map(str, (limit_s, self._grace_s, *handles))
+            process = ends.enter_context(
+                subprocess.Popen(
+                    [sys.executable, "-I", "-S", watcher.__file__, *words],
+                    bufsize=0,
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                    stderr=write_end,
+                    env=environment,
+                    pass_fds=handles,
+                    start_new_session=True,  # it outlives a signal to the agent's group
+                )
+            )
+            assert process.stdin is not None
+            assert process.stdout is not None
+            ends.callback(_stop, process)
+            events = select.poll()
+            events.register(read_end, select.POLLIN)
+            events.register(process.stdout, select.POLLIN)
+            is_over = False
+            while not is_over:
+                is_over = process.stdout.fileno() in dict(events.poll(1000 * LOOK_S))
+                # One read after the end takes all that the command wrote, and waits for no server.
+                if read_end in dict(events.poll(0)) and not cancel.is_set():
+                    on_output(os.read(read_end, _READ_BYTES))
+                if cancel.is_set():
+                    _stop(process)
+                    break
+            return process.stdout.read(100).decode().strip()
+
+
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    """Tell a watcher to go. A byte does so even if a fork of this process keeps the pipe open."""
+    assert process.stdin is not None
+    if not process.stdin.closed:
+        with suppress(BrokenPipeError):
+            process.stdin.write(b"\n")
+        process.stdin.close()
+
+
+def _environment(switch: Switch) -> dict[str, str]:
+    previous = switch.previous_path
+    return {name: value for name, value in os.environ.items() if name not in SECRETS} | {
+        "P2P_SWITCH_NAME": switch.name,
+        "P2P_SWITCH_VERSION": str(switch.version),
+        "P2P_SWITCH_PATH": str(switch.path.absolute()),
+        "P2P_SWITCH_PREVIOUS_PATH": "" if previous is None else str(previous.absolute()),
+    }
+
+
+def _cause(outcome: str, limit_s: float) -> str:
+    if outcome == watcher.LATE:
+        return f"time limit of {limit_s:g} s"
+    if (code := int(outcome)) > 0:
+        return f"exit status {code}"
+    return f"signal {next((one.name for one in signal.Signals if one == -code), -code)}"
+
+
+def _end_marked(mark: str) -> None:
+    """Kill what is left of a run whose watcher was killed. Raises :class:`LocalError`."""
+    entry, until_s = f"{MARK_ENV}={mark}".encode(), time.monotonic() + watcher.KILLED_S
+    while left := [pid for pid, all_ in watcher.process_files("environ").items() if entry in all_]:
+        if time.monotonic() >= until_s:
+            raise LocalError(f"process {left[0]} of an earlier switch command does not end")
+        for pid in left:
+            watcher.send(pid, signal.SIGKILL)
+        time.sleep(watcher.LOOK_S)

@@ -1,0 +1,36 @@
+"""What the agent needs of the commands that its owner has set for switches."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Protocol
+
+from peer.tasks import Cancel
+from tracker_raft.structs import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Switch:
+    """What a command learns about a switch."""
+
+    name: str
+    """The placed reference."""
+    version: int
+    path: Path
+    previous_path: Path | None
+    """None: the host had no version before."""
+
+
+class SwitchCommands(Protocol):
+    """:class:`~peer.agent.shell_commands.ShellCommands` runs processes, the simulation none."""
+
+    def command_for(self, name: str) -> str | None:
+        """The command of a placed reference; None: it has none. Does not block."""
+
+    def run(self, switch: Switch, cancel: Cancel) -> str | None:
+        """Run the command of ``switch.name``, after any other run of the same command has ended.
+
+        Returns None for a success, else the reason, within the limit of a report's message. Neither
+        error is a verdict on the version: :class:`~peer.tasks.scope.Closing` if ``cancel`` has
+        ended the command, and :class:`~tracker_raft.errors.LocalError` if this host cannot run it.
+        """
