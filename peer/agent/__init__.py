@@ -8,6 +8,10 @@ In the order to read it:
 * :mod:`core`: wires the loops below to a store and to the :mod:`interfaces` of its surroundings
 * :mod:`plan`: the next task for each name, and what must stay. Pure
 * :mod:`reconciler`: observes, carries the plan out, and hands over the reports
+* :mod:`switching`: the next step of a name that has a command or takes turns. Pure;
+  :mod:`switches` starts those steps, and :mod:`switch_steps` carries them out
+* :mod:`switch_commands`: the interface of the commands; :mod:`shell_commands` runs them, with
+  :mod:`command_watcher` and :mod:`command_output`
 * :mod:`signers`: the label that says whether this host has admitted signers
 * :mod:`assignments`: waits for the assignments, and verifies them
 * :mod:`fetches`: one fetch for each content, however many ask; :mod:`previous` chooses its base

@@ -18,6 +18,7 @@ from peer.agent.ownership import forget_peer_id
 from peer.agent.paths import ASK_S, PlacedPaths
 from peer.agent.reports import with_zone
 from peer.agent.signers import SignersLabel
+from peer.agent.switch_commands import SwitchCommands
 from peer.agent.transfers import PeerTransfers
 from peer.agent.watchdog import Watchdog
 from peer.node import Peer
@@ -40,7 +41,7 @@ class Agent:
     ``store`` and ``peer`` are its own (:func:`~peer.agent.ownership.owned`), and the caller closes
     ``peer`` after it. ``socket``: where programs of this user ask it. ``labels``: for placements.
     ``on_event`` gets lines for people. ``paths``: the directory of the placed names; None: in the
-    store. ``readers``: who else may read it.
+    store. ``readers``: who else may read it. ``commands`` run when placed names switch.
     """
 
     def __init__(
@@ -54,6 +55,7 @@ class Agent:
         on_event: Callable[[str], object] = _log.info,
         paths: Path | None = None,
         readers: Readers | None = None,
+        commands: SwitchCommands | None = None,
     ) -> None:
         with ExitStack() as ends:
             self._store = store
@@ -79,6 +81,7 @@ class Agent:
                 peer_id=peer.id,
                 labels=labels,
                 on_event=on_event,
+                commands=commands,
             )
             ends.callback(self.core.close)
             if trackers.identity is not None:

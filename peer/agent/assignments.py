@@ -8,7 +8,7 @@ version is committed.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -19,6 +19,7 @@ from peer.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from tracker_raft.client import Assignments
+from tracker_raft.client.results import Turn
 from tracker_raft.errors import NotFound, P2PError, Unavailable
 from tracker_raft.protocol.commands import FileRecord, ready_mark
 from tracker_raft.protocol.placed_repos import is_repo
@@ -46,6 +47,8 @@ class Assigned(NamedTuple):
     bound: Sequence[str]
     """Those of them that are still at their origins."""
     repos: Sequence[str]
+    turns: Mapping[str, Turn]
+    """The hints for the references that are paced, or have a row of this host."""
 
 
 class _Verdict(NamedTuple):
@@ -142,6 +145,7 @@ class AssignmentWatch:
             frozenset(placed),
             [name for name, record in placed.items() if record is None],
             [one.name for one in found.assignments if is_repo(one.name)],
+            {one.name: one.turn for one in found.assignments if one.turn.paced or one.turn.state},
         )
 
     def _verdict(self, name: str, record: FileRecord, is_placed: bool, now_s: float) -> _Verdict:

@@ -18,7 +18,11 @@ from peer.agent.interfaces import Origins, Transfers
 from peer.agent.paths import PlacedPaths
 from peer.agent.reconciler import Parts, Reconciler
 from peer.agent.serving import StoreServing
+from peer.agent.switch_commands import SwitchCommands
+from peer.agent.switch_steps import SwitchSteps
+from peer.agent.switches import Switches
 from peer.store import ContentStore
+from peer.store.local.journal import Journal
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from tracker_raft.errors import LocalError, P2PError
@@ -28,10 +32,11 @@ _log = logging.getLogger(__name__)
 
 class AgentCore:
     """Has in ``store`` what the trackers assign to ``peer_id``, from :meth:`start` until
-    :meth:`close`. Raises :class:`LocalError` if the store cannot take note of a new peer id.
+    :meth:`close`. Raises :class:`LocalError` if the store cannot take note of a new peer id, or
+    its journal cannot be read.
 
     ``labels``: for placements. ``on_event`` gets lines for people. ``host`` and ``run`` default to
-    the name of this host and a random number.
+    the name of this host and a random number. ``commands`` run when placed names switch.
     """
 
     def __init__(
@@ -47,7 +52,9 @@ class AgentCore:
         on_event: Callable[[str], object] = _log.info,
         host: str | None = None,
         run: int | None = None,
+        commands: SwitchCommands | None = None,
     ) -> None:
+        self._journal, self._commands = Journal(store.directory, store.disk), commands
         note_holder(store.directory, peer_id, store.disk)
         store.guard_by(TrackerGuard(store.directory, trackers, store.disk))
         self.on_removed: Callable[[bytes], object] = lambda content: None
@@ -72,10 +79,15 @@ class AgentCore:
         scope, store, trackers, heartbeat = self._scope, self._store, self._trackers, self.heartbeat
         transfers, serving, paths = self._transfers, self.serving, self._paths
         copies = CopyReports(scope, self._peer, store, trackers, transfers, serving)
-        parts = Parts(
-            store, trackers, paths, self.fetches, serving, heartbeat, copies, bound, repos
+        journal, commands, on_event = self._journal, self._commands, self._on_event
+        steps = SwitchSteps(
+            scope, self._peer, trackers, heartbeat, paths, journal, commands, on_event
         )
-        reconciler = Reconciler(scope, parts, self._on_event)
+        switches = Switches(scope, paths, journal, commands, steps, on_event)
+        parts = Parts(
+            store, trackers, paths, self.fetches, serving, heartbeat, copies, switches, bound, repos
+        )
+        reconciler = Reconciler(scope, parts, on_event)
         watch = AssignmentWatch(
             scope, self._peer, trackers, transfers, heartbeat, reconciler.assign, copies.seen
         )
@@ -88,6 +100,7 @@ class AgentCore:
         store.on_removed = removed
         serving.on_served = copies.changed
         serving.on_obstacle = copies.on_obstacle = paths.on_change = reconciler.changed
+        switches.on_change = reconciler.changed
         for origins in filter(None, (bound, repos)):
             origins.on_change = reconciler.changed
         with suppress(LocalError):  # the reconciler reports a store that cannot be read

@@ -91,6 +91,15 @@ class Heartbeat:
     def is_failing(self) -> bool:
         return bool(self._problem)
 
+    @property
+    def run(self) -> int:
+        return self._run
+
+    @property
+    def registered_until_s(self) -> float:
+        """The lease lasts at least until then, on the clock of the scope."""
+        return self._registered_until_s
+
     def start(self, on_heard: Callable[[], object]) -> None:
         """``on_heard`` is called whenever the trackers have come to know this agent."""
         self._on_heard = on_heard

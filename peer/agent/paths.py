@@ -24,7 +24,7 @@ from peer.files.destination import explained
 from peer.store import ContentStore
 from peer.store.local.bindings import Bindings
 from peer.store.local.directory import Readers, prepare
-from peer.store.local.links import Links, link_of
+from peer.store.local.links import VERSIONS, Links, link_of
 from peer.store.local.versions import VersionPaths
 from tracker_raft.errors import (
     BadRequest,
@@ -163,6 +163,17 @@ class PlacedPaths:
     def current(self, reference: str) -> bytes | None:
         """The content that its link leads to."""
         return self._shown.get(link_of(reference))
+
+    def record(self, reference: str) -> FileRecord | None:
+        """The version that its link leads to. Raises :class:`LocalError`."""
+        content = self.current(reference)
+        if content is None:
+            return None
+        return self._bindings.version_of(reference, content, self._cluster())
+
+    def path_of(self, content: bytes) -> Path:
+        """Where a prepared version is. The path never changes."""
+        return self.directory / VERSIONS / content.hex()
 
     def problem(self, reference: str) -> str | None:
         """Why its link is of no use now, as far as :meth:`tend` has found."""

@@ -3,6 +3,7 @@
 Rules
 -----
 * A placed name is ready once its path has switched, a kept version once its content is durable.
+* A name that needs a turn is only fetched and prepared here (:mod:`peer.agent.switching`).
 * What is placed here is never evicted. An old version of a name counts as placed until the new one
   is here, so there is always one that can be used.
 * Nothing is removed because it is no longer placed: it goes when its room is needed. So a tag can
@@ -29,6 +30,8 @@ from tracker_raft.structs import dataclass
 
 RETRY_MIN_S: Final = 5.0
 RETRY_MAX_S: Final = 60.0
+LOCAL_RETRY_S: Final = 10.0
+"""At most between two attempts that this host itself lets fail."""
 AT_ONCE_MAX: Final = 4
 """Assigned contents fetched at a time. What programs of this host ask for does not wait."""
 SILENT_AFTER_S: Final = 0.25
@@ -60,6 +63,7 @@ class Duty(NamedTuple):
 class Action(Enum):
     FETCH = auto()
     SYNC = auto()
+    PREPARE = auto()
     SWITCH = auto()
 
 
@@ -67,7 +71,7 @@ class Task(NamedTuple):
     action: Action
     content: bytes
     reference: str = ""
-    """Of a switch."""
+    """Of a preparation or a switch."""
     mark: bytes = b""
 
 
@@ -125,6 +129,10 @@ class Observed:
     """Why stored contents do not count as copies."""
     running: Mapping[Task, Running] = field(default_factory=dict)
     failures: Mapping[Task, Failure] = field(default_factory=dict)
+    held: Container[bytes] = ()
+    """The marks of the duties whose paths only a turn may switch."""
+    prepared: Container[bytes] = ()
+    """The marks of the duties whose versions are durable, and have paths."""
 
 
 @dataclass(slots=True)
@@ -144,11 +152,17 @@ def is_staged(record: FileRecord) -> bool:
     return time_of(record.signature) == STAGED_AT_MS
 
 
+def preparation(duty: Duty) -> Task:
+    return Task(Action.PREPARE, duty.record.content, duty.reference, duty.mark)
+
+
 def task_for(duty: Duty, seen: Observed) -> Task | None:
-    """The next step for one accepted name. None: it is done."""
+    """The next step for one accepted name. None: it is done, or waits for its turn."""
     content = duty.record.content
     if content not in seen.stored:
         return Task(Action.FETCH, content)
+    if duty.is_placed and duty.mark in seen.held:
+        return None if duty.mark in seen.prepared else preparation(duty)
     if duty.is_placed and duty.mark not in seen.switched:
         return Task(Action.SWITCH, content, duty.reference, duty.mark)
     return None if content in seen.durable else Task(Action.SYNC, content)
@@ -164,7 +178,7 @@ def plan(seen: Observed) -> Plan:
         elif (task := task_for(duty, seen)) is not None:
             result.needed.setdefault(task, duty.reference)
         else:
-            if duty.is_placed:
+            if duty.is_placed and duty.mark not in seen.held:
                 result.ready[duty.mark] = content
             if content in seen.obstacles:
                 failed[content] = failure_report(content, seen.obstacles[content])

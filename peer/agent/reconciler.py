@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import replace
@@ -22,6 +22,7 @@ from peer.agent.heartbeat import CALL_S, RETRY_S, Heartbeat
 from peer.agent.interfaces import Origins
 from peer.agent.paths import PlacedPaths
 from peer.agent.plan import (
+    LOCAL_RETRY_S,
     SILENT_AFTER_S,
     Action,
     Duty,
@@ -32,10 +33,12 @@ from peer.agent.plan import (
     Task,
     failure_after,
     plan,
+    preparation,
     to_keep,
 )
 from peer.agent.reports import failure_report, has_grown
 from peer.agent.serving import StoreServing
+from peer.agent.switches import Switches, Versions
 from peer.boundary import BOUNDARY
 from peer.store import ContentStore, Snapshot
 from peer.tasks import Scope
@@ -50,8 +53,6 @@ LOOK_S: Final = 2.0
 """Between two looks at the store, which other processes change too."""
 PROGRESS_S: Final = 1.0
 """Between two looks at running tasks."""
-LOCAL_RETRY_S: Final = 10.0
-"""At most between two attempts that this host itself lets fail."""
 NO_MIRROR: Final = "this agent has no mirror; start it with --hf"
 NO_SOURCE: Final = "no peer has it, and other contents are waiting; it is tried again"
 
@@ -76,6 +77,7 @@ class Parts:
     serving: StoreServing
     heartbeat: Heartbeat
     copies: CopyReports
+    switches: Switches
     bound: Origins | None
     repos: Origins | None
 
@@ -92,6 +94,8 @@ class Reconciler:
         self._failures: dict[Task, Failure] = {}
         self._switched: dict[str, bytes] = {}
         """The mark of the duty that the path of each reference was switched for."""
+        self._prepared = set[bytes]()
+        """The marks of the duties whose versions were prepared for a turn."""
         self._retained: frozenset[str] | None = None
         self._protected: set[bytes] | None = None
         self._has_changed = True
@@ -120,6 +124,7 @@ class Reconciler:
         assigned, parts = self._assigned, self._parts
         duties = () if assigned is None else assigned.duties
         succeeded = self._collect(now_s)
+        parts.switches.collect(now_s)
         self._follow(assigned)
         try:
             if not has_changed and revision == parts.store.revision():
@@ -128,11 +133,13 @@ class Reconciler:
             snapshot = parts.store.snapshot()
         except P2PError as error:
             self._warn("read the store", error)
+            parts.switches.step(assigned, Versions(), now_s)  # other hosts may wait behind this one
             failed = {one.record.content: str(error) for one in duties}
             self._report(assigned, Plan(reports=[*map(failure_report, failed, failed.values())]))
             return RETRY_S
         self._problems.pop("read the store", None)
         self._look_at_room(now_s)
+        parts.switches.step(assigned, self._versions(duties, snapshot), now_s)
         decided = plan(self._observe(assigned, snapshot, now_s))
         with self._trying("protect what is placed here"):
             self._protect(assigned, snapshot)
@@ -140,7 +147,7 @@ class Reconciler:
         decided.begin = [task for task in decided.begin if task not in succeeded]
         self._act(decided, {one.mark: one for one in duties}, now_s)
         self._report(assigned, decided)
-        if not decided.needed and not self._problems:
+        if not decided.needed and not self._problems and parts.switches.is_idle:
             self._revision = snapshot.revision
         are_waiting = self._begun and len(decided.needed) > len(self._begun)
         return SILENT_AFTER_S if are_waiting else PROGRESS_S if self._begun else LOOK_S
@@ -162,6 +169,8 @@ class Reconciler:
             succeeded.add(task)
             if task.action is Action.SWITCH:
                 self._switched[task.reference] = task.mark
+            elif task.action is Action.PREPARE:
+                self._prepared.add(task.mark)
         if succeeded:
             self._parts.copies.changed()
         return succeeded
@@ -202,6 +211,12 @@ class Reconciler:
     def _retry_now(self) -> None:
         self._failures = {t: replace(one, retry_at_s=0.0) for t, one in self._failures.items()}
 
+    def _versions(self, duties: Sequence[Duty], snapshot: Snapshot) -> Versions:
+        here = [one for one in duties if one.is_placed and one.record.content in snapshot.stored]
+        stored = {one.mark for one in here if preparation(one) not in self._failures}
+        self._prepared &= stored
+        return Versions(stored, self._prepared)
+
     def _observe(self, assigned: Assigned | None, snapshot: Snapshot, now_s: float) -> Observed:
         parts, duties = self._parts, () if assigned is None else assigned.duties
         self._forgotten.intersection_update(snapshot.damaged)
@@ -232,6 +247,8 @@ class Reconciler:
             parts.copies.obstacles() | parts.serving.obstacles(),
             running,
             self._failures,
+            parts.switches.held,
+            self._prepared,
         )
 
     # -- act --------------------------------------------------------------------------------------
@@ -241,10 +258,10 @@ class Reconciler:
         if assigned is None:
             return
         parts, before = self._parts, self._acted_on
-        if assigned.placed != self._retained:
+        if (retained := assigned.placed | parts.switches.unfinished()) != self._retained:
             with self._trying("remove the paths of other names"):
-                parts.paths.retain(assigned.placed)
-                self._retained = assigned.placed
+                parts.paths.retain(retained)
+                self._retained = retained
         if assigned is before:
             return
         if before is None or assigned.placed != before.placed or _has_moved(before, assigned):
@@ -263,6 +280,7 @@ class Reconciler:
             before = {content for content, one in snapshot.stored.items() if one.placed}
         placed = {one.reference: one.record.content for one in assigned.duties if one.is_placed}
         keep = to_keep(placed, snapshot.stored, before) | self._parts.paths.contents()
+        keep |= self._parts.switches.contents()  # after the links: its entries come before them
         for origins in self._origins():
             keep |= origins.contents()
         if keep != self._protected or "protect what is placed here" in self._problems:
@@ -292,6 +310,8 @@ class Reconciler:
             return _Begun(fetch.done, now_s, fetch)
         if task.action is Action.SYNC:
             work = partial(self._sync, task.content)
+        elif task.action is Action.PREPARE:
+            work = partial(self._parts.paths.prepare, name, duties[task.mark].record)
         else:
             self._switched.pop(name, None)
             work = partial(self._switch, name, duties[task.mark].record)
@@ -331,7 +351,9 @@ class Reconciler:
         awaited = {one.record.content for one in (assigned.duties if assigned else ())}
         parts.serving.prefer(awaited)
         parts.copies.offer(decided.ready, complete, awaited)
-        parts.heartbeat.say([*decided.reports, *reports])
+        said = {one.content for one in decided.reports}
+        switching = {o.content: o for o in parts.switches.reports if o.content not in said}.values()
+        parts.heartbeat.say([*decided.reports, *switching, *reports])
         with self._trying("measure the store"):
             parts.heartbeat.store_bytes = parts.store.used_bytes()
 

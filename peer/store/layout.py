@@ -18,6 +18,7 @@
     removed/                 what is being removed
     placed                   the ids of the contents that are placed here, one in a line
     holder                   under which peer id trackers count its copies (:mod:`peer.agent.guard`)
+    switches/                the agent's journal (:mod:`peer.store.local.journal`)
     lock                     its time advances with each change
 
 Rules

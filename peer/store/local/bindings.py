@@ -135,6 +135,16 @@ class Bindings:
                     return one.record
         return None
 
+    def version_of(
+        self, reference: str, content: bytes, cluster: Collection[str]
+    ) -> FileRecord | None:
+        """A version of the name of ``reference`` that has this content, also if the reference has
+        moved on."""
+        known = (one for one in self._read(_key(reference)) if not one.cluster.isdisjoint(cluster))
+        same = [one for one in known if one.record.content == content]
+        best = max(same, key=lambda o: (o.reference == reference, o.record.version), default=None)
+        return None if best is None else best.record
+
     def all(self) -> list[Binding]:
         """Of all clusters. Those of one reference come the newest first."""
         return [one for key in self._keys() for one in self._read(key)]

@@ -1,0 +1,271 @@
+"""Carries out the steps that :mod:`peer.agent.switching` chooses. Each of them blocks.
+
+A switch is: get the turn, journal it, move the link, run the command, journal that, report it.
+
+Rules
+-----
+* The journal is durable before the link moves, so the command runs again after a crash.
+* Once a command has ended, neither a failing disk nor absent trackers hold up what follows.
+* A local fault is no verdict on a version: the host gives its turn back, and the step raises.
+"""
+
+from __future__ import annotations
+
+import itertools
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from peer.agent.heartbeat import CALL_S, Heartbeat
+from peer.agent.paths import PlacedPaths
+from peer.agent.reports import cut_message
+from peer.agent.switch_commands import Switch, SwitchCommands
+from peer.agent.switching import Name, Step, after_command, can_return, intent, is_same
+from peer.store.local.journal import Entry, Journal, Phase
+from peer.tasks import Scope
+from peer.tasks.scope import Closing
+from peer.trackers import Trackers
+from tracker_raft.client.results import Turn
+from tracker_raft.errors import LocalError, P2PError, UnknownOperation, Unsupported
+from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.turns import SwitchState, TurnStep
+
+ALARM_S: Final = 2.0
+"""A host that has failed waits so long for the trackers before it returns."""
+LEASE_LEFT_S: Final = 2 * CALL_S
+"""A paced switch begins only if the lease of its turn lasts at least so long."""
+
+_log = logging.getLogger(__name__)
+
+
+class SwitchSteps:
+    """Any thread, but one at a time for each name. ``on_event`` gets lines for people."""
+
+    def __init__(
+        self,
+        scope: Scope,
+        peer: str,
+        trackers: Trackers,
+        heartbeat: Heartbeat,
+        paths: PlacedPaths,
+        journal: Journal,
+        commands: SwitchCommands | None,
+        on_event: Callable[[str], object],
+    ) -> None:
+        self.has_turns = True
+        """False: the last call found a cluster below version 5."""
+        self._scope, self._peer, self._trackers = scope, peer, trackers
+        self._heartbeat, self._paths, self._journal = heartbeat, paths, journal
+        self._commands, self._on_event = commands, on_event
+        self._serials = itertools.count(1)
+
+    def run(self, step: Step, name: Name) -> None:
+        """Raises :class:`P2PError` for a local fault, and none for the trackers."""
+        reference, entry = name.reference, name.entry or Entry(name.reference)
+        match step:
+            case Step.TAKE:
+                self._take(name)
+            case Step.RESUME:
+                assert entry.target is not None
+                self._paths.switch(reference, entry.target)
+                self._finish(entry)
+            case Step.RETURN:
+                self._return(entry)
+            case Step.REPORT:
+                is_superseded = name.wanted is not None and not is_same(entry.target, name.wanted)
+                self._report(entry, is_superseded=is_superseded)
+            case Step.RELEASE:
+                self._release(reference, name.turn)
+            case Step.SAVE:
+                self._journal.put(reference, name.entry)
+            case Step.FORGET:
+                self._journal.put(reference, None)
+
+    # -- forward ----------------------------------------------------------------------------------
+
+    def _take(self, name: Name) -> None:
+        reference, wanted = name.reference, name.wanted
+        assert wanted is not None
+        until_s = self._heartbeat.registered_until_s  # a later one may be of another lease
+        if (turn := self._tell(reference, wanted, TurnStep.ASK)) is None:
+            if self.has_turns:
+                return
+            turn = Turn(granted=True)
+        if not turn.granted:
+            self._refused(name, turn)
+            return
+        try:
+            entry = self._begin(name, wanted, until_s if turn.paced else None)
+        except P2PError:
+            self._tell(reference, wanted, TurnStep.DONE)
+            raise
+        if entry is not None:
+            self._finish(entry)
+
+    def _refused(self, name: Name, turn: Turn) -> None:
+        entry = name.entry
+        is_off = turn.halted or turn.state in (SwitchState.RETURNING, SwitchState.FAILED)
+        if is_off and entry is not None and entry.phase is Phase.SWITCHING and can_return(entry):
+            self._return(entry)
+        if turn.state in (SwitchState.SWITCHING, SwitchState.RETURNING):
+            self._release(name.reference, turn)
+
+    def _begin(self, name: Name, wanted: FileRecord, until_s: float | None) -> Entry | None:
+        """Journal the switch. None: no command follows, or the turn may have ended."""
+        reference = name.reference
+        if name.command is None:
+            if self._is_leased(until_s):
+                self._paths.switch(reference, wanted)
+                self._tell(reference, wanted, TurnStep.DONE)
+            return None
+        before = name.entry
+        if before is None:
+            is_other = name.linked not in (None, wanted.content)
+            before = Entry(reference, good=self._paths.record(reference) if is_other else None)
+        entry = intent(before, wanted, is_paced=until_s is not None)
+        try:
+            self._journal.put(reference, entry)
+            if self._is_leased(until_s):
+                self._paths.switch(reference, wanted)
+                return entry
+        except P2PError:
+            if self._paths.current(reference) == name.linked:
+                self._note(reference, name.entry)
+            raise
+        self._note(reference, name.entry)
+        return None
+
+    def _is_leased(self, until_s: float | None) -> bool:
+        if until_s is None:
+            return True
+        left_s = min(until_s, self._heartbeat.registered_until_s) - self._scope.now_s()
+        return left_s >= LEASE_LEFT_S
+
+    def _finish(self, entry: Entry) -> None:
+        reference, target = entry.reference, entry.target
+        assert target is not None
+        try:
+            failure = self._command(reference, target, entry.previous)
+        except P2PError:
+            self._tell(reference, target, TurnStep.DONE)
+            raise
+        entry = after_command(entry, failure)
+        self._note(reference, entry)
+        if failure is None:
+            self._tell(reference, target, TurnStep.DONE)
+            self._on_event(f"{reference}: switched to v{target.version}")
+            return
+        self._on_event(f"{reference}: the command for v{target.version} failed: {failure}")
+        if entry.phase is Phase.RETURNING:
+            self._return(entry)
+        else:
+            self._report(entry)
+
+    def _command(self, reference: str, record: FileRecord, previous: bytes) -> str | None:
+        """Returns why it failed."""
+        assert self._commands is not None
+        paths, cancel = self._paths, self._scope.cancel
+        left = paths.path_of(previous) if previous else None
+        switch = Switch(reference, record.version, paths.path_of(record.content), left)
+        failure = self._commands.run(switch, cancel)
+        if failure is not None and cancel.is_set():
+            raise Closing("the agent has stopped during the command")
+        return failure
+
+    # -- back -------------------------------------------------------------------------------------
+
+    def _return(self, entry: Entry) -> None:
+        reference, good, target = entry.reference, entry.good, entry.target
+        assert good is not None
+        assert target is not None
+        is_first = entry.phase is not Phase.STRANDED
+        if entry.phase is Phase.SWITCHING:
+            self._note(reference, entry := entry._replace(phase=Phase.RETURNING))
+        if entry.failure and is_first:
+            self._tell(reference, target, TurnStep.RETURNING, entry, ALARM_S)
+        try:
+            self._paths.switch(reference, good)
+            failure = self._command(reference, good, target.content)
+        except P2PError as error:
+            if is_first and not self._scope.cancel.is_set():
+                why = entry.failure and _both(entry.failure, good, str(error))
+                self._end(entry._replace(phase=Phase.STRANDED, failure=why))
+            raise
+        entry = entry._replace(phase=Phase.IDLE, runs_good=failure is None)
+        if failure is None:
+            self._on_event(f"{reference}: returned to v{good.version}")
+        else:
+            self._on_event(f"{reference}: the return to v{good.version} failed: {failure}")
+            if is_first:
+                entry = entry._replace(failure=_both(entry.failure, good, failure))
+        self._end(entry)
+
+    def _end(self, entry: Entry) -> None:
+        """Free the place after a return."""
+        assert entry.target is not None
+        self._note(entry.reference, entry)
+        if entry.failure:
+            self._report(entry)
+        else:
+            self._tell(entry.reference, entry.target, TurnStep.DONE)
+
+    # -- the trackers and the journal -------------------------------------------------------------
+
+    def _report(self, entry: Entry, *, is_superseded: bool = False) -> None:
+        assert entry.target is not None
+        reply = self._tell(entry.reference, entry.target, TurnStep.FAILED, entry)
+        if reply is not None or is_superseded:
+            self._note(entry.reference, entry._replace(failure=""))
+
+    def _release(self, reference: str, row: Turn) -> None:
+        is_failure = row.state is SwitchState.RETURNING
+        self._tell(reference, row, TurnStep.FAILED if is_failure else TurnStep.DONE)
+
+    def _tell(
+        self,
+        reference: str,
+        about: FileRecord | Turn,
+        step: TurnStep,
+        failed: Entry | None = None,
+        deadline_s: float = CALL_S,
+    ) -> Turn | None:
+        """None: the trackers have not answered. The journal or their hint has it repeated."""
+        switch = self._peer, self._heartbeat.run, reference, about.version, about.content
+        good = failed.good if failed is not None and can_return(failed) else None
+        try:
+            turn = self._trackers.report_turn(
+                *switch,
+                step,
+                "" if failed is None else failed.failure,
+                previous=0 if good is None else good.version,
+                serial=next(self._serials),
+                deadline_s=deadline_s,
+            )
+        except P2PError as error:
+            self.has_turns = not isinstance(error, (Unsupported, UnknownOperation))
+            _log.info("the trackers do not know how %s switches: %s", reference, error)
+            return None
+        self.has_turns = True
+        return turn
+
+    def _note(self, reference: str, entry: Entry | None) -> None:
+        with suppress(LocalError):  # a later step saves it, and says why it cannot
+            self._journal.put(reference, entry)
+
+
+def _both(failure: str, good: FileRecord, of_return: str) -> str:
+    """Both reasons, within the limit of one message."""
+    joint = f"; the return to v{good.version} failed too: "
+    first = failure or "the switch was interrupted"
+    room = MESSAGE_BYTES_MAX - len(joint)
+    second = _end_of(of_return, max(room // 2, room - len(first.encode())))
+    return cut_message(_end_of(first, room - len(second.encode())) + joint + second)
+
+
+def _end_of(text: str, bytes_max: int) -> str:
+    data = text.encode(errors="replace")
+    if len(data) <= bytes_max:
+        return text
+    return "..." + data[3 - bytes_max :].decode(errors="ignore")

@@ -1,0 +1,211 @@
+"""The reconciler's step for names with a switch command or a paced placement.
+
+It observes each such name, and starts the step that :mod:`peer.agent.switching` chooses.
+
+Rules
+-----
+* A name has one step at a time. A host asks for a turn only while the command is free.
+* A step is repeated at once when the hint has changed, and otherwise after a pause.
+* Only a local fault goes out as an ordinary failure, and so does a verdict below cluster version 5.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Container
+from concurrent.futures import Future
+from dataclasses import replace
+from functools import partial
+from typing import Final, NamedTuple
+
+from peer.agent.assignments import Assigned
+from peer.agent.heartbeat import RETRY_S
+from peer.agent.paths import PlacedPaths
+from peer.agent.plan import LOCAL_RETRY_S, WRITES_MAX, Duty, Failure, failure_after
+from peer.agent.reports import failure_report
+from peer.agent.switch_commands import SwitchCommands
+from peer.agent.switch_steps import SwitchSteps
+from peer.agent.switching import Name, Step, has_failed, needs_turn, steps_for
+from peer.store.local.journal import Journal, Phase
+from peer.tasks import Scope
+from tracker_raft.client.results import Turn
+from tracker_raft.errors import P2PError
+from tracker_raft.protocol.agents import AgentReport
+
+START_S: Final = 2.0
+"""After its start, an agent waits so long for the trackers before it acts on its journal alone."""
+
+
+class Versions(NamedTuple):
+    """How far the assigned versions are, by the marks of their duties."""
+
+    stored: Container[bytes] = ()
+    """Here, and their preparation has not failed."""
+    prepared: Container[bytes] = ()
+
+
+class _Attempt(NamedTuple):
+    step: Step
+    name: Name
+    done: Future[None]
+
+    @property
+    def command(self) -> str | None:
+        """The command that it may run."""
+        return self.name.command if self.step.switches else None
+
+
+class _Pause(NamedTuple):
+    """After a step has ended."""
+
+    name: Name
+    until_s: float
+    fault: Failure | None = None
+
+    def holds(self, step: Step, name: Name, now_s: float) -> bool:
+        if self.fault is None:
+            return now_s < self.until_s and name == self.name
+        return now_s < self.until_s and (step is not Step.TAKE or name.wanted == self.name.wanted)
+
+
+class Switches:
+    """Only the reconciler's loop uses it."""
+
+    def __init__(
+        self,
+        scope: Scope,
+        paths: PlacedPaths,
+        journal: Journal,
+        commands: SwitchCommands | None,
+        steps: SwitchSteps,
+        on_event: Callable[[str], object],
+    ) -> None:
+        self.on_change: Callable[[], object] = lambda: None
+        """Called when a step has ended."""
+        self.held = set[bytes]()
+        """The marks of the duties whose links only a turn may move. They are not ready."""
+        self.reports = list[AgentReport]()
+        self.is_idle = True
+        """No step is left."""
+        self._scope, self._paths, self._journal = scope, paths, journal
+        self._commands, self._steps, self._on_event = commands, steps, on_event
+        self._running: dict[str, _Attempt] = {}
+        self._pauses: dict[str, dict[Step, _Pause]] = {}
+        self._alone_at_s = scope.now_s() + START_S
+
+    def contents(self) -> set[bytes]:
+        """Those that must stay in the store."""
+        return self._journal.contents()
+
+    def unfinished(self) -> set[str]:
+        """The references whose links stay although they may be unplaced: a command needs them."""
+        begun = (one for one in self._journal.entries().values() if one.phase is not Phase.IDLE)
+        switching = (name for name, one in self._running.items() if one.step.switches)
+        return {*switching, *(one.reference for one in begun)}
+
+    def collect(self, now_s: float) -> None:
+        """Take note of the steps that have ended."""
+        for reference in [name for name, one in self._running.items() if one.done.done()]:
+            step, name, done = self._running.pop(reference)
+            self._ended(step, name, done.exception(), now_s)
+
+    def _ended(self, step: Step, name: Name, error: BaseException | None, now_s: float) -> None:
+        pauses = self._pauses.setdefault(name.reference, {})
+        if error is None or self._scope.cancel.is_set():
+            pauses[step] = _Pause(name, now_s + RETRY_S)
+            return
+        before = pauses[step].fault if step in pauses else None
+        fault = failure_after(before, str(error), now_s)
+        fault = replace(fault, retry_at_s=min(fault.retry_at_s, now_s + LOCAL_RETRY_S))
+        if before is None or before.reason != fault.reason:
+            self._on_event(f"{name.reference}: {error}")
+        pauses[step] = _Pause(name, fault.retry_at_s, fault)
+
+    def step(self, assigned: Assigned | None, versions: Versions, now_s: float) -> None:
+        """Start what is due, and renew :attr:`held`, :attr:`reports` and :attr:`is_idle`."""
+        duties = {o.reference: o for o in (assigned.duties if assigned else ()) if o.is_placed}
+        references = {*self._journal.entries(), *self._journal.unsaved(), *self._running}
+        references.update(assigned.turns if assigned else (), filter(self._command, duties))
+        self._pauses = {name: one for name, one in self._pauses.items() if name in references}
+        self.held, self.reports, self.is_idle = set(), [], not self._running
+        may_act = assigned is not None or now_s >= self._alone_at_s
+        # Names that share a command take turns: the one that has waited longest comes first.
+        for reference in sorted(references, key=lambda one: (self._last_s(one), one)):
+            duty = duties.get(reference)
+            name = self._observe(reference, assigned, duty, versions, now_s)
+            running = self._running.get(reference)
+            if duty is not None and (needs_turn(name) or (running and running.step.switches)):
+                self.held.add(duty.mark)
+                self.reports += self._failure(name, bytes(duty.record.content))
+            if running is None and (steps := steps_for(name)):
+                self.is_idle = False
+                if may_act:
+                    self._start(steps, name, now_s)
+
+    def _command(self, reference: str) -> str | None:
+        return None if self._commands is None else self._commands.command_for(reference)
+
+    def _last_s(self, reference: str) -> float:
+        pauses = self._pauses.get(reference, {}).values()
+        return max((one.until_s for one in pauses), default=-math.inf)
+
+    def _observe(
+        self,
+        reference: str,
+        assigned: Assigned | None,
+        duty: Duty | None,
+        versions: Versions,
+        now_s: float,
+    ) -> Name:
+        name = Name(
+            reference,
+            self._command(reference),
+            self._journal.get(reference),
+            self._paths.current(reference),
+            is_saved=reference not in self._journal.unsaved(),
+        )
+        if assigned is not None:
+            turn = assigned.turns.get(reference, Turn())
+            if not turn.may_ask:
+                turn = replace(turn, asks=0)  # else each refused ask would cause the next one
+            name = name._replace(is_placed=reference in assigned.placed, turn=turn)
+        if duty is not None and not duty.refusal:
+            name = name._replace(
+                wanted=duty.record,
+                is_stored=duty.mark in versions.stored,
+                is_prepared=duty.mark in versions.prepared,
+            )
+        fault = self._fault(name)
+        return name._replace(has_fault=fault is not None and now_s < fault.retry_at_s)
+
+    def _fault(self, name: Name) -> Failure | None:
+        """The one that has ended the last attempt to switch to the wanted version."""
+        pauses = self._pauses.get(name.reference, {})
+        tried = [pauses[step] for step in (Step.TAKE, Step.RESUME) if step in pauses]
+        last = max(tried, key=lambda one: one.until_s, default=None)
+        return last.fault if last is not None and last.name.wanted == name.wanted else None
+
+    def _failure(self, name: Name, content: bytes) -> list[AgentReport]:
+        if name.entry is not None and has_failed(name):
+            is_final = name.entry.phase is not Phase.RETURNING and not self._steps.has_turns
+            return [failure_report(content, name.entry.failure)] if is_final else []
+        is_switching = name.entry is not None and name.entry.phase is Phase.SWITCHING
+        fault = None if is_switching and name.reference in self._running else self._fault(name)
+        return [] if fault is None else [fault.report(content)]
+
+    def _start(self, steps: list[Step], name: Name, now_s: float) -> None:
+        pauses = self._pauses.get(name.reference, {})
+        busy = [one.command for one in self._running.values()]
+        for step in steps:
+            command = name.command if step.switches else None
+            is_free = busy.count(command) < (WRITES_MAX if command is None else 1)
+            if not is_free or (step in pauses and pauses[step].holds(step, name, now_s)):
+                continue
+            try:
+                done = self._scope.spawn("agent-switch", partial(self._steps.run, step, name))
+            except P2PError as error:
+                self._ended(step, name, error, now_s)
+            else:
+                self._running[name.reference] = _Attempt(step, name, done)
+                done.add_done_callback(lambda _: self.on_change())
+            return

@@ -1,0 +1,171 @@
+"""Decides the next steps of a name that has a switch command or a paced placement. Pure.
+
+Rules
+-----
+* A switch begins only with a turn that the trackers have granted. Their hint only says when to ask.
+* A return needs no turn. Nor does an interrupted switch that is not paced.
+* A failed version waits for the operator. The journal remembers the failure until the trackers do.
+* A host gives up a row that it cannot use now, because other hosts wait behind it.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+from peer.store.local.journal import Entry, Phase
+from tracker_raft.client.results import Turn
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.turns import SwitchState
+
+
+class Step(Enum):
+    TAKE = auto()
+    """Ask for a turn, and switch if it is granted."""
+    RESUME = auto()
+    """Run an interrupted switch again, without a turn."""
+    RETURN = auto()
+    """Go back to the good version."""
+    REPORT = auto()
+    """Tell the trackers of the failure in the journal."""
+    RELEASE = auto()
+    """Give up the row that the hint shows."""
+    SAVE = auto()
+    """Write an entry that the disk has refused."""
+    FORGET = auto()
+    """Remove the entry."""
+
+    @property
+    def switches(self) -> bool:
+        """Whether it may move the link and run the command."""
+        return self in (Step.TAKE, Step.RESUME, Step.RETURN)
+
+
+class Name(NamedTuple):
+    """All that the steps of one reference depend on."""
+
+    reference: str
+    command: str | None = None
+    entry: Entry | None = None
+    linked: bytes | None = None
+    """The content that its link leads to."""
+    is_placed: bool | None = None
+    """None: the trackers have not said."""
+    wanted: FileRecord | None = None
+    """The assigned version, if this host accepts it."""
+    is_stored: bool = False
+    """The wanted version is here, and nothing has kept it from being prepared."""
+    is_prepared: bool = False
+    """The wanted version is durable, and has its path."""
+    turn: Turn = Turn()
+    """The hint of the trackers, which may be stale."""
+    has_fault: bool = False
+    """A local fault has ended the last turn, and the pause after it lasts."""
+    is_saved: bool = True
+
+
+def is_same(one: FileRecord | Turn | None, other: FileRecord | None) -> bool:
+    """Whether both mean one version."""
+    if one is None or other is None:
+        return False
+    return (one.version, one.content) == (other.version, other.content)
+
+
+def needs_turn(name: Name) -> bool:
+    """False: the link may be set to the wanted version like any other, and is ready then."""
+    if name.wanted is None:
+        return False
+    if name.command is None:
+        return name.turn.paced and name.linked != name.wanted.content
+    entry = name.entry
+    runs_it = entry is not None and entry.runs_good and is_same(entry.good, name.wanted)
+    return not runs_it or _is_obsolete(name)
+
+
+def has_failed(name: Name) -> bool:
+    """Whether the wanted version has failed here, and only the journal knows it."""
+    entry = name.entry
+    return entry is not None and bool(entry.failure) and is_same(entry.target, name.wanted)
+
+
+def can_return(entry: Entry) -> bool:
+    return entry.good is not None and not is_same(entry.good, entry.target)
+
+
+def steps_for(name: Name) -> list[Step]:
+    """What is left to do, the most urgent first. One that must pause lets the next one run."""
+    entry = name.entry or Entry(name.reference)
+    if _is_obsolete(name):
+        return [Step.FORGET, *_release(name)]
+    if entry.phase is Phase.RETURNING:
+        return [Step.RETURN]
+    steps = list[Step]()
+    if entry.failure and name.is_placed:
+        steps.append(Step.REPORT)
+    if entry.phase is Phase.SWITCHING and (step := _after_interruption(name, entry)):
+        steps += [step, *(_release(name) if name.has_fault else ())]
+    elif not _wants_turn(name) or (_release(name) and not is_same(name.turn, name.wanted)):
+        steps += () if entry.failure else _release(name)
+    elif name.is_prepared and _may_ask(name, entry):
+        steps.append(Step.TAKE)
+    if entry.phase is Phase.STRANDED:
+        steps.append(Step.RETURN)
+    return steps if name.is_saved else [*steps, Step.SAVE]
+
+
+def _is_obsolete(name: Name) -> bool:
+    """Whether the entry has lost its command, its placement or its link."""
+    if (entry := name.entry) is None:
+        return False
+    if name.command is None or (name.is_placed is False and entry.phase is not Phase.RETURNING):
+        return True
+    known = {one.content for one in (entry.good, entry.target) if one is not None}
+    return entry.phase is Phase.IDLE and name.linked is not None and name.linked not in known
+
+
+def _after_interruption(name: Name, entry: Entry) -> Step | None:
+    """None: it waits for a turn."""
+    if name.is_placed is None:
+        return None if entry.is_paced else Step.RESUME
+    if not is_same(entry.target, name.wanted):
+        # The new version may never come, and may need the room of this one.
+        return Step.RETURN if can_return(entry) and not name.is_stored else None
+    is_free = not name.turn.paced and name.turn.state in (None, SwitchState.SWITCHING)
+    return Step.RESUME if is_free and name.is_prepared else None
+
+
+def _wants_turn(name: Name) -> bool:
+    return needs_turn(name) and name.is_stored and not name.has_fault and not has_failed(name)
+
+
+def _may_ask(name: Name, entry: Entry) -> bool:
+    """A hint that shows a place may be stale, so the reply decides what becomes of that."""
+    if entry.phase is Phase.SWITCHING and can_return(entry):
+        return True  # only a reply tells it of a halt
+    waits = name.turn.state in (SwitchState.QUEUED, SwitchState.FAILED)
+    return name.turn.may_ask or not waits or not is_same(name.turn, name.wanted)
+
+
+def _release(name: Name) -> list[Step]:
+    return [] if name.turn.state in (None, SwitchState.FAILED) else [Step.RELEASE]
+
+
+def intent(before: Entry, target: FileRecord, *, is_paced: bool) -> Entry:
+    """The entry with which a switch begins."""
+    if before.good is None:
+        previous = b""
+    elif not is_same(before.good, target):
+        previous = before.good.content
+    elif before.target is not None and not is_same(before.target, target):
+        previous = before.target.content
+    else:
+        previous = before.previous
+    return Entry(before.reference, Phase.SWITCHING, before.good, False, target, previous, is_paced)
+
+
+def after_command(entry: Entry, failure: str | None) -> Entry:
+    """The entry once the command for the target has ended."""
+    if failure is None:
+        return Entry(entry.reference, good=entry.target, runs_good=True)
+    phase = Phase.RETURNING if can_return(entry) else Phase.IDLE
+    return entry._replace(phase=phase, failure=failure)

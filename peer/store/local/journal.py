@@ -1,0 +1,149 @@
+"""How far each name with a switch command has come: ``switches/`` in the store, a file for each.
+
+Rules
+-----
+* A file is replaced in one step, and synced. A damaged file counts as missing.
+* An entry holds in memory even if the disk refuses it. The caller writes it again later.
+* Release 0.3.0 ignores the directory, so it may move a link without changing the entry.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from enum import StrEnum
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgpack
+
+from peer.files.destination import explained
+from peer.store.disk import BESIDE, Disk
+from tracker_raft.errors import P2PError
+from tracker_raft.protocol.commands import FileRecord
+
+SWITCHES: Final = "switches"
+
+_log = logging.getLogger(__name__)
+
+
+class Phase(StrEnum):
+    IDLE = "idle"
+    SWITCHING = "switching"
+    """The link may lead to the target, and the command may have run."""
+    RETURNING = "returning"
+    """The host goes back to the good version."""
+    STRANDED = "stranded"
+    """A local fault has kept it from going back."""
+
+
+class Entry(NamedTuple):
+    reference: str
+    phase: Phase = Phase.IDLE
+    good: FileRecord | None = None
+    """The version to return to."""
+    runs_good: bool = False
+    """The last command was for the good version, and succeeded."""
+    target: FileRecord | None = None
+    """The version of the last switch, unless that succeeded."""
+    previous: bytes = b""
+    """The content that this switch leaves."""
+    is_paced: bool = False
+    failure: str = ""
+    """Why the target has failed, until the trackers have recorded it."""
+
+    def contents(self) -> set[bytes]:
+        """Those that must stay in the store."""
+        records = self.good, self.target if self.phase is Phase.SWITCHING else None
+        return {bytes(one.content) for one in records if one is not None}
+
+
+class Journal:
+    """That of the store in ``store``, for its agent alone. Any thread, but one at a time for each
+    name. Raises :class:`LocalError` if it cannot be read."""
+
+    def __init__(self, store: Path, disk: Disk) -> None:
+        self._directory, self._disk = store / SWITCHES, disk
+        with explained(f"read {self._directory}"):
+            names = disk.names(self._directory) if disk.exists(self._directory) else []
+            found = [self._read(one) for one in sorted(names) if not one.startswith(BESIDE)]
+        self._entries = {one.reference: one for one in found if one is not None}
+        self._written = self._entries.copy()
+        self._unsaved = set[str]()
+        self._is_made = False
+
+    def get(self, reference: str) -> Entry | None:
+        return self._entries.get(reference)
+
+    def entries(self) -> dict[str, Entry]:
+        return self._entries.copy()
+
+    def unsaved(self) -> set[str]:
+        """The references whose files may differ from their entries."""
+        return self._unsaved.copy()
+
+    def contents(self) -> set[bytes]:
+        """Those that the entries need, also the older ones that a restart would find."""
+        entries = [*self._entries.copy().values(), *self._written.copy().values()]
+        return {content for one in entries for content in one.contents()}
+
+    def put(self, reference: str, entry: Entry | None) -> None:
+        """None removes it. The change survives a power cut, unless this raises
+        :class:`LocalError`."""
+        self._unsaved.add(reference)
+        place = self._directory / _key(reference)
+        with explained(f"record the switch of {reference} in {self._directory}"):
+            if entry is None:
+                self._entries.pop(reference, None)
+                if self._disk.exists(self._directory):
+                    self._disk.unlink(place, missing_ok=True)
+                    self._disk.sync(self._directory)
+                self._written.pop(reference, None)
+            else:
+                self._entries[reference] = entry
+                self._make_directory()
+                self._disk.replace(place, _encode(entry), sync=True, mode=0o600)
+                self._written[reference] = entry
+        self._unsaved.discard(reference)
+
+    def _make_directory(self) -> None:
+        """An existing one may have been left by a kill before it was synced."""
+        if not self._is_made or not self._disk.exists(self._directory):
+            self._is_made = False
+            self._disk.mkdir(self._directory, 0o700, exist_ok=True)
+            self._disk.sync(self._directory.parent)
+            self._is_made = True
+
+    def _read(self, key: str) -> Entry | None:
+        entry = _decode(self._disk.read(self._directory / key) or b"")
+        if entry is None or _key(entry.reference) != key:
+            _log.warning("%s is damaged, so its command runs again", self._directory / key)
+            return None
+        return entry
+
+
+def _key(reference: str) -> str:
+    return hashlib.sha256(reference.encode()).hexdigest()
+
+
+def _encode(entry: Entry) -> bytes:
+    fields = {
+        name: value.to_wire() if isinstance(value, FileRecord) else value
+        for name, value in entry._asdict().items()
+    }
+    data = bytes(msgpack.packb(fields))
+    return hashlib.sha256(data).digest() + data
+
+
+def _decode(file: bytes) -> Entry | None:
+    digest, data = file[:32], file[32:]
+    if hashlib.sha256(data).digest() != digest:
+        return None
+    try:
+        found = msgpack.unpackb(data)
+        fields = {name: found[name] for name in Entry._fields}
+        for name in ("good", "target"):
+            fields[name] = fields[name] and FileRecord.from_wire(fields[name])
+        return Entry(**fields)._replace(phase=Phase(fields["phase"]))
+    except (KeyError, ValueError, TypeError, P2PError, msgpack.UnpackException):
+        return None
