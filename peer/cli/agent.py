@@ -21,12 +21,13 @@ from peer.gateways.s3.options import BUCKET, environment
 from peer.store.local.directory import Readers
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import SIZE
+from tracker_raft.cli.value_types import SIZE, Parsed
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo
-from tracker_raft.output.units import size
+from tracker_raft.output.units import duration, size
 from tracker_raft.protocol.agents import HOST_LABEL
+from tracker_raft.switch_settings import SWITCH_TIMEOUT_S, command_of, timeout_of
 from tracker_raft.system.descriptors import raise_limit
 from tracker_raft.system.stopping import stopped_by_signals
 from tracker_raft.system.streams import as_text
@@ -81,6 +82,7 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
       p2p-cluster agent
       p2p-cluster agent --hf
       p2p-cluster agent --s3
+      p2p-cluster agent --on-switch './reload.sh "$P2P_SWITCH_PATH"'
       p2p-cluster agent --store /srv/p2p/store --paths /srv/p2p/paths --readable-by all
       p2p-cluster agent --store /scratch/p2p --limit 2T --label gpu=h200 --label zone=a
     """,
@@ -116,6 +118,22 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
     metavar="all|GROUP",
     help="Let other Unix users and containers read the paths, and nothing else of the store.",
 )
+@click.option(
+    "--on-switch",
+    type=Parsed("command", command_of),
+    metavar="COMMAND",
+    help="Run this with /bin/sh when a placed name switches to a version here. It gets "
+    "P2P_SWITCH_NAME, P2P_SWITCH_VERSION, P2P_SWITCH_PATH and P2P_SWITCH_PREVIOUS_PATH. If it "
+    "fails, the host returns to its previous version.",
+)
+@click.option(
+    "--switch-timeout",
+    "switch_timeout_s",
+    type=Parsed("time", timeout_of),
+    metavar="TIME",
+    help="End that command and its children after this time, as a failure. Default: "
+    f"{duration(SWITCH_TIMEOUT_S)}.",
+)
 @mirror_options
 @s3_options
 @signed_by_option
@@ -137,6 +155,8 @@ def _run(
     labels: dict[str, str],
     paths: Path | None,
     readers: Readers | None,
+    on_switch: str | None,
+    switch_timeout_s: float | None,
     hf: Address | None,
     hf_names: list[str],
     s3: Address | None,
@@ -146,14 +166,20 @@ def _run(
 ) -> None:
     # Imported here: they load libraries that other commands do not need.
     from peer.agent.ownership import listening, owned
+    from peer.agent.shell_commands import check_commands
     from peer.agent.signers import with_signers
     from peer.gateways.host import HostAgent
     from peer.store import ContentStore
 
     meant = cluster_meant(trackers)  # before anything is created
     mirror, gateway = mirror_meant(hf, hf_names), s3_meant(s3, s3_names)
+    store = store or default_store()
+    try:
+        check_commands(meant.but(on_switch=on_switch), store, paths)
+    except BadRequest as error:
+        raise click.UsageError(str(error)) from None
     raise_limit()
-    contents = ContentStore(store or default_store(), limit_bytes=limit)
+    contents = ContentStore(store, limit_bytes=limit)
     with (
         stopped_by_signals(),
         owned(contents.directory) as peer_id,
@@ -170,6 +196,8 @@ def _run(
             s3=gateway,
             paths=paths,
             readers=readers,
+            on_switch=on_switch,
+            switch_timeout_s=switch_timeout_s,
         ) as running,
     ):
         of = f" of {size(limit)}" if limit else ""

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, NoReturn, Self
 
 from peer.agent.agent import Agent
 from peer.agent.bound import BoundNames
+from peer.agent.shell_commands import check_commands, shell_commands
 from peer.gateways.http.interface import Interface
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.s3.gateway import S3Gateway
@@ -34,6 +35,7 @@ from peer.store import ContentStore
 from peer.store.local.directory import Readers
 from peer.trackers import Trackers
 from tracker_raft.http.port import DATA
+from tracker_raft.switch_settings import command_of, name_commands_of, timeout_of
 
 if TYPE_CHECKING:
     from peer.gateways.hub.mirror import Mirror
@@ -49,6 +51,11 @@ class HostAgent:
     ``peer`` they can do so there too. ``labels``: for placements. ``on_event`` gets lines for
     people. ``paths``: the directory of the placed names; None: in the store. ``readers``: who else
     may read it. ``mirror``: also mirror the Hugging Face Hub. ``s3``: also answer S3 clients.
+
+    ``on_switch`` and ``switch_timeout_s``: the shell command for switches, and its time limit.
+    ``switch``: those of single names, as ``{"m@stable": {"command": "./reload", "timeout": 60}}``.
+    Each replaces that setting of ``peer``. A wrong one raises
+    :class:`~tracker_raft.errors.BadRequest`.
     """
 
     mirror: Mirror | None = None
@@ -67,7 +74,16 @@ class HostAgent:
         readers: Readers | None = None,
         mirror: MirrorOptions | None = None,
         s3: S3Options | None = None,
+        on_switch: str | None = None,
+        switch_timeout_s: float | None = None,
+        switch: Mapping[str, Mapping[str, object]] | None = None,
     ) -> None:
+        settings = peer.settings.but(
+            on_switch=None if on_switch is None else command_of(on_switch),
+            switch_timeout_s=None if switch_timeout_s is None else timeout_of(switch_timeout_s),
+            switch=None if switch is None else name_commands_of(switch),
+        )
+        check_commands(settings, store.directory, paths)
         place = Path(listener.getsockname().removesuffix(".new"))  # it was renamed since
         with ExitStack() as ends:
             self.agent = agent = Agent(
@@ -79,6 +95,7 @@ class HostAgent:
                 on_event=on_event,
                 paths=paths,
                 readers=readers,
+                commands=shell_commands(settings, store.directory, on_event),
             )
             ends.callback(agent.close)
             self.paths, core = agent.paths, agent.core
