@@ -11,6 +11,7 @@ The map, in the order to read it:
 
 * :mod:`tracker_raft.errors`: all errors, divided by whether the operation happened
 * :mod:`tracker_raft.config`, :mod:`tracker_raft.settings`: limits and timing; settings of the user
+* :mod:`tracker_raft.switch_settings`: the commands that an agent runs for a switch. Pure
 * :mod:`tracker_raft.values`: sizes, rates, durations, hashes and labels as people type them. Pure
 * :mod:`tracker_raft.wire`: frames; :mod:`tracker_raft.protocol`: operations, replies and log
   entries
@@ -58,9 +59,13 @@ if TYPE_CHECKING:
     from tracker_raft.client import RequestedRole as RequestedRole
     from tracker_raft.client import RetentionPolicy as RetentionPolicy
     from tracker_raft.client import Rollout as Rollout
+    from tracker_raft.client import RolloutFailed as RolloutFailed
     from tracker_raft.client import RolloutHost as RolloutHost
+    from tracker_raft.client import Switches as Switches
+    from tracker_raft.client import SwitchFailure as SwitchFailure
     from tracker_raft.client import Tagged as Tagged
     from tracker_raft.client import TrackerClient as TrackerClient
+    from tracker_raft.client import Turn as Turn
     from tracker_raft.client import UserState as UserState
     from tracker_raft.client import Watch as Watch
     from tracker_raft.cluster import Cluster as Cluster
@@ -105,6 +110,8 @@ if TYPE_CHECKING:
     from tracker_raft.protocol.commands import RequestState as RequestState
     from tracker_raft.protocol.commands import RolloutState as RolloutState
     from tracker_raft.protocol.commands import RotateMode as RotateMode
+    from tracker_raft.protocol.commands import SwitchState as SwitchState
+    from tracker_raft.protocol.commands import TurnStep as TurnStep
 else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
@@ -113,7 +120,8 @@ else:
             "KeyState MemberState NamespaceMember NamespaceState OpenJoinLine "
             "OriginUpdate OriginState Page PartClaim PeerPage Placement Published "
             "Quota QuotaUse Reply RequestedRole RetentionPolicy Rollout RolloutHost "
-            "Tagged TrackerClient UserState Watch",
+            "Switches SwitchFailure Tagged TrackerClient Turn UserState Watch",
+            "client.rollout_wait": "RolloutFailed",
             "cluster": "Cluster",
             "config": "Address ClientConfig",
             "errors": "BadRequest Busy Compacted Conflict Damaged Forbidden Internal LimitReached "
@@ -123,7 +131,7 @@ else:
             "protocol.changes": "Change",
             "protocol.commands": "AccessRole AgentReport AgentState ContentId FetchState "
             "FileRecord Level NamespaceRole NewFile PeerRecord RequestState RolloutState "
-            "RotateMode",
+            "RotateMode SwitchState TurnStep",
         },
         renamed={"Swarm": "PeerPage"},
     )

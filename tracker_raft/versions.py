@@ -60,6 +60,9 @@ WIDE_TAGS_SINCE: Final = 5
 PLACED_AHEAD_SINCE: Final = 5
 """From this version on a name can be placed before it is published."""
 
+TURNS_SINCE: Final = 5
+"""From this version on hosts can take turns to switch to a new version."""
+
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""

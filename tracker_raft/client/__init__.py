@@ -4,6 +4,7 @@ In the order to read it:
 
 * :mod:`tracker_client`: the class; :mod:`results`: what its methods return
 * :mod:`calls`: the operations as methods, by subject
+* :mod:`rollout_wait`: when a wait for a rollout ends
 * :mod:`transport`: connections, failover, and running each write once
 * :mod:`trust`: who signed a name, and the client's own certificate
 
@@ -44,8 +45,12 @@ if TYPE_CHECKING:
     from tracker_raft.client.results import RetentionPolicy as RetentionPolicy
     from tracker_raft.client.results import Rollout as Rollout
     from tracker_raft.client.results import RolloutHost as RolloutHost
+    from tracker_raft.client.results import Switches as Switches
+    from tracker_raft.client.results import SwitchFailure as SwitchFailure
     from tracker_raft.client.results import Tagged as Tagged
+    from tracker_raft.client.results import Turn as Turn
     from tracker_raft.client.results import UserState as UserState
+    from tracker_raft.client.rollout_wait import RolloutFailed as RolloutFailed
     from tracker_raft.client.tracker_client import TrackerClient as TrackerClient
     from tracker_raft.client.transport.call import Reply as Reply
 else:
@@ -59,7 +64,8 @@ else:
             "results": "AgentRecord Assignment Assignments AuditedChange AuthorityState KeyState "
             "NamespaceMember NamespaceState OpenJoinLine OriginState OriginUpdate Page "
             "PartClaim PeerPage Placement Published Quota QuotaUse RequestedRole "
-            "RetentionPolicy Rollout RolloutHost Tagged UserState",
+            "RetentionPolicy Rollout RolloutHost Switches SwitchFailure Tagged Turn UserState",
+            "rollout_wait": "RolloutFailed",
             "tracker_client": "TrackerClient",
             "calls.watch": "Watch",
         },

@@ -11,6 +11,7 @@ from tracker_raft.protocol.commands import (
     PeerRecord,
     RequestState,
     RolloutState,
+    SwitchState,
 )
 from tracker_raft.structs import dataclass
 
@@ -71,6 +72,8 @@ class Placement:
     """Time until it ends; None: it has no end."""
     is_pending: bool = False
     """In a listing: nothing has the name now. Its hosts fetch it once it is pushed."""
+    at_once: int | str | None = None
+    """How many hosts switch at a time, or a share such as ``"25%"``; None: all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +94,59 @@ class AgentRecord:
 
 
 @dataclass(frozen=True, slots=True)
+class Turn:
+    """How far one agent is with its turn to switch a name."""
+
+    paced: bool = False
+    """Whether the agent needs a turn."""
+    state: SwitchState | None = None
+    """None: it is not queued, does not switch and has not failed."""
+    version: int = 0
+    """The version that ``state`` is about; :attr:`content` too."""
+    content: bytes = b""
+    may_ask: bool = False
+    """It is queued, and a place is free for it."""
+    asks: int = 0
+    """How often it was refused."""
+    granted: bool = False
+    """Only in the reply to an ask: it may begin."""
+    halted: bool = False
+    """Only in the reply to a report: a failure has halted the rollout."""
+
+
+@dataclass(frozen=True, slots=True)
+class SwitchFailure:
+    """A host that failed to switch to a version."""
+
+    peer: str
+    host: str
+    message: str
+    previous: int = 0
+    """The version that it returned to; 0: none."""
+
+
+@dataclass(frozen=True, slots=True)
+class Switches:
+    """How many hosts are queued, switch or have failed to switch a placed name."""
+
+    name: str
+    version: int
+    """What the name refers to now; 0: nothing."""
+    at_once: int | None
+    """None: it has no limit."""
+    queued: int
+    switching: int
+    """With those that return to their previous version."""
+    failed: int
+    halted: bool
+    failure: SwitchFailure | None = None
+    """The first one."""
+
+
+_NO_TURN = Turn()
+
+
+@dataclass(frozen=True, slots=True)
 class Assignment:
     """A name that an agent should have."""
 
@@ -98,6 +154,7 @@ class Assignment:
     """As it was placed."""
     record: FileRecord | None
     """What it refers to now; None: it is bound to an origin, and nobody has published it yet."""
+    turn: Turn = _NO_TURN
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +182,10 @@ class RolloutHost:
     rate_bytes_s: int = 0
     message: str = ""
     """Why it failed."""
+    switch: SwitchState | None = None
+    """None: it is not queued, does not switch and has not failed to."""
+    previous: int = 0
+    """The version that it returned to after a failed switch; 0: none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +200,10 @@ class Rollout:
     """Copies for which no agent is there."""
     is_bound: bool = False
     """The name has no version yet, and agents read its files at their origin."""
+    at_once: int | None = None
+    """How many hosts switch at a time, over all paced placements; None: all."""
+    halted: SwitchFailure | None = None
+    """The failure that keeps the other hosts from switching."""
 
     def count(self, state: RolloutState) -> int:
         return sum(host.state is state for host in self.hosts)
@@ -155,13 +220,23 @@ class Rollout:
         gone, failed = self.count(RolloutState.GONE), self.count(RolloutState.FAILED)
         if self.file is None and not self.is_bound:
             return f"nothing has the name {self.name!r} now; hosts fetch it once it is pushed"
+        if self.halted is not None:
+            return f"the rollout has halted: {_failed_to_switch(self.halted)}"
         if gone == len(self.hosts):
             return "all hosts are gone" if gone else "no agent matches"
         if self.unassigned:
             return f"copies without an agent: {self.unassigned}"
         if failed and failed + gone + self.count(RolloutState.HAS) == len(self.hosts):
-            return f"{failed} of {len(self.hosts)} hosts failed"
+            switches = (
+                one for one in self.hosts if one.switch and one.state is RolloutState.FAILED
+            )
+            why = f": {_failed_to_switch(first)}" if (first := next(switches, None)) else ""
+            return f"{failed} of {len(self.hosts)} hosts failed{why}"
         return ""
+
+
+def _failed_to_switch(one: SwitchFailure | RolloutHost) -> str:
+    return f"{one.host} failed to switch{f': {one.message}' if one.message else ''}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -59,11 +59,12 @@ from tracker_raft.client.calls.invitations import InvitingCalls
 from tracker_raft.client.calls.membership import MemberCalls
 from tracker_raft.client.calls.origins import OriginCalls
 from tracker_raft.client.calls.pages import pages
-from tracker_raft.client.calls.placements import PlacementCalls
 from tracker_raft.client.calls.publishing import PublishingCalls
 from tracker_raft.client.calls.retention import RetentionCalls
 from tracker_raft.client.calls.staging import PushSigner, StagingCalls
+from tracker_raft.client.calls.turns import TurnCalls
 from tracker_raft.client.calls.users import UserCalls
+from tracker_raft.client.calls.waiting import WaitingCalls
 from tracker_raft.client.calls.watch import Watch
 from tracker_raft.client.results import Page, PeerPage
 from tracker_raft.client.transport.call import Reply
@@ -98,7 +99,8 @@ class TrackerClient(
     IntroductionCalls,
     OriginCalls,
     UserCalls,
-    PlacementCalls,
+    WaitingCalls,
+    TurnCalls,
     CopyCalls,
     StagingCalls,
 ):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
+from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.agents import check_labels
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
@@ -28,7 +29,9 @@ from tracker_raft.protocol.operation import (
     read,
     write,
 )
+from tracker_raft.protocol.placed_repos import is_repo, repo_url
 from tracker_raft.protocol.roles import PUBLISHER, READER
+from tracker_raft.protocol.turns import AT_ONCE_MAX
 
 COPIES_MAX: Final = 10_000
 TTL_MIN_MS: Final = 1_000
@@ -57,7 +60,7 @@ class AddPlacement(Operation):
     Reply: ``{"placement": {"name", "on", "copies", "ttl_ms"}, "hosts": int}``. ``hosts``: how many
     agents are to have it now. ``not_found`` when nothing has this name, unless ``ahead``. Replaces
     a placement of the same name with the same selector; ``conflict`` if only the new one would have
-    an end.
+    an end. A paced placement also has ``at_once`` or ``at_once_percent``.
     """
 
     name: str
@@ -68,6 +71,10 @@ class AddPlacement(Operation):
     """The placement ends after this time; 0: never."""
     ahead: bool = False
     """Also if the name, tag or version is yet to come. Needs cluster version 5."""
+    at_once: int = 0
+    """Up to this many hosts switch to a version at a time; 0: all. Needs cluster version 5."""
+    at_once_percent: int = 0
+    """The same as a share of the placement's live hosts, rounded down, but at least one."""
 
     def __post_init__(self) -> None:
         check_bool("ahead", self.ahead)
@@ -76,9 +83,24 @@ class AddPlacement(Operation):
         check_int("copies", self.copies, 0, COPIES_MAX)
         if check_int("ttl_ms", self.ttl_ms, 0, TTL_MAX_MS):
             check_int("ttl_ms", self.ttl_ms, TTL_MIN_MS, TTL_MAX_MS)
+        check_int("at_once", self.at_once, 0, AT_ONCE_MAX)
+        if check_int("at_once_percent", self.at_once_percent, 0, 100) and self.at_once:
+            raise BadRequest("at_once and at_once_percent are both given, expected one of them")
+        if self.is_paced and is_repo(self.name):
+            raise BadRequest(
+                f"{repo_url(self.name)!r} has no versions that hosts switch to; place it without "
+                f"a limit on the hosts at once"
+            )
+
+    @property
+    def is_paced(self) -> bool:
+        return bool(self.at_once or self.at_once_percent)
 
     def audit(self, ok: Reply) -> AuditRows:
-        yield 0, self.name, f"{self.copies or 'all'} copies on {self.on or 'all hosts'}"
+        detail = f"{self.copies or 'all'} copies on {self.on or 'all hosts'}"
+        if self.is_paced:
+            detail += f", {self.at_once or f'{self.at_once_percent}%'} at once"
+        yield 0, self.name, detail
 
 
 @write(
@@ -136,6 +158,10 @@ class ReadRollout(Operation):
     ``file`` is absent while nothing has this name. ``"bound": true`` then says that it is bound to
     an origin. ``unassigned``: copies for which no agent is there. ``not_found`` without a
     placement.
+
+    A host with a turn, or that waits for one or has failed, has ``switch``, and ``previous`` after
+    a failure. A paced rollout has ``at_once``, and ``halted`` with the first failure
+    (:mod:`tracker_raft.protocol.turns`).
     """
 
     name: str
@@ -154,7 +180,8 @@ class AwaitAssignments(Operation):
     """Wait up to ``wait_ms`` until what agent ``peer`` should have is not ``revision`` any more.
 
     Reply: ``{"revision": text, "assignments": [{"name", "file": FileRecord}...]}``, complete, also
-    if nothing changed. ``not_found`` when the agent has no lease: it must report first.
+    if nothing changed. ``not_found`` when the agent has no lease: it must report first. An
+    assignment may have ``turn``, as in the reply to ``turn`` but without ``granted`` and ``halted``.
     """
 
     peer: str

@@ -45,6 +45,7 @@ from tracker_raft.protocol.signatures import (
     check_signature,
     check_time,
 )
+from tracker_raft.protocol.turns import require_turns
 from tracker_raft.protocol.wide_tags import check_tags_allowed
 from tracker_raft.raft.proposals.pending import (
     NOWHERE,
@@ -92,6 +93,8 @@ def _check_fields_allowed(operation: Operation, version: int) -> None:
     """Raises :class:`Unsupported` if trackers of a cluster at ``version`` may misread a field."""
     check_labels_allowed(operation, version)
     check_tags_allowed(operation, version)
+    if isinstance(operation, commands.AddPlacement) and operation.is_paced:
+        require_turns(version)
     if version < PLACED_AHEAD_SINCE and getattr(operation, "ahead", False):
         raise Unsupported(
             f"the cluster is at version {version}, placing a name before its push needs "

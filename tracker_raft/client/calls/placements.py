@@ -10,6 +10,7 @@ from tracker_raft import deprecated
 from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.calls.turns import failure_of, turn_of
 from tracker_raft.client.results import (
     AgentRecord,
     Assignment,
@@ -17,15 +18,17 @@ from tracker_raft.client.results import (
     Placement,
     Rollout,
     RolloutHost,
+    SwitchFailure,
 )
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import ClientConfig
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, UnknownOperation
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import check_labels, join_labels, parse_labels
 from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
+from tracker_raft.protocol.turns import SwitchState, parse_at_once, turns_too_early
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.values import labels_of
 
@@ -54,6 +57,7 @@ class PlacementCalls:
         ttl_s: float | None = None,
         *,
         ahead: bool = False,
+        at_once: int | str | None = None,
         deadline_s: float | None = None,
     ) -> Placement:
         """Make the agents that match ``on`` have ``name``, now and after each new version.
@@ -65,7 +69,9 @@ class PlacementCalls:
         and :class:`Conflict` if that one has no end and this one would.
 
         ``ahead``: place it also if the name, tag or version is yet to come; the agents fetch it
-        once it is pushed. That needs cluster version 5.
+        once it is pushed. ``at_once``: up to this many hosts switch to a version at a time, or a
+        share of them such as ``"25%"``; the first failure halts the rollout. Both need cluster
+        version 5.
         """
         ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
         if copies == 0:
@@ -74,7 +80,10 @@ class PlacementCalls:
             deprecated.warn('place(on=""), which means all agents,', "place() without on=")
             on = OMITTED
         selector = ordered_selector(narrowing("on", on, "for all agents"))
-        operation = commands.AddPlacement(name, selector, copies or 0, ttl_ms, ahead)
+        pace = (0, 0) if at_once is None else parse_at_once(at_once)
+        operation = commands.AddPlacement(name, selector, copies or 0, ttl_ms, ahead, *pace)
+        if operation.is_paced:
+            self._require_turns(deadline_s)
         with explaining_older_trackers(operation):
             reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(
@@ -82,6 +91,13 @@ class PlacementCalls:
             reply,
             lambda body: _placement({**body["placement"], "hosts": body["hosts"]}),
         )
+
+    def _require_turns(self, deadline_s: float | None) -> None:
+        """An older tracker would ignore ``at_once``, and all hosts would switch at once."""
+        try:
+            self.call(commands.ReadSwitches(limit=1), deadline_s=deadline_s)
+        except UnknownOperation:
+            raise turns_too_early("a tracker runs an older release") from None
 
     def unplace(self, name: str, on: str = OMITTED, *, deadline_s: float | None = None) -> None:
         """End the placements of ``name``, or with ``on`` the one with this selector.
@@ -127,7 +143,8 @@ class PlacementCalls:
             file = read_reply(make(), reply, _file)
             unassigned = read_reply(make(), reply, lambda body: count_of(body, "unassigned"))
             is_bound = read_reply(make(), reply, lambda body: body.get("bound") is True)
-            found = Rollout(name, file, tuple(hosts), unassigned, is_bound)
+            pace = read_reply(make(), reply, _pace)
+            found = Rollout(name, file, tuple(hosts), unassigned, is_bound, *pace)
         return found
 
     def report_agent(
@@ -197,7 +214,19 @@ def _placement(row: dict[str, Any]) -> Placement:
     left_s = count_of(row, "ttl_ms") / 1000 or None
     copies = count_of(row, "copies") or None
     hosts, is_pending = count_of(row, "hosts"), row.get("pending") is True
-    return Placement(str(row["name"]), str(row["on"]), copies, hosts, left_s, is_pending)
+    at_once: int | str | None = _optional(row, "at_once") or None
+    if percent := _optional(row, "at_once_percent"):
+        at_once = f"{percent}%"
+    return Placement(str(row["name"]), str(row["on"]), copies, hosts, left_s, is_pending, at_once)
+
+
+def _optional(row: dict[str, Any], key: str) -> int:
+    return count_of(row, key) if key in row else 0
+
+
+def _pace(body: dict[str, Any]) -> tuple[int | None, SwitchFailure | None]:
+    halted = failure_of(body["halted"]) if "halted" in body else None
+    return _optional(body, "at_once") or None, halted
 
 
 def _agent(row: dict[str, Any]) -> AgentRecord:
@@ -222,6 +251,8 @@ def rollout_host(row: dict[str, Any]) -> RolloutHost:
         count_of(row, "percent"),
         count_of(row, "rate_bytes_s"),
         str(row["message"]),
+        SwitchState(row["switch"]) if "switch" in row else None,
+        _optional(row, "previous"),
     )
 
 
@@ -229,10 +260,13 @@ def _file(body: dict[str, Any]) -> FileRecord | None:
     return FileRecord.from_wire(body["file"]) if "file" in body else None
 
 
+def _assignment(row: dict[str, Any]) -> Assignment:
+    return Assignment(str(row["name"]), _file(row), turn_of(row.get("turn", {})))
+
+
 def _assignments(body: dict[str, Any]) -> Assignments:
     placed, kept = (
-        tuple(Assignment(str(one["name"]), _file(one)) for one in rows)
-        for rows in (body["assignments"], body.get("kept", ()))
+        tuple(map(_assignment, rows)) for rows in (body["assignments"], body.get("kept", ()))
     )
     counts = (count_of(body, key) for key in ("run", "copies") if "run" in body)
     return Assignments(str(body["revision"]), placed, kept, *counts)

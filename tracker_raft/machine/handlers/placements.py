@@ -5,10 +5,13 @@ from tracker_raft.machine.handlers.names import require_seen
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+from tracker_raft.protocol.turns import require_turns
 
 
 @handler
 def place(op: ops.AddPlacement, tables: Tables, call: Call) -> Reply:
+    if op.is_paced:
+        require_turns(tables.version)
     return tables.placements.place(op, call.actor, call.time_ms)
 
 
@@ -36,6 +39,22 @@ def placements(op: ops.ReadPlacements, tables: Tables, call: Call) -> Reply:
 def rollout(op: ops.ReadRollout, tables: Tables, call: Call) -> Reply:
     require_seen(op.name, tables, call)
     return tables.origins.explain(op.name, tables.placements.rollout(op))
+
+
+@handler
+def turn(op: ops.ReportTurn, tables: Tables, call: Call) -> Reply:
+    return tables.placements.turns.report(op)
+
+
+@handler
+def retry_rollout(op: ops.RetryRollout, tables: Tables, call: Call) -> Reply:
+    return tables.placements.retry(op.name)
+
+
+@handler
+def switches(op: ops.ReadSwitches, tables: Tables, call: Call) -> Reply:
+    require_turns(tables.version)
+    return tables.placements.turns.page(op, tables.namespaces.view(call.actor))
 
 
 @handler

@@ -9,12 +9,14 @@ Rules
   (:mod:`~machine.placement.copies`). Before, its agents follow from their weights alone.
 * What an agent should have is its *assignments*. Their *revision* is a hash of them. So all
   trackers agree on it, and an agent can change to another one.
+* A placement may limit how many hosts switch at a time (:mod:`~machine.placement.turns`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
+from functools import partial
 from hashlib import blake2b
 from itertools import accumulate, islice
 from operator import itemgetter
@@ -32,6 +34,7 @@ from tracker_raft.machine.placement import agents
 from tracker_raft.machine.placement.agents import AgentTable
 from tracker_raft.machine.placement.copies import CopyTable
 from tracker_raft.machine.placement.demands import Demand
+from tracker_raft.machine.placement.paces import Pace, PaceTable
 from tracker_raft.machine.placement.progress import AgentProgress, DueVersion
 from tracker_raft.machine.placement.rendezvous import (
     SLICE_WEIGHTS,
@@ -39,6 +42,7 @@ from tracker_raft.machine.placement.rendezvous import (
     MayHave,
     PlacementKey,
 )
+from tracker_raft.machine.placement.turns import TurnTable
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
@@ -104,7 +108,10 @@ class PlacementTable(TimedPart):
         self._show = show
         self._agents = AgentTable(limits, digest)
         sources = registry, swarm, namespaces, self._agents
-        self.copies = CopyTable(digest, *sources, self._placed, self._placed_on, self._wake)
+        self.copies = CopyTable(digest, *sources, self._placed, self._placed_on, self._reassign)
+        self._paces = PaceTable(digest, self._agents, self.copies.demands, namespaces, self._ons)
+        hosts = self._agents, self.copies.holders, self._paces
+        self.turns = TurnTable(digest, registry, namespaces, *hosts, self._wake)
         self.progress = AgentProgress(
             self._agents, swarm, self.copies.holders, self.copies.failures
         )
@@ -136,7 +143,11 @@ class PlacementTable(TimedPart):
         if before is not None and not before.has_rights_of(agent):
             self._chosen.leave(agent.peer)  # and choose it again only for what it may have
         self._chosen.enter(agent.peer, agent.labels)
+        if before is None or before.gone or not before.is_like(agent):
+            self.turns.agent_changed(agent.peer)
         if isinstance(said, RegisterAgent):
+            if (holder := self.copies.holders.get(said.peer)) and holder.run != said.run:
+                self.turns.agent_restarted(said.peer)
             self.copies.register(said.peer, said.run, now_ms)
         if self._counts_copies:
             self.copies.agent_reported(before, agent, now_ms)
@@ -156,10 +167,12 @@ class PlacementTable(TimedPart):
         for peer in self._agents.expire(now_ms):
             self._chosen.leave(peer)
             self.copies.agent_gone(peer, now_ms)
+            self.turns.agent_gone(peer)
         if self._next_end_ms is not None and self._next_end_ms <= now_ms:
             for key, row in [*self._rows.items()]:
                 if row.ends_ms and row.ends_ms <= now_ms:
                     self._drop(key)
+            self.turns.settle()
 
     def next_expiry_ms(self, time_ms: int) -> int | None:
         times = self._agents.next_expiry_ms(), self._next_end_ms, self.copies.due_ms
@@ -191,6 +204,7 @@ class PlacementTable(TimedPart):
             if self._entry_rights != self._namespaces.generation:
                 self.copies.rights_changed(now_ms)
             self.copies.end_entry(now_ms)
+            self.turns.settle()
 
     def _placed(self, name: str) -> list[str]:
         return [reference for reference, _ in self._by_name.get(name, ())]
@@ -202,6 +216,15 @@ class PlacementTable(TimedPart):
 
     def _wake(self, peer: str) -> None:
         self._chosen.affected[peer] = None
+
+    def _reassign(self, peer: str) -> None:
+        self._wake(peer)
+        self.turns.agent_changed(peer)
+
+    def _ons(self, reference: str) -> list[str]:
+        """The selectors of the placements of a reference, in no order."""
+        keys = self._by_name.get(reference.partition("@")[0], ())
+        return [on for name, on in keys if name == reference]
 
     def _agents_of(self, key: PlacementKey) -> Collection[str]:
         demand = self.copies.demands.all.get(key)
@@ -230,6 +253,8 @@ class PlacementTable(TimedPart):
         if present is not None:
             self._drop(key)
         self._put(row)
+        if wanted.is_paced:
+            self._paces.put(Pace(*key, wanted.at_once, wanted.at_once_percent))
         if (demand := self.copies.demands.all.get(key)) is not None:
             self.copies.demands.choose(demand, peers)
             if before is not None and before.content == demand.content:
@@ -237,7 +262,7 @@ class PlacementTable(TimedPart):
                     self.copies.demands.mark(demand, peer, mark)
             self.copies.repair(demand)
         hosts = self._chosen.count(key) if demand is None else min(len(demand.chosen), row.copies)
-        return {"placement": _shown(row, now_ms), "hosts": hosts}
+        return {"placement": self._shown(row, now_ms), "hosts": hosts}
 
     def _may_come(self, reference: str) -> bool:
         """Not a version of the past, nor its number without the ``v``, which is a typing error."""
@@ -262,9 +287,17 @@ class PlacementTable(TimedPart):
         ended = [row for row in self._of(wanted.name) if wanted.on in ("", row.on)]
         if not ended:
             raise NotFound(f"{self._not_placed(wanted.name, wanted.on)}; nothing was done")
+        shown = [self._shown(row, now_ms) for row in ended]
         for row in ended:
             self._drop((row.name, row.on))
-        return {"placements": [_shown(row, now_ms) for row in ended]}
+        self.turns.settle()
+        return {"placements": shown}
+
+    def retry(self, name: str) -> dict[str, Any]:
+        """The reply to ``retry_rollout``. Raises :class:`NotFound`."""
+        if not self._of(name):
+            raise NotFound(f"{self._not_placed(name)}; nothing was done")
+        return self.turns.retry(name)
 
     def _of(self, name: str) -> list[PlacementRow]:
         """The placements of exactly this reference."""
@@ -289,6 +322,7 @@ class PlacementTable(TimedPart):
         else:
             self._chosen.place(key, row.copies)
         self._digest.add("placement", *row)
+        self.turns.placements_changed(row.name)
         self._changes.named = self.names_changed
 
     def _drop(self, key: PlacementKey) -> None:
@@ -301,6 +335,8 @@ class PlacementTable(TimedPart):
             self._note_ends()
         self._chosen.unplace(key)
         self.copies.demands.drop(key)
+        self._paces.drop(key)
+        self.turns.placements_changed(row.name)
         self._touched.pop(key, None)
         self._moved.pop(key, None)
         self._files.pop(row.name, None)
@@ -321,6 +357,8 @@ class PlacementTable(TimedPart):
             for name in names:
                 self._touched.update(self._by_name.get(name, {}))
                 self.copies.name_changed(name)
+                for reference, _ in self._by_name.get(name, ()):
+                    self.turns.name_changed(reference)
 
     @property
     def has_changed(self) -> bool:
@@ -389,6 +427,7 @@ class PlacementTable(TimedPart):
         if (holder := self.copies.holders.get(peer)) is None:
             versions = [(one["name"], *_version_of(one.get("file"))) for one in found]
             return {"revision": _revision(versions), "assignments": found}
+        found = [self._with_turn(one, peer) for one in found]
         kept, failed = (self._kept(agent, names) for names in self.copies.to_fetch(agent))
         if failed:
             left = ASSIGNMENTS_BYTES_MAX - len(msgpack.packb([found, kept]))
@@ -397,6 +436,10 @@ class PlacementTable(TimedPart):
             kept.sort(key=itemgetter("name"))
         reply = {"assignments": found, "kept": kept, "run": holder.run}
         return {"revision": _revision(reply), **reply, "copies": holder.revision}
+
+    def _with_turn(self, assignment: dict[str, Any], peer: str) -> dict[str, Any]:
+        hint = self.turns.hint(assignment["name"], peer)
+        return {**assignment, "turn": hint} if hint else assignment
 
     def _assignment(self, name: str) -> dict[str, Any] | None:
         """None: no version has the name."""
@@ -444,7 +487,7 @@ class PlacementTable(TimedPart):
                 possible[alike] = self._chosen.count_possible(row[:2])
                 left -= self._cost(row[:2])
             hosts = min(possible[alike], row.copies or COPIES_MAX)
-            rows.append({**_shown(row, now_ms), "hosts": hosts})
+            rows.append({**self._shown(row, now_ms), "hosts": hosts})
             if self.shows_pending and self._file(row.name) is None and not self.is_bound(row.name):
                 rows[-1]["pending"] = True
         return {"placements": rows, "more": len(found) > len(rows)}
@@ -469,6 +512,7 @@ class PlacementTable(TimedPart):
         due = sorted(peer for peer in peers if peer > wanted.after)
         hosts = [self.progress.row(peer, placed[0]) for peer in due[: wanted.limit]]
         found = {"hosts": hosts, "unassigned": unassigned, "more": len(due) > wanted.limit}
+        found |= self.turns.of_rollout(wanted.name)
         if file is None:
             return {**found, "bound": placed[0].is_bound}
         return {"file": file, **found}
@@ -478,7 +522,14 @@ class PlacementTable(TimedPart):
 
     def row(self, key: PlacementKey, now_ms: int) -> dict[str, Any]:
         """A placement, as in the reply to ``place``."""
-        return _shown(self._rows[key], now_ms)
+        return self._shown(self._rows[key], now_ms)
+
+    def _shown(self, row: PlacementRow, now_ms: int) -> dict[str, Any]:
+        left_ms = max(0, row.ends_ms - now_ms)
+        shown = {"name": row.name, "on": row.on, "copies": row.copies, "ttl_ms": left_ms}
+        if (pace := self._paces.get(row[:2])) is not None:
+            shown |= {"at_once": pace.hosts} if pace.hosts else {"at_once_percent": pace.percent}
+        return shown
 
     def due(self, key: PlacementKey) -> DueVersion:
         """What the agents of a placement should have."""
@@ -492,7 +543,8 @@ class PlacementTable(TimedPart):
         is_bound, mark = file is None and self.is_bound(row.name), ready_mark(row.name, record)
         content = mark_of(row.name) if is_bound or is_repo(row.name) else _version_of(file)[1]
         older_mark = self._older_mark(row.name, record)
-        return DueVersion(file, is_bound, peers, unassigned, content, mark, older_mark)
+        turns = partial(self.turns.get, row.name)
+        return DueVersion(file, is_bound, peers, unassigned, content, mark, older_mark, turns)
 
     def _older_mark(self, reference: str, record: FileRecord | None) -> bytes | None:
         """None if the version is placed too: then any agent may report its mark."""
@@ -509,7 +561,7 @@ class PlacementTable(TimedPart):
         key, check = itemgetter(1, 2), row_checks.each(_check_placement)
         rows = Table("placements", "placement", key, self._rows_after, check, self.load, all_rows)
         before = self._agents.table(self.load_agents), rows, self._agents.drains_table()
-        return *before, *self.copies.tables()
+        return *before, *self.copies.tables(), self._paces.table(), self.turns.table()
 
     def _rows_after(self, key: PlacementKey | None) -> Iterator[tuple[PlacementKey, Row]]:
         for row in self.rows():
@@ -542,11 +594,6 @@ def _signed(file: dict[str, Any] | None) -> dict[str, Any] | None:
 
 def _revision(of: object) -> str:
     return blake2b(msgpack.packb(of), digest_size=REVISION_BYTES).hexdigest()
-
-
-def _shown(row: PlacementRow, now_ms: int) -> dict[str, Any]:
-    left_ms = max(0, row.ends_ms - now_ms)
-    return {"name": row.name, "on": row.on, "copies": row.copies, "ttl_ms": left_ms}
 
 
 def _check_placement(name: str, on: str, copies: int, ends_ms: int, key: str) -> None:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from tracker_raft.machine.placement.agents import AgentRow, AgentTable
 from tracker_raft.machine.placement.conditions import Failures
 from tracker_raft.machine.placement.holders import HolderTable
+from tracker_raft.machine.placement.turn_rows import QUEUED, SWITCHING, TurnRow
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.agents import parse_labels
 from tracker_raft.protocol.placements import RolloutState
@@ -28,8 +29,10 @@ class DueVersion(NamedTuple):
     """Under which agents report how far they are."""
     mark: bytes
     """What an agent reports once its jobs get this version."""
-    older_mark: bytes | None = None
+    older_mark: bytes | None
     """What an agent reports that is too old for the tag, and was assigned the version instead."""
+    turns: Callable[[str], TurnRow | None]
+    """The row of an agent that is queued, switches or has failed to."""
 
 
 class AgentProgress:
@@ -65,9 +68,12 @@ class AgentProgress:
         agent = self._agents.get(peer)
         assert agent is not None  # the caller took it from this table
         has = self._has(agent, due)
-        return progress_of(agent, due.content, has, self._swarm, self._failures)
+        row = progress_of(agent, due.content, has, self._swarm, self._failures)
+        return row if (turn := due.turns(peer)) is None else _with_turn(row, turn, due)
 
     def _has(self, agent: AgentRow, due: DueVersion) -> bool:
+        if due.turns(agent.peer) is not None:
+            return False
         if (holder := self._holders.get(agent.peer)) is not None:
             # A mark outlasts an eviction until the next report. The copy does not.
             counts = due.file is None or agent.peer in self._holders.of(due.content)
@@ -76,6 +82,21 @@ class AgentProgress:
         # Without marks, an agent that has the content and refuses its signer reports a failure.
         has_all = not agent.gone and self._swarm.has_all(agent.peer, due.content)
         return bool(has_all) and not agent.has_failed(due.content)
+
+
+def _with_turn(row: dict[str, Any], turn: TurnRow, due: DueVersion) -> dict[str, Any]:
+    """``state`` keeps to the values that clients of release 0.3.0 know."""
+    row["switch"] = SWITCHING if turn.is_cleared else turn.state
+    if turn.is_failure:
+        row |= {"message": turn.message, "previous": turn.previous}
+        state = RolloutState.FAILED
+    elif turn.content != due.content or row["state"] == RolloutState.FAILED:
+        return row  # how far it is with fetching the present version
+    else:
+        state = RolloutState.WAITING if turn.state == QUEUED else RolloutState.FETCHING
+    if row["state"] != RolloutState.GONE:
+        row |= {"state": state.value, "percent": 100, "rate_bytes_s": 0}
+    return row
 
 
 def progress_of(

@@ -1,0 +1,105 @@
+"""Turns: which hosts may switch to a new version now."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+
+from tracker_raft.client.calls.decode import count_of, read_reply
+from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.results import Switches, SwitchFailure, Turn
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
+from tracker_raft.protocol.turns import SwitchState, TurnStep
+
+
+class TurnCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for turns. They need cluster
+    version 5."""
+
+    call: Callable[..., Reply]
+
+    def report_turn(
+        self,
+        peer: str,
+        run: int,
+        name: str,
+        version: int,
+        content: bytes,
+        step: TurnStep,
+        message: str = "",
+        *,
+        previous: int = 0,
+        serial: int = 0,
+        deadline_s: float | None = None,
+    ) -> Turn:
+        """Ask for the turn of agent ``peer`` to switch ``name``, or report how the switch ended.
+
+        ``message``: why it failed; it is cut to one short line. ``previous``: the version that the
+        host returns to. ``serial``: count it up with each call, so that a late report cannot undo a
+        newer one. Raises :class:`NotFound` unless the agent is registered, and :class:`Conflict` if
+        that is with another ``run``.
+        """
+        fields = peer, run, name, version, content, step, _one_line(message), previous, serial
+        operation = commands.ReportTurn(*fields)
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(operation, reply, lambda body: turn_of(body["turn"]))
+
+    def retry_rollout(self, name: str, *, deadline_s: float | None = None) -> int:
+        """Let the hosts that failed to switch ``name`` try again, which ends a halt. Returns their
+        number. Raises :class:`NotFound` if it is not placed."""
+        operation = commands.RetryRollout(name)
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(operation, reply, lambda body: count_of(body, "cleared"))
+
+    def switches(self, *, deadline_s: float | None = None) -> Iterator[Switches]:
+        """The placed names with hosts that are queued, switch or have failed. ``deadline_s``
+        applies to each page."""
+        call = partial(self.call, deadline_s=deadline_s)
+        for _, page in pages(call, commands.ReadSwitches, "rollouts", _switches, _name_of):
+            yield from page
+
+
+def _one_line(message: str) -> str:
+    printable = "".join(one if one.isprintable() else " " for one in message[:MESSAGE_BYTES_MAX])
+    return printable.encode()[:MESSAGE_BYTES_MAX].decode(errors="ignore").strip()
+
+
+def _name_of(one: Switches) -> tuple[str]:
+    return (one.name,)
+
+
+def turn_of(row: dict[str, Any]) -> Turn:
+    """The ``turn`` of a reply or of an assignment."""
+    row = {"version": 0, "asks": 0, **row}
+    has_row = "state" in row
+    return Turn(
+        paced=row.get("paced") is True,
+        state=SwitchState(row["state"]) if has_row else None,
+        version=count_of(row, "version"),
+        content=commands.check_content("content", row["content"]) if has_row else b"",
+        may_ask=row.get("may_ask") is True,
+        asks=count_of(row, "asks"),
+        granted=row.get("granted") is True,
+        halted=row.get("halted") is True,
+    )
+
+
+def failure_of(row: dict[str, Any]) -> SwitchFailure:
+    peer = commands.check_peer(row["peer"])
+    return SwitchFailure(peer, str(row["host"]), str(row["message"]), count_of(row, "previous"))
+
+
+def _switches(row: dict[str, Any]) -> Switches:
+    return Switches(
+        str(row["name"]),
+        count_of(row, "version"),
+        count_of(row, "at_once") or None,
+        count_of(row, "queued"),
+        count_of(row, "switching"),
+        count_of(row, "failed"),
+        row["halted"] is True,
+        failure_of(row["failure"]) if "failure" in row else None,
+    )

@@ -1,0 +1,389 @@
+"""Turns: which hosts may switch to a new version now, and which have failed to. Pure.
+
+Rules
+-----
+* An agent has a row for a reference while it is queued, switches or has failed.
+* A host gets its turn by its own ask. Each of its paces (:mod:`~machine.placement.paces`) must have
+  a free place for it, after the hosts that were queued before. A host without a pace needs none.
+* A host keeps its turn until it reports or its lease ends, also after a restart, when the version
+  changes, and when it leaves the placement.
+* A failure for the present version halts all paces of the reference. Only a retry, another version
+  or the end of the last placement clears it.
+* An agent is woken whenever its :meth:`~TurnTable.hint` changes, and hardly any other is.
+
+What to re-check when you change it: :meth:`~TurnTable.settle` must learn of everything that changes
+an agent's placements or a reference's version. It must change nothing when nothing has changed,
+because a machine that was loaded from a snapshot looks at more than one that was not.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from itertools import islice
+from operator import itemgetter
+from typing import Any, Final
+
+from sortedcontainers import SortedDict
+
+from tracker_raft.errors import Conflict, LimitReached, NotFound
+from tracker_raft.machine.access.namespaces import NamespaceTable, View
+from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.placement.agents import AgentTable
+from tracker_raft.machine.placement.holders import HolderTable
+from tracker_raft.machine.placement.paces import PaceTable
+from tracker_raft.machine.placement.turn_rows import (
+    FAILED,
+    QUEUED,
+    RETURNING,
+    SWITCHING,
+    Line,
+    TurnRow,
+    Version,
+    carried,
+    check_turn,
+    next_order,
+)
+from tracker_raft.machine.snapshot import row_checks
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table
+from tracker_raft.protocol.turns import ReadSwitches, ReportTurn, TurnStep
+
+TURNS_MAX: Final = 100_000
+"""Rows of all references. Beyond it, each can still have one host that switches and one failure."""
+
+
+class TurnTable:
+    """All turns. ``wake`` is called with each agent whose assignments may have changed."""
+
+    def __init__(
+        self,
+        digest: Digest,
+        registry: Registry,
+        namespaces: NamespaceTable,
+        agents: AgentTable,
+        holders: HolderTable,
+        paces: PaceTable,
+        wake: Callable[[str], None],
+    ) -> None:
+        self._digest = digest
+        self._registry = registry
+        self._namespaces = namespaces
+        self._agents = agents
+        self._holders = holders
+        self._paces = paces
+        self._wake = wake
+        self._rows: SortedDict[tuple[str, str], TurnRow] = SortedDict()
+        self._lines: dict[str, Line] = {}
+        """By reference. None is empty after :meth:`settle`."""
+        self._by_peer: dict[str, dict[str, None]] = {}
+        self._rights = namespaces.generation
+        self._renamed: dict[str, None] = {}
+        """References that may have another version."""
+        self._replaced: dict[str, None] = {}
+        """References that may have other placements."""
+        self._reassigned: dict[str, None] = {}
+        """Agents that may have other placements."""
+        self._stirred: dict[str, None] = {}
+        """References that may have places for other hosts."""
+
+    # -- operations -------------------------------------------------------------------------------
+
+    def report(self, said: ReportTurn) -> dict[str, Any]:
+        """Raises :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
+        name, peer = said.name, said.peer
+        if self._holders.require(peer).run != said.run:
+            raise Conflict(f"agent {peer!r} has registered again with another run; nothing changed")
+        self.settle()
+        row, is_granted = self._rows.get((name, peer)), False
+        if row is None or (
+            row.target == (said.version, said.content) and row.serial <= said.serial
+        ):
+            if said.step == TurnStep.ASK:
+                is_granted = self._ask(said, row)
+            elif said.step != TurnStep.DONE:
+                self._fail(said, row)
+            elif row is not None and not row.is_failure:
+                self._replace(row, None)
+            if (row := self.get(name, peer)) is not None and row.state != FAILED:
+                self._replace(row, row._replace(serial=said.serial))
+            self.settle()
+        turn = self.hint(name, peer)
+        flags = {"granted": is_granted, "halted": "paced" in turn and self._is_halted(name)}
+        return {"turn": turn | {key: True for key, is_set in flags.items() if is_set}}
+
+    def _ask(self, said: ReportTurn, row: TurnRow | None) -> bool:
+        if row is not None and row.state != QUEUED:
+            is_halted = bool(row.paces) and self._is_halted(row.name)
+            return row.state == SWITCHING and self._is_due(said) and not is_halted
+        if not self._is_due(said):
+            return False
+        line = self._lines.get(said.name) or Line(None)
+        asking = row or self._new(said, QUEUED, next_order(line.queued))
+        is_granted = self._has_place(line, asking)
+        if row is None and not (is_granted and not line.switching):
+            self._require_room()
+        if is_granted:
+            self._replace(row, asking._replace(state=SWITCHING, asks=0))
+        else:
+            self._replace(row, asking._replace(asks=asking.asks + 1))
+        return is_granted
+
+    def _fail(self, said: ReportTurn, row: TurnRow | None) -> None:
+        line = self._lines.get(said.name) or Line(None)
+        is_returning = said.step == TurnStep.RETURNING
+        if row is None:
+            if not self._is_due(said):
+                return
+            if line.failures:
+                self._require_room()
+        elif row.state == FAILED and is_returning:  # it comes late
+            return
+        order = row.order if row is not None and row.is_failure else next_order(line.failures)
+        failed = row or self._new(said, RETURNING, order)
+        failed = failed._replace(
+            state=RETURNING,
+            order=order,
+            asks=0,
+            message=said.message or failed.message,
+            previous=said.previous or failed.previous,
+            is_cleared=failed.is_cleared or failed.target != self._present(said.name),
+        )
+        self._replace(row, failed if is_returning else failed.abandoned())
+
+    def _is_due(self, said: ReportTurn) -> bool:
+        """Whether the agent should have this version."""
+        is_present = self._present(said.name) == (said.version, said.content)
+        return is_present and self._paces.is_placed(said.name, said.peer)
+
+    def _new(self, said: ReportTurn, state: str, order: int) -> TurnRow:
+        agent = self._agents.get(said.peer)
+        assert agent is not None  # a holder ends with the lease of its agent
+        paces = b"".join(sorted(self._paces.ids_for(said.name, said.peer)))
+        target = said.version, said.content
+        return TurnRow(said.name, said.peer, *target, agent.about.host, state, order, paces)
+
+    def _require_room(self) -> None:
+        if len(self._rows) >= TURNS_MAX:
+            raise LimitReached(
+                f"{len(self._rows)} switches are queued, running or failed, limit {TURNS_MAX}; "
+                f"retry or unplace the rollouts that have halted"
+            )
+
+    def retry(self, name: str) -> dict[str, Any]:
+        """The reply to ``retry_rollout``."""
+        self.settle()
+        line = self._lines.get(name) or Line(None)
+        failures = [line.rows[peer] for _, peer in line.failures]
+        for row in failures:
+            self._replace(row, row.cleared())
+        return {"cleared": len(failures)}
+
+    # -- what happens to agents, names and placements ---------------------------------------------
+
+    def agent_gone(self, peer: str) -> None:
+        for row in self._rows_of(peer):
+            self._replace(row, row.abandoned())
+        self.agent_changed(peer)
+
+    def agent_restarted(self, peer: str) -> None:
+        """The new process asks for itself. It keeps the turns that its assignments show it."""
+        self.settle()
+        for row in self._rows_of(peer):
+            is_shown = self._present(row.name) and self._paces.is_placed(row.name, peer)
+            if row.state == QUEUED or not is_shown:
+                self._replace(row, row.abandoned())
+            else:
+                self._replace(row, row._replace(serial=0))
+
+    def agent_changed(self, peer: str) -> None:
+        """An agent may have other placements."""
+        if self._paces or peer in self._by_peer:
+            self._reassigned[peer] = None
+
+    def name_changed(self, reference: str) -> None:
+        if reference in self._lines:
+            self._renamed[reference] = None
+
+    def placements_changed(self, reference: str) -> None:
+        if reference in self._lines:
+            self._replaced[reference] = None
+
+    def settle(self) -> None:
+        """Take in those changes, and wake the hosts whose turn has come."""
+        if self._rights != self._namespaces.generation:
+            self._rights = self._namespaces.generation
+            self._paces.rights_changed()
+            self._stirred.update(dict.fromkeys(self._lines))
+            closed = (name for name in self._lines if self._namespaces.readers(name) is not None)
+            self._replaced.update(dict.fromkeys(closed))
+        if not (self._renamed or self._replaced or self._reassigned or self._stirred):
+            return
+        for name in self._renamed:
+            self._follow(name)
+        for name in self._replaced:
+            self._stirred[name] = None
+            exists = self._paces.exists(name)
+            for row in [*self._lines[name].rows.values()]:
+                self._replace(row, self._reviewed(row) if exists else None)
+        for peer in self._reassigned:
+            self._stirred.update(dict.fromkeys(self._paces.recount(peer)))
+            for row in self._rows_of(peer):
+                self._replace(row, self._reviewed(row))
+        self._call()
+        self._renamed, self._replaced, self._reassigned = {}, {}, {}
+
+    def _follow(self, name: str) -> None:
+        line, present = self._lines[name], self._present(name)
+        if line.present != present:
+            line.present = present
+            for row in [*line.rows.values()]:
+                self._replace(row, row.cleared())
+
+    def _reviewed(self, row: TurnRow) -> TurnRow | None:
+        """A row with the paces that apply to it now; None: it ends."""
+        if row.state == FAILED:
+            return row
+        ids = self._paces.ids_for(row.name, row.peer)
+        if row.has_turn:
+            ids |= {pace.id for pace in self._paces.of(row.name)}.intersection(row.pace_ids)
+        elif not ids and not self._paces.is_placed(row.name, row.peer):
+            return None
+        return row._replace(paces=b"".join(sorted(ids)))
+
+    def _call(self) -> None:
+        stirred, self._stirred = self._stirred, {}
+        for name in stirred:
+            if (line := self._lines.get(name)) is None:
+                continue
+            paces = (pace for pace in self._paces.of(name) if line.waits_for(pace.id))
+            for peer in line.call({pace.id: self._paces.limit(pace) for pace in paces}):
+                self._wake(peer)
+            if not line.rows:
+                del self._lines[name]
+
+    def _replace(self, before: TurnRow | None, row: TurnRow | None) -> None:
+        """Of one reference and agent; None: no row."""
+        if row == before:
+            return
+        either = row or before
+        assert either is not None  # they differ
+        name, peer = key = either[:2]
+        if name not in self._lines:
+            self._lines[name] = Line(self._present(name))
+        if before is not None:
+            self._lines[name].remove(before)
+            self._digest.remove("turn", *before)
+        if row is None:
+            del self._rows[key]
+            del self._by_peer[peer][name]
+            if not self._by_peer[peer]:
+                del self._by_peer[peer]
+        else:
+            self._rows[key] = row
+            self._by_peer.setdefault(peer, {})[name] = None
+            self._lines[name].add(row)
+            self._digest.add("turn", *row)
+        self._stirred[name] = None
+        self._wake(peer)
+
+    # -- reads ------------------------------------------------------------------------------------
+
+    def _present(self, name: str) -> Version | None:
+        try:
+            record = self._registry.by_name(name)
+        except NotFound:
+            return None
+        return record.version, record.content
+
+    def _rows_of(self, peer: str) -> list[TurnRow]:
+        return [self._rows[name, peer] for name in self._by_peer.get(peer, ())]
+
+    def _has_place(self, line: Line, row: TurnRow) -> bool:
+        ids = row.pace_ids
+        paces = (pace for pace in self._paces.of(row.name) if pace.id in ids)
+        return all(line.has_place(pace.id, self._paces.limit(pace), row.rank) for pace in paces)
+
+    def _is_halted(self, name: str) -> bool:
+        line = self._lines.get(name)
+        return line is not None and bool(line.failures) and bool(self._paces.of(name))
+
+    def get(self, name: str, peer: str) -> TurnRow | None:
+        row: TurnRow | None = self._rows.get((name, peer))
+        return row
+
+    def hint(self, name: str, peer: str) -> dict[str, Any]:
+        """The ``turn`` of an assignment. It leaves out the halt, which would wake every host."""
+        row = self._rows.get((name, peer))
+        is_paced = (row is not None and row.paces) or self._paces.ids_for(name, peer)
+        hint: dict[str, Any] = {"paced": True} if is_paced else {}
+        if row is not None:
+            hint |= {"state": row.state, "version": row.version, "content": row.content}
+            if row.state == QUEUED:
+                hint["asks"] = row.asks
+                if self._has_place(self._lines[name], row):
+                    hint["may_ask"] = True
+        return hint
+
+    def of_rollout(self, name: str) -> dict[str, Any]:
+        """The keys ``at_once`` and ``halted`` of the reply to ``rollout``, where they apply."""
+        found: dict[str, Any] = {"at_once": limit} if (limit := self._at_once(name)) else {}
+        if self._is_halted(name):
+            found["halted"] = _first_failure(self._lines[name])
+        return found
+
+    def _at_once(self, name: str) -> int:
+        return sum(map(self._paces.limit, self._paces.of(name)))
+
+    def summary(self, name: str) -> dict[str, Any] | None:
+        """As in the reply to ``switches``; None: the reference has no rows."""
+        if (line := self._lines.get(name)) is None:
+            return None
+        return {
+            "name": name,
+            "version": 0 if line.present is None else line.present[0],
+            "at_once": self._at_once(name),
+            "queued": len(line.queued),
+            "switching": line.switching,
+            "failed": len(line.failures),
+            "halted": self._is_halted(name),
+            **({"failure": _first_failure(line)} if line.failures else {}),
+        }
+
+    def summaries(self, names: Collection[str] | None = None) -> Iterator[dict[str, Any]]:
+        """Of these references in order; None: of all that have rows."""
+        return filter(None, map(self.summary, sorted(self._lines if names is None else names)))
+
+    def page(self, wanted: ReadSwitches, sees: View | None) -> dict[str, Any]:
+        """The reply to ``switches``."""
+        names = [one for one in self._lines if one > wanted.after and (sees is None or sees(one))]
+        rollouts = [*islice(self.summaries(names), wanted.limit)]
+        return {"rollouts": rollouts, "more": len(names) > len(rollouts)}
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def table(self) -> Table:
+        """``turns``: the fields of :class:`TurnRow`, in their order."""
+        rows = self._after, row_checks.each(check_turn), self._load
+        return Table("turns", "turn", itemgetter(1, 2), *rows, carried)
+
+    def _after(self, key: tuple[str, str] | None) -> Iterator[tuple[tuple[str, str], Row]]:
+        for found in self._rows.irange(key, inclusive=(False, True)):
+            yield found, self._rows[found]
+
+    def _load(self, rows: Iterable[Any]) -> None:
+        self._rights = self._namespaces.generation
+        for row in map(TurnRow._make, rows):
+            if row[:2] in self._rows or not self._paces.exists(row.name):
+                raise ValueError("a turn that is repeated, or has no placement")
+            if row.state != FAILED and self._holders.get(row.peer) is None:
+                raise ValueError("a turn without an agent")
+            self._replace(None, row)
+            is_waiting = row.state == QUEUED or row.is_failure
+            if is_waiting and row.target != self._lines[row.name].present:
+                raise ValueError("a turn for a version that its name does not refer to")
+        self._call()
+
+
+def _first_failure(line: Line) -> dict[str, Any]:
+    row = line.rows[line.failures[0][1]]
+    return {"peer": row.peer, "host": row.host, "message": row.message, "previous": row.previous}
