@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from peer.progress import Fetched as Fetched
     from peer.progress import Progress as Progress
     from peer.pushing import NotPushed as NotPushed
+    from peer.pushing import NotRolledOut as NotRolledOut
     from peer.pushing import Pushed as Pushed
     from peer.pushing import push as push
     from peer.transfer.announce.publishing import Shared as Shared
@@ -71,7 +72,7 @@ else:
             "limits": "PeerLimits",
             "node": "Peer Settings",
             "progress": "Fetched Progress",
-            "pushing": "NotPushed Pushed push",
+            "pushing": "NotPushed NotRolledOut Pushed push",
             "files.partial": "BeingFetched",
         },
         renamed={"Link": "Symlink"},

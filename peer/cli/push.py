@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import asdict
 from pathlib import Path
@@ -12,22 +12,24 @@ from typing import Any
 import click
 
 from peer.cli.checks import check_path_names_it, check_shared_name, checked
-from peer.cli.display import JSON_INTERVAL_S, Update, progress
+from peer.cli.display import JSON_INTERVAL_S, LINE_INTERVAL_S, Update, progress
 from peer.cli.options import make_peer, peer_options
 from peer.cli.publishing import print_dry_run, selection_options
 from peer.files.scan import share_name
 from peer.files.selection import Selection
-from peer.pushing import Push, Pushed, PushRequest
+from peer.pushing import NotRolledOut, Push, Pushed, PushRequest
 from peer.pushing.decisions import described
 from peer.pushing.request import COPIES, COPIES_MAX
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.placements import on_option
+from tracker_raft.cli.rollout import headline, interrupted, rollout_json, warn_of_gone
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
-from tracker_raft.client import RolloutHost
+from tracker_raft.client import Rollout, RolloutHost
 from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.client.rollout_wait import Wait
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.printing import echo
+from tracker_raft.output.printing import echo, echo_lines
 from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import check_tag
 from tracker_raft.protocol.placements import RolloutState
@@ -44,10 +46,14 @@ from tracker_raft.system.stopping import stopped_by_signals
     By default two other hosts keep it, or as many as there are, or else the agent of this machine.
     An interrupted push can be repeated: it continues, and makes no second version.
 
+    With '--wait' it then waits, as 'rollout --wait' does, for each placed name that it has moved.
+    If a rollout fails, it ends with 1, and the push stands.
+
     \b
     Examples:
       p2p-cluster push model.bin --name models/a
       p2p-cluster push ./weights --name models/a --tag stable --copies 3 --on disk=big
+      p2p-cluster push ./weights --name models/a --tag stable --wait --timeout 30m
       p2p-cluster push old.bin --name models/a@v1
     """,
 )
@@ -74,7 +80,10 @@ from tracker_raft.system.stopping import stopped_by_signals
     help="Exactly K agents keep it; fail if there are fewer.",
 )
 @on_option("Only hosts with all these labels. Repeatable. Default: any host.")
-@time_option("--timeout", "Fail after 90s, 15m, 2h or 7d. Default: only when the hosts fail.")
+@click.option(
+    "--wait", "waits", is_flag=True, help="Also wait until the hosts where it is placed run it."
+)
+@time_option("--timeout", "Fail after 90s, 15m, 2h or 7d in all. Default: only when hosts fail.")
 @click.option("--follow-links", is_flag=True, help="Push the targets of links, not the links.")
 @click.option("--rehash", is_flag=True, help="Hash every file again, whatever the cache says.")
 @selection_options
@@ -98,6 +107,7 @@ def push(
     tags: tuple[str, ...],
     copies: int | None,
     on: str,
+    waits: bool,
     timeout_s: float | None,
     follow_links: bool,
     rehash: bool,
@@ -115,7 +125,7 @@ def push(
     try:
         name = name or share_name(path)
         how = follow_links, rehash, Selection(include, exclude), allow_empty, anew, ask_hosts
-        request = PushRequest(path, name, tags, copies, on or None, *how)
+        request = PushRequest(path, name, tags, copies, on or None, *how, waits)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
     if dry_run:
@@ -123,24 +133,63 @@ def push(
         return
     agent = cluster_meant(trackers).agent
     with stopped_by_signals(), make_peer(trackers, **settings) as peer:
+        job = Push(peer, request, agent, timeout_s)
         try:
             with ExitStack() as ends:
                 display = _Display(ends, path, as_json)
-                pushed = Push(peer, request, agent, timeout_s).run(display.hashed, display.copies)
+                pushed = job.run(display.hashed, display.copies)
         except KeyboardInterrupt:
             echo("interrupted; repeat the push to continue", err=True)
             raise
-    if pushed.failed:
-        echo(f"warning: other hosts took the place of {described(pushed.failed)}", err=True)
-    if pushed.warning:
-        echo(f"warning: {pushed.warning}", err=True)
-    if as_json:
-        emit_json(_as_json(pushed))
-    else:
-        for line in lines(pushed):
-            echo(line)
-    if copies is None and (few := too_few_hosts(pushed)):
-        echo(f"warning: {few}", err=True)
+        if pushed.failed:
+            echo(f"warning: other hosts took the place of {described(pushed.failed)}", err=True)
+        if pushed.warning:
+            echo(f"warning: {pushed.warning}", err=True)
+        if not as_json:
+            echo_lines(lines(pushed))
+        elif not waits:
+            emit_json(_as_json(pushed))
+        if copies is None and (few := too_few_hosts(pushed)):
+            echo(f"warning: {few}", err=True)
+        if waits:
+            _wait(job, pushed, as_json)
+
+
+def _wait(job: Push, pushed: Pushed, as_json: bool) -> None:
+    """The result is printed however the wait ends, because the push stands."""
+    try:
+        pushed = job.wait(pushed, _rollout_progress(as_json))
+    except NotRolledOut as error:
+        pushed = error.pushed
+        raise
+    except KeyboardInterrupt:
+        echo(interrupted(job.moved), err=True)
+        raise
+    finally:
+        if as_json:
+            waits = (Wait(one, 0, version=pushed.record.version) for one in pushed.rollouts)
+            emit_json({**_as_json(pushed), "rollouts": [*map(rollout_json, waits)]})
+        else:
+            echo_lines(map(headline, pushed.rollouts))
+        for one in pushed.rollouts:
+            warn_of_gone(one)
+
+
+def _rollout_progress(as_json: bool) -> Callable[[Rollout], None]:
+    """Prints a line when the counts of hosts have changed, at most every few seconds."""
+    shown, shown_s = "", time.monotonic()
+
+    def show(found: Rollout) -> None:
+        nonlocal shown, shown_s
+        if headline(found) == shown or time.monotonic() - shown_s < LINE_INTERVAL_S:
+            return
+        shown, shown_s = headline(found), time.monotonic()
+        if as_json:
+            emit_json({"event": "rollout", **asdict(found)})
+        else:
+            echo(shown, err=True)
+
+    return show
 
 
 class _Display:

@@ -6,6 +6,7 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`decisions`: when to begin, commit or give up, and what to advise (pure)
 * :mod:`checks`: what is refused before hashing
 * :mod:`run`: one push, step by step
+* :mod:`rollouts`: which placements a push with ``wait`` waits for
 * :mod:`staged`: its version at the trackers, as a transaction
 * :mod:`unstaged`: the same for older trackers, and for a version that exists
 """
@@ -21,12 +22,12 @@ from peer.api import PeerSettings
 from peer.files.scan import share_name
 from peer.files.selection import Selection
 from peer.node import Peer
-from peer.pushing.request import NotPushed, Pushed, PushRequest
+from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.run import Push
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.settings import NO_AGENT, Settings
 
-__all__ = ["NotPushed", "Push", "PushRequest", "Pushed", "push"]
+__all__ = ["NotPushed", "NotRolledOut", "Push", "PushRequest", "Pushed", "push"]
 
 
 def push(
@@ -43,6 +44,7 @@ def push(
     allow_empty: bool = False,
     anew: bool = False,
     ask_hosts: bool = False,
+    wait: bool = False,
     progress: Callable[[VersionCopies], object] | None = None,
     deadline_s: float | None = None,
     cancel: threading.Event | None = None,
@@ -60,14 +62,21 @@ def push(
     ``deadline_s``: fail after this time. ``cancel``: once it is set, raise :class:`Cancelled`. The
     other arguments are those of :meth:`Peer.share` and of :class:`Peer`.
 
-    Raises :class:`NotPushed` if agents are missing, fail or take too long, or the files change;
-    :class:`Conflict` if a later push has overtaken this one; and what :meth:`Peer.share` raises.
+    ``wait``: then wait until the hosts of all placements that the push has moved run this version,
+    as :meth:`TrackerClient.wait_for_rollout` does. ``deadline_s`` covers both steps. If they do
+    not, :class:`NotRolledOut` is raised, and the push stands.
+
+    Raises :class:`NotPushed` if agents are missing, fail or take too long, the files change, or
+    ``wait`` has no placement to wait for; :class:`Conflict` if a later push has overtaken this one;
+    and what :meth:`Peer.share` raises.
     """
     name = share_name(path) if name is None else name
     how = follow_links, rehash, Selection(include, exclude), allow_empty, anew, ask_hosts
-    request = PushRequest(path, name, tag, copies, on, *how)
+    request = PushRequest(path, name, tag, copies, on, *how, wait)
     agent = own.get("agent")
     if not isinstance(agent, str):
         agent = NO_AGENT if agent is False else (own.get("settings") or Settings.load()).agent
     with Peer(**own) as peer:
-        return Push(peer, request, agent, deadline_s, cancel).run(on_copies=progress)
+        job = Push(peer, request, agent, deadline_s, cancel)
+        pushed = job.run(on_copies=progress)
+        return job.wait(pushed) if wait else pushed

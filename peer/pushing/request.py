@@ -8,7 +8,8 @@ from dataclasses import field
 from typing import Final
 
 from peer.files.selection import Selection
-from tracker_raft.client import RolloutHost
+from tracker_raft.client import Rollout, RolloutHost
+from tracker_raft.client.rollout_wait import RolloutFailed
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import (
     FileRecord,
@@ -52,6 +53,18 @@ class Pushed:
     """By this process. Less than the size where agents had an earlier version."""
     tags: tuple[tuple[str, int], ...] = ()
     """Each tag that was given, with the version that had it until now."""
+    rollouts: tuple[Rollout, ...] = ()
+    """After a wait: one for each placed name that the push has moved."""
+
+
+class NotRolledOut(RolloutFailed):
+    """The version is pushed and its tags have moved, but not all hosts run it."""
+
+    code = "not_rolled_out"
+
+    def __init__(self, message: str, pushed: Pushed, rollout: Rollout | None = None) -> None:
+        super().__init__(message, rollout)
+        self.pushed = pushed
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +82,7 @@ class PushRequest:
     allow_empty: bool = False
     anew: bool = False
     ask_hosts: bool = False
+    wait: bool = False
 
     def __post_init__(self) -> None:
         if "@" not in self.name:

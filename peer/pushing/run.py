@@ -1,4 +1,4 @@
-"""Runs one push: checks, hashes, serves, waits for the copies, and commits.
+"""Runs one push: checks, hashes, serves, waits for the copies, commits, and may wait for hosts.
 
 All clock reads and pauses of a push are here, and it has no thread of its own.
 """
@@ -12,6 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import Final, Protocol
 
 from peer.agent.client.connection import AgentFailed, LocalAgent
@@ -21,7 +22,7 @@ from peer.files.changes import change_since
 from peer.files.listing import Listing, list_path
 from peer.files.scan import HashProgress, hashed
 from peer.node import Peer
-from peer.pushing import checks
+from peer.pushing import checks, rollouts
 from peer.pushing.decisions import (
     ADMIT,
     REPEAT,
@@ -33,7 +34,7 @@ from peer.pushing.decisions import (
     takers,
     too_few,
 )
-from peer.pushing.request import NotPushed, Pushed, PushRequest
+from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.staged import Transaction
 from peer.pushing.unstaged import Unstaged
 from peer.tasks import Cancel
@@ -41,13 +42,16 @@ from peer.transfer.announce.publishing import check_holds, version_meant
 from peer.transfer.delta import pushed_files
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.fetcher.cancelling import cancellable, reading_until
-from tracker_raft.client import AgentRecord
+from tracker_raft.client import AgentRecord, Rollout
 from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.client.calls.waiting import Waiter
+from tracker_raft.client.rollout_wait import RolloutFailed
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     LocalError,
     NotFound,
     OutcomeUnknown,
+    P2PError,
     TooFewHosts,
     Unavailable,
     UnknownOperation,
@@ -68,6 +72,9 @@ _log = logging.getLogger(__name__)
 
 class Release(Protocol):
     """The version that a push makes, at the trackers. Methods raise what trackers raise."""
+
+    is_newest: bool
+    """After the commit: the push has given its version the bare name."""
 
     @property
     def what(self) -> str:
@@ -108,20 +115,23 @@ class Push:
         self._client = peer.client
         self._request = request
         self._agent = agent
-        self._limit_s = math.inf if deadline_s is None else Deadline(deadline_s).seconds
+        self._limit = None if deadline_s is None else Deadline(deadline_s)
+        self._limit_s = math.inf if self._limit is None else self._limit.seconds
         self._began_s = time.monotonic()
         self._event = cancel
         self._cancel = cancel or Cancel()
         self._withdrawn: list[str] = []
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
+        self.moved: list[str] = []
+        """After :meth:`run` of a push that waits: the placed names that it has moved."""
 
     def run(
         self,
         on_hashed: HashProgress | None = None,
         on_copies: Callable[[VersionCopies], object] | None = None,
     ) -> Pushed:
-        """Raises as :func:`peer.push`."""
+        """The push itself. Raises as :func:`peer.push`."""
         request = self._request
         if not os.path.lexists(request.path):
             raise LocalError(f"{os.fspath(request.path)} does not exist; nothing was published")
@@ -129,6 +139,8 @@ class Push:
             self._check_cluster()
             version = version_meant(self._client, request.name)
             release = self._release(version)
+            if request.wait:
+                rollouts.check_placed(self._client, request)
             able = self._find_agents()
             release.check()
             if version is None:  # else it keeps its signature
@@ -140,11 +152,14 @@ class Push:
         is_needed = len({one.peer for one in able} - {local}) < (request.copies or 0)
         served = self._peer.bytes_served
         file, change = self._serve(listing, version, on_hashed)
+        placed: set[str] = set()
         try:
             first = release.begin(file, "" if is_needed else local, time.monotonic())
             held, done = self._held(release, first, on_copies or (lambda _: None)), None
             while done is None:
                 found = next(held)
+                if request.wait:  # before the commit, so that nothing can fail after it
+                    placed = {one.name for one in self._client.placements(request.bare_name)}
                 if changed := change():
                     raise NotPushed(f"during the push {changed}; {release.left}. {WHEN_WRITTEN}")
                 self._check_cancelled()
@@ -153,6 +168,7 @@ class Push:
             release.abort()
             raise
         record, before, warning = done
+        self.moved = rollouts.moved(placed, request, record, release.is_newest)
         holders = tuple(one for one in found.hosts if one.state is RolloutState.HAS)
         failed = tuple(one for one in found.hosts if one.state is RolloutState.FAILED)
         is_local = [one.peer for one in holders] == [local]
@@ -161,10 +177,29 @@ class Push:
         sent = self._peer.bytes_served - served
         return Pushed(record, holders, failed, is_local, tag, former, warning, sent, tags)
 
+    def wait(self, pushed: Pushed, show: Callable[[Rollout], object] | None = None) -> Pushed:
+        """After :meth:`run`: wait until the hosts run it. Raises :class:`NotRolledOut` and
+        :class:`Cancelled`."""
+        stands = f"{pushed.record.versioned} is pushed and stays published"
+        if not self.moved:
+            cure = pushed.warning or f"run {rollouts.place_command(self._request)}"
+            raise NotRolledOut(f"{stands}, but no placed name refers to it: {cure}", pushed)
+        version = pushed.record.version
+        waiter = Waiter(self._client, self.moved, self._limit, version=version, has_answered=True)
+        try:
+            with self._interruptible(f"the wait was cancelled; {stands}, and the rollout goes on"):
+                return replace(pushed, rollouts=waiter.run(show))
+        except Cancelled:
+            raise
+        except P2PError as error:
+            found = error.rollout if isinstance(error, RolloutFailed) else None
+            pushed = replace(pushed, rollouts=waiter.rollouts)
+            raise NotRolledOut(f"{stands}. {error}", pushed, found) from error
+
     @contextmanager
-    def _interruptible(self) -> Iterator[None]:
+    def _interruptible(self, outcome: str = CANCELLED) -> Iterator[None]:
         """For reads. A write is awaited, so that a cancelled push knows what it has done."""
-        with cancellable(self._event) as (cancel, _), reading_until(cancel, CANCELLED):
+        with cancellable(self._event) as (cancel, _), reading_until(cancel, outcome):
             yield
 
     def _check_cluster(self) -> None:

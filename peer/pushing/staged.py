@@ -36,6 +36,7 @@ class Transaction:
         self._staged: Staged | None = None
         self._renew_at_s = 0.0
         self._is_void = False
+        self.is_newest = True
 
     def check(self) -> None:
         try:
@@ -89,6 +90,7 @@ class Transaction:
             ) from error
         if done is None:
             return None
+        self.is_newest = done.is_newest
         if not done.is_newest:
             overtaken = (
                 f"a push that began later has overtaken this one, so {done.file.name} does not "

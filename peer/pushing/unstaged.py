@@ -22,6 +22,7 @@ class Unstaged:
     ) -> None:
         self._client, self._request, self._record = client, request, version
         self._at_start: dict[str, int] = {}
+        self.is_newest = version is None
 
     @property
     def what(self) -> str:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
+from peer.agent.signers import with_signers
 from peer.cli import group
 from tracker_raft import AgentReport, NotFound, TrackerClient
 from tracker_raft.cluster import Cluster
@@ -88,6 +89,15 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
         client.join(peer, "127.0.0.1:1", content, complete=True)
         assert run("rollout", "m@stable", "--wait").exit_code == 0
         assert json.loads(run("rollout", "m@stable", "--json").stdout)["complete"]
+
+        paced = "place", "m", "--at-once", "1"
+        assert "seem to run one: worker-1" in run(*paced).stderr
+        assert "warning" not in run(*paced, "--on", "zone=b").stderr
+        client.report_agent(peer, host="worker-1", labels=with_signers(labels, "cluster"))
+        done = run(*paced, "--json")
+        assert (json.loads(done.stdout)["at_once"], done.stderr) == (1, "")
+        assert "nothing to retry" in run("rollout", "m", "--retry").stderr
+        run("unplace", "m")
 
         run("preheat", "m", "--copies", "2", "--for", "2h")
         rows = [line.split() for line in run("placements").stdout.splitlines()]

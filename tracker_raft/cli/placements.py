@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
@@ -14,13 +14,13 @@ import click
 from tracker_raft.cli.common import APP, check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.near_names import near_names
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import Duration
-from tracker_raft.client import Placement, TrackerClient
+from tracker_raft.cli.value_types import Duration, Parsed
+from tracker_raft.client import AgentRecord, Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, first_few, size
-from tracker_raft.protocol.agents import join_labels
+from tracker_raft.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
 from tracker_raft.protocol.commands import split_reference
 from tracker_raft.protocol.placed_repos import (
     BOUND_TO,
@@ -31,12 +31,15 @@ from tracker_raft.protocol.placed_repos import (
     repo_url,
 )
 from tracker_raft.protocol.placements import COPIES_MAX, TTL_MAX_MS, TTL_MIN_MS
+from tracker_raft.protocol.turns import parse_at_once
 from tracker_raft.settings import Settings
 from tracker_raft.system.streams import as_text
 from tracker_raft.values import labels_of
 
 ALL = "all"
 NAMED_MAX = 20
+OWN_LABEL = "signers"
+"""From release 0.4.0 on, an agent with an identity sets it if it has room for one more label."""
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
@@ -83,6 +86,20 @@ copies_option = click.option(
 )
 
 
+def _at_once(value: object) -> int | str:
+    hosts, percent = parse_at_once(value)
+    return hosts or f"{percent}%"
+
+
+at_once_option = click.option(
+    "--at-once",
+    type=Parsed("hosts", _at_once),
+    metavar="N|P%",
+    help="At most so many hosts switch to a version at a time, and the first failure halts the "
+    "rollout. All fetch at once. Default: no limit.",
+)
+
+
 def on_option(help: str) -> Callable[[_Function], _Function]:
     return click.option(
         "--on", multiple=True, metavar="KEY=VALUE,...", callback=_selector, help=help
@@ -102,6 +119,7 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
     \b
     Examples:
       p2p-cluster place models/a@stable --on gpu=h200,zone=a
+      p2p-cluster place models/a@stable --at-once 25%
       p2p-cluster place models/a --copies 3
       p2p-cluster place tools --on host=worker-7
       p2p-cluster place hf://org/model
@@ -110,10 +128,18 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
 @reference_argument
 @on_option("Only hosts with all these labels. Repeatable. Default: all hosts.")
 @copies_option
+@at_once_option
 @trackers_option
 @json_option
-def place(name: str, on: str, copies: int | str, trackers: str | None, as_json: bool) -> None:
-    _place(name, on, copies, None, trackers, as_json)
+def place(
+    name: str,
+    on: str,
+    copies: int | str,
+    at_once: int | str | None,
+    trackers: str | None,
+    as_json: bool,
+) -> None:
+    _place(name, on, copies, at_once, None, trackers, as_json)
 
 
 @click.command(
@@ -130,6 +156,7 @@ def place(name: str, on: str, copies: int | str, trackers: str | None, as_json: 
 @reference_argument
 @on_option("Only hosts with all these labels. Repeatable. Default: all hosts.")
 @copies_option
+@at_once_option
 @click.option(
     "--for",
     "ttl_s",
@@ -142,24 +169,37 @@ def place(name: str, on: str, copies: int | str, trackers: str | None, as_json: 
 @trackers_option
 @json_option
 def preheat(
-    name: str, on: str, copies: int | str, ttl_s: float, trackers: str | None, as_json: bool
+    name: str,
+    on: str,
+    copies: int | str,
+    at_once: int | str | None,
+    ttl_s: float,
+    trackers: str | None,
+    as_json: bool,
 ) -> None:
-    _place(name, on, copies, ttl_s, trackers, as_json)
+    _place(name, on, copies, at_once, ttl_s, trackers, as_json)
 
 
 def _place(
     name: str,
     on: str,
     copies: int | str,
+    at_once: int | str | None,
     ttl_s: float | None,
     trackers: str | None,
     as_json: bool,
 ) -> None:
+    if at_once is not None and is_repo(name):
+        raise click.UsageError(
+            f"hosts do not switch to a repository such as {repo_url(name)}; omit --at-once"
+        )
     settings = cluster_meant(trackers)
     with TrackerClient(settings=settings) as client:
         if is_repo(name):
             client.bind_origin(name, BOUND_TO)
-        ask = partial(client.place, name, on, copies if isinstance(copies, int) else None, ttl_s)
+        before = [one for one in client.placements(name.partition("@")[0]) if one.name == name]
+        count = copies if isinstance(copies, int) else None
+        ask = partial(client.place, name, on, count, ttl_s, at_once=at_once)
         try:
             done = ask()
         except NotFound as missing:
@@ -168,11 +208,16 @@ def _place(
             except Unsupported as early:
                 raise NotFound(f"{missing.message}; {early.message}") from None
             echo(f"warning: {_not_yet(settings, done, missing)}", err=True)
+        has_labels = done.at_once and client.identity is not None
+        older = older_hosts(client.agents(), done.on) if has_labels else []
+    for warning in _pacing_warnings(before, done, older):
+        echo(f"warning: {warning}", err=True)
     if as_json:
         emit_json(asdict(done))
         return
     name, where = repo_url(name), f" with {done.on}" if done.on else ""
     end = f" for {duration(done.left_s)}" if done.left_s else ""
+    end += f", {done.at_once} at a time" if done.at_once else ""
     if not done.hosts:
         echo(f"{name} is placed{end}, but no host{where} has an agent now; those to come fetch it")
         echo(f"'{APP} agents' shows which hosts are there, and their labels", err=True)
@@ -180,6 +225,37 @@ def _place(
     few = f", {done.copies} are wanted" if done.copies and done.copies > done.hosts else ""
     echo(f"{name} is placed on {_hosts(done.hosts)}{where}{end}{few}")
     echo(f"'{APP} rollout {name}' shows how far they are", err=True)
+
+
+def older_hosts(agents: Iterable[AgentRecord], on: str) -> list[str]:
+    """The matching hosts whose agents predate turns. The trackers do not know an agent's release,
+    so its labels tell."""
+    wanted = labels_of(on).items()
+    return sorted(
+        one.host
+        for one in agents
+        if one.state is AgentState.LIVE
+        and wanted <= {**one.labels, HOST_LABEL: one.host}.items()
+        and OWN_LABEL not in one.labels
+        and len(one.labels) < LABELS_MAX
+    )
+
+
+def _pacing_warnings(
+    before: Iterable[Placement], done: Placement, older: list[str]
+) -> Iterator[str]:
+    """``before``: the placements of the same name until now."""
+    if older:
+        yield (
+            f"agents before release 0.4.0 take no turn and switch at once. Upgrade these hosts, "
+            f"which seem to run one: {first_few(older, NAMED_MAX)}"
+        )
+    for one in before:
+        if one.on == done.on and one.at_once and not done.at_once:
+            yield (
+                f"{done.name} was placed with --at-once {one.at_once}, and now all hosts switch at "
+                f"once. To keep the limit, place it again with --at-once {one.at_once}"
+            )
 
 
 def _not_yet(settings: Settings, done: Placement, missing: NotFound) -> str:
@@ -239,14 +315,17 @@ def placements(prefix: str, trackers: str | None, as_json: bool) -> None:
     if as_json:
         emit_json({"placements": [*map(asdict, found)]})
         return
-    print_table(("name", "on", "copies", "hosts", "ends in"), map(_row, found))
+    columns = "name", "on", "copies", "hosts", "ends in", "at once"
+    shown = len(columns) if any(one.at_once for one in found) else -1
+    print_table(columns[:shown], (_row(one)[:shown] for one in found))
     if pending := [*dict.fromkeys(one.name for one in found if one.is_pending)]:
         echo(f"not published, so hosts wait for a push: {first_few(pending, NAMED_MAX)}", err=True)
 
 
 def _row(one: Placement) -> tuple[object, ...]:
     left = duration(one.left_s) if one.left_s else "-"
-    return repo_url(one.name), one.on or "all hosts", one.copies or ALL, one.hosts, left
+    name, on = repo_url(one.name), one.on or "all hosts"
+    return name, on, one.copies or ALL, one.hosts, left, one.at_once or ALL
 
 
 @click.command(

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import sys
-import time
 from collections import Counter
-from collections.abc import Sequence
-from contextlib import ExitStack
-from dataclasses import asdict, replace
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import asdict
 from functools import partial
+from typing import Any
 
 import click
 
@@ -17,27 +17,30 @@ from tracker_raft.cli.placements import reference_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
-from tracker_raft.client.old_failures import OldFailures
+from tracker_raft.client.calls.waiting import Waiter
+from tracker_raft.client.rollout_wait import (
+    RolloutFailed,
+    Wait,
+    command,
+    failed_switches,
+    hosts_in,
+    next_steps,
+    state_of,
+)
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.output.printing import aligned, echo, echo_lines
 from tracker_raft.output.screen import Line, screen
-from tracker_raft.output.units import first_few, size
+from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import RolloutState
 from tracker_raft.protocol.placed_repos import repo_url
+from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.system.stopping import stopped_by_signals
 
-TURN_S = 1.0
-TURN_S_MIN, HOSTS_PER_S = 0.2, 200
-"""Small fleets are read more often, so that a wait ends soon after the last host is ready."""
-NAMED_MAX = 20
 PRINTED = 100, 60
 """Columns and rows where the output is no terminal."""
-ORDER = (
-    RolloutState.FAILED,
-    RolloutState.GONE,
-    RolloutState.FETCHING,
-    RolloutState.WAITING,
-    RolloutState.HAS,
-)
+TROUBLE = RolloutState.FAILED, SwitchState.RETURNING, RolloutState.GONE
+MOVING = SwitchState.SWITCHING, RolloutState.FETCHING, SwitchState.QUEUED, RolloutState.WAITING
+ORDER: Sequence[str] = (*TROUBLE, *MOVING, RolloutState.HAS)
 """What needs attention comes first."""
 STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.HAS: "green"}
 
@@ -48,110 +51,132 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
     Show how many of the hosts that should have NAME have its present version, and how far the
     others are. On a terminal it is followed until all have it, or until Ctrl-C.
 
-    With '--wait' it ends with status 0 once all have the version that it began with. It ends with
-    1 if that cannot be: another version took its place, all other hosts failed, no host is there,
-    or nothing has the name. A host that failed before the wait gets another attempt. Hosts that
-    are gone are named, and do not count.
+    With '--wait' it ends with status 0 once all hosts have the version that it began with, and
+    their switch commands have succeeded. It ends with 1 if that cannot be: a command failed,
+    another version took its place, all other hosts failed, no host is there, or nothing has the
+    name. A host that failed to fetch before the wait gets another attempt. Hosts that are gone are
+    named, and do not count.
 
     \b
     Examples:
       p2p-cluster rollout models/a@stable
       p2p-cluster tag models/a@v7 stable && p2p-cluster rollout models/a@stable --wait
+      p2p-cluster rollout models/a@stable --retry --wait
     """,
 )
 @reference_argument
 @click.option("--wait", "waits", is_flag=True, help="End when all have it, or when that cannot be.")
+@click.option(
+    "--retry", is_flag=True, help="Make hosts repeat failed switches, and resume a halted rollout."
+)
 @time_option("--timeout", "With --wait: fail after 90s, 15m, 2h or 7d.")
 @trackers_option
 @json_option
 def rollout(
-    name: str, waits: bool, timeout_s: float | None, trackers: str | None, as_json: bool
+    name: str,
+    waits: bool,
+    retry: bool,
+    timeout_s: float | None,
+    trackers: str | None,
+    as_json: bool,
 ) -> None:
     if timeout_s is not None and not waits:
         raise click.UsageError("--timeout needs --wait")
-    until_s = time.monotonic() + timeout_s if timeout_s else float("inf")
+    limit, is_live = Deadline(timeout_s) if timeout_s else None, sys.stdout.isatty() and not as_json
+    failure, more = None, {}
     with TrackerClient(settings=cluster_meant(trackers)) as client:
-        wait = Wait(client.rollout(name), time.monotonic(), is_strict=waits)
-        is_live = sys.stdout.isatty() and not as_json
-        if (waits or is_live) and _goes_on(wait, until_s):
-            _follow(client, wait, until_s, is_live=is_live, waits=waits)
-    found = wait.found
+        if retry:
+            more["retried"] = client.retry_rollout(name)
+            if not as_json:
+                echo(f"{repo_url(name)}: {_retried(more['retried'])}", err=True)
+        if waits:
+            wait, failure = _wait(Waiter(client, [name], limit), name, is_live)
+        else:
+            wait = _watch(client, name, is_live)
     if as_json:
-        obstacle = wait.obstacle or found.obstacle
-        emit_json({**asdict(found), "complete": wait.is_complete, "obstacle": obstacle})
+        emit_json({**rollout_json(wait), **more})
     else:
-        echo_lines(line.text for line in frame(found, *PRINTED))
-    if not waits:
-        return
-    name = repo_url(name)
-    if gone := _named(found, RolloutState.GONE):
-        echo(f"warning: {name}: gone, and not counted: {gone}", err=True)
-    if not wait.is_complete:
-        why = wait.obstacle or f"not all hosts have it after {timeout_s:g} s"
-        failed = _named(found, RolloutState.FAILED)
-        echo(f"error: {name}: {why}{f' (failed: {failed})' if failed else ''}", err=True)
+        echo_lines(line.text for line in frame(wait.found, *PRINTED))
+    if waits:
+        warn_of_gone(wait.found)
+    elif not as_json and failed_switches(wait.found):
+        echo(f"{failed_switches(wait.found)}. {next_steps(wait.found)}", err=True)
+    if failure is not None:
+        echo(f"error: {failure}", err=True)
         click.get_current_context().exit(EXIT_FAILED)
 
 
-class Wait:
-    """Decides when a wait for a rollout ends. Pure; times are monotonic.
-
-    ``is_strict``: it is for the version that it began with, and gives hosts that had failed before
-    another attempt.
-    """
-
-    def __init__(self, found: Rollout, now_s: float, *, is_strict: bool = True) -> None:
-        self._is_strict = is_strict
-        self._old = OldFailures(found.hosts if is_strict else (), now_s)
-        self._file = found.file
-        self.update(found, now_s)
-
-    def update(self, found: Rollout, now_s: float) -> None:
-        self.found = found
-        self._file = began = self._file or found.file  # a name at an origin gets its version late
-        self.obstacle = replace(found, hosts=self._old.as_waiting(found.hosts, now_s)).obstacle
-        """Why the wait has failed; empty: it has not."""
-        now = found.file
-        if not self._is_strict or began is None or now is None:
-            return
-        if (now.version, now.content) != (began.version, began.content):
-            self.obstacle = f"v{began.version} was superseded by v{now.version} during the wait"
-
-    @property
-    def is_complete(self) -> bool:
-        return self.found.is_complete and not self.obstacle
+def _retried(count: int) -> str:
+    if not count:
+        return "no switch has failed, so there is nothing to retry"
+    return "1 host tries again" if count == 1 else f"{count} hosts try again"
 
 
-def _goes_on(wait: Wait, until_s: float) -> bool:
-    return not wait.is_complete and not wait.obstacle and time.monotonic() < until_s
+def _wait(waiter: Waiter, name: str, is_live: bool) -> tuple[Wait, RolloutFailed | None]:
+    try:
+        with _live(is_live) as show:
+            waiter.run(show)
+    except RolloutFailed as failure:
+        if failure.rollout is None:
+            raise
+        return waiter.waits[name], failure
+    except KeyboardInterrupt:
+        echo(interrupted([name]), err=True)
+        raise
+    return waiter.waits[name], None
 
 
-def _follow(
-    client: TrackerClient, wait: Wait, until_s: float, *, is_live: bool, waits: bool
-) -> None:
-    """Ask again until the rollout ends. Without ``waits``, Ctrl-C is a usual end too."""
+def _watch(client: TrackerClient, name: str, is_live: bool) -> Wait:
+    """The present state, or on a terminal the last one. Ctrl-C is a usual end."""
+    first = Wait(client.rollout(name), 0, is_strict=False)
+    if not is_live or first.is_complete or first.obstacle:
+        return first
+    waiter = Waiter(client, [name], None, is_strict=False)
+    with stopped_by_signals(), suppress(RolloutFailed), _live(is_live) as show:
+        waiter.run(show)
+    return waiter.waits.get(name, first)
+
+
+@contextmanager
+def _live(is_live: bool) -> Iterator[Callable[[Rollout], None] | None]:
+    """Shows each state. It takes the terminal only when the first one comes."""
     with ExitStack() as ends:
-        if not waits:
-            ends.enter_context(stopped_by_signals())
-        show = ends.enter_context(screen()) if is_live else None
-        while _goes_on(wait, until_s):
-            if show is not None:
-                show(partial(frame, wait.found))
-            time.sleep(min(TURN_S, max(TURN_S_MIN, len(wait.found.hosts) / HOSTS_PER_S)))
-            wait.update(client.rollout(wait.found.name), time.monotonic())
+        draw = None
+
+        def show(found: Rollout) -> None:
+            nonlocal draw
+            draw = draw or ends.enter_context(screen())
+            draw(partial(frame, found))
+
+        yield show if is_live else None
 
 
-def _named(found: Rollout, state: RolloutState) -> str:
-    return first_few(sorted(one.host for one in found.hosts if one.state is state), NAMED_MAX)
+def interrupted(names: Sequence[str]) -> str:
+    again = " and ".join(command("rollout", repo_url(name), "--wait") for name in names)
+    return f"interrupted; the rollout goes on. To wait again, run {again}"
+
+
+def warn_of_gone(found: Rollout) -> None:
+    if gone := hosts_in(found, RolloutState.GONE):
+        echo(f"warning: {repo_url(found.name)}: gone, and not counted: {gone}", err=True)
+
+
+def rollout_json(wait: Wait) -> dict[str, Any]:
+    obstacle = wait.obstacle or wait.found.obstacle
+    return {**asdict(wait.found), "complete": wait.is_complete, "obstacle": obstacle}
+
+
+def headline(found: Rollout) -> str:
+    version = "" if found.file is None else f" v{found.file.version}, {size(found.file.size)}"
+    return f"{repo_url(found.name)}{version}: {summary(found)}"
 
 
 def frame(found: Rollout, columns: int, rows: int) -> list[Line]:
     """The lines for a screen of this size. Pure."""
-    version = "" if found.file is None else f" v{found.file.version}, {size(found.file.size)}"
-    head = [Line(f"{repo_url(found.name)}{version}: {summary(found)}", "bold")]
+    head = [Line(headline(found), "bold")]
     if not found.hosts:
         return head
-    hosts = sorted(found.hosts, key=lambda one: (ORDER.index(one.state), one.host, one.peer))
+    hosts = sorted(found.hosts, key=lambda one: (ORDER.index(state_of(one)), one.host, one.peer))
     room = max(rows - len(head) - 2, 1)
     cut = hosts[:room]
     agents = Counter(one.host for one in hosts)
@@ -166,17 +191,17 @@ def frame(found: Rollout, columns: int, rows: int) -> list[Line]:
 
 def summary(found: Rollout) -> str:
     """``8 of 10 hosts have it, 1 fetching, 1 failed``."""
-    others: Sequence[str] = [
-        f"{count} {state}" for state in (*ORDER[2:4], *ORDER[:2]) if (count := found.count(state))
-    ]
+    counts = Counter(map(state_of, found.hosts))
+    others = [f"{counts[state]} {state}" for state in (*MOVING, *TROUBLE) if counts[state]]
     if not found.hosts or (found.file is None and not found.is_bound):
         return found.obstacle
     have = f"{found.count(RolloutState.HAS)} of {len(found.hosts)} hosts have it"
     few = [f"copies without an agent: {found.unassigned}"] if found.unassigned else []
-    return ", ".join([have, *others, *few])
+    pace = f"; {found.at_once} at a time" if found.at_once else ""
+    return ", ".join([have, *others, *few]) + ("; halted" if found.halted else pace)
 
 
 def _row(one: RolloutHost) -> tuple[str, ...]:
     is_moving = one.state is RolloutState.FETCHING
     rate = f"{size(one.rate_bytes_s)}/s" if is_moving and one.rate_bytes_s else "-"
-    return one.state, f"{one.percent} %", rate, one.message or "-"
+    return state_of(one), f"{one.percent} %", rate, one.message or "-"

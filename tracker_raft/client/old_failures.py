@@ -1,7 +1,7 @@
 """Tells failures of hosts that predate a wait from those that happen during it. Pure.
 
 An agent reports a failure until its next attempt, although the cause may have gone. A caller that
-begins to wait must not give up on that report.
+begins to wait must not give up on that report. A failed switch is never old: no agent repeats it.
 """
 
 from __future__ import annotations
@@ -36,4 +36,5 @@ class OldFailures:
 
 
 def _failures(hosts: Iterable[RolloutHost]) -> set[tuple[str, str]]:
-    return {(one.peer, one.message) for one in hosts if one.state is RolloutState.FAILED}
+    failed = (one for one in hosts if one.state is RolloutState.FAILED)
+    return {(one.peer, one.message) for one in failed if one.switch is None}

@@ -6,10 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from tracker_raft.cli.rollout import Wait, frame, summary
-from tracker_raft.client import Rollout, RolloutHost
+from tracker_raft.cli.rollout import frame, summary
+from tracker_raft.client import Rollout, RolloutHost, SwitchFailure
 from tracker_raft.client.old_failures import RETRIED_S
-from tracker_raft.protocol.commands import FileRecord, RolloutState
+from tracker_raft.client.rollout_wait import Wait
+from tracker_raft.protocol.commands import FileRecord, RolloutState, SwitchState
 
 FILE = FileRecord("models/a", 7, bytes(32), 12_400_000_000, 100, 1 << 20)
 HAS, FETCHING, WAITING, FAILED, GONE = (
@@ -114,3 +115,20 @@ def test_an_old_failure_is_final_only_after_a_retry(answers) -> None:
 def test_no_host_is_no_success() -> None:
     for found in (rollout(), rollout(GONE)):
         assert not Wait(found, 0).is_complete and Wait(found, 0).obstacle
+
+
+def test_turns_and_a_halt_are_shown() -> None:
+    hosts = (
+        RolloutHost("p", "a", WAITING, 100, switch=SwitchState.QUEUED),
+        RolloutHost("q", "b", FETCHING, 100, switch=SwitchState.SWITCHING),
+        RolloutHost("r", "c", FAILED, 100, 0, "bad", SwitchState.RETURNING),
+    )
+    found = Rollout("m", FILE, hosts, at_once=2, halted=SwitchFailure("r", "c", "bad"))
+    assert [line.text for line in frame(found, 100, 9)] == [
+        "m v7, 12.4 GB: 0 of 3 hosts have it, 1 switching, 1 queued, 1 returning; halted",
+        "host  state      done   rate  why",
+        "c     returning  100 %  -     bad",
+        "b     switching  100 %  -     -",
+        "a     queued     100 %  -     -",
+    ]
+    assert summary(replace(found, halted=None)).endswith("; 2 at a time")

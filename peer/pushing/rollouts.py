@@ -1,0 +1,44 @@
+"""The second step of a push that waits: the rollouts of the placements that it has moved."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from peer.pushing.request import NotPushed, PushRequest
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.rollout_wait import command
+from tracker_raft.output.units import first_few
+from tracker_raft.protocol.commands import FileRecord, split_reference
+
+
+def check_placed(client: TrackerClient, request: PushRequest) -> None:
+    """Raises :class:`NotPushed` if the push would have nothing to wait for."""
+    name, references = request.bare_name, _references(request)
+    placed = [one for one in client.placements(name) if split_reference(one.name)[0] == name]
+    for one in placed:
+        # A number that is placed ahead may become this version's.
+        is_next = one.is_pending and isinstance(split_reference(one.name)[1], int)
+        if one.name in references or (is_next and request.name == name):
+            return
+    others = first_few([*dict.fromkeys(one.name for one in placed)])
+    unmoved = f" (it does not move {others})" if others else ""
+    raise NotPushed(
+        f"this push moves no placed name{unmoved}, so it has no rollout to wait for; nothing was "
+        f"published. Run {place_command(request)} first, or push without --wait"
+    )
+
+
+def moved(
+    placed: Collection[str], request: PushRequest, record: FileRecord, is_newest: bool
+) -> list[str]:
+    """Those of ``placed`` that the push has made refer to ``record``. Pure."""
+    references = dict.fromkeys([*_references(request), record.versioned])
+    return [one for one in references if one in placed and (is_newest or one != record.name)]
+
+
+def place_command(request: PushRequest) -> str:
+    return command("place", _references(request)[0])
+
+
+def _references(request: PushRequest) -> list[str]:
+    return [*(f"{request.bare_name}@{tag}" for tag in request.tags), request.name]

@@ -1,0 +1,132 @@
+"""A release as one command: ``push --wait`` with a real agent and its switch command."""
+
+from __future__ import annotations
+
+import json
+import pickle
+import re
+import shlex
+import threading
+
+import pytest
+from click.testing import CliRunner
+from peer_limits import be_patient
+
+import peer
+from peer.cli.group import main
+from peer.pushing import Push, PushRequest
+from peer.pushing.rollouts import moved
+from tracker_raft import FileRecord, TrackerClient
+from tracker_raft.testing import ChaosCluster
+
+pytestmark = pytest.mark.usefixtures("own_machine")
+RELOAD = """
+if grep -rq broken "$P2P_SWITCH_PATH" && ! test -e {repaired}; then
+    printf 'shape \\033[2Jmismatch\\n' >&2; exit 1
+fi
+"""
+
+
+@pytest.fixture
+def cluster(own_machine, tmp_path, monkeypatch):
+    be_patient(monkeypatch.setattr)
+    (tmp_path / "reload").write_text(RELOAD.format(repaired=tmp_path / "repaired"))
+    with ChaosCluster.up(1, agents=1, secure=False) as cluster:
+        cluster.agents.kill("a1")
+        options = "--on-switch", f"sh {tmp_path / 'reload'}", "--paths", str(tmp_path / "paths")
+        cluster.agents.options["a1"] = options
+        cluster.agents.start("a1")
+        yield cluster
+
+
+def run(cluster, *words):
+    words = [*map(str, words), "--trackers", ",".join(cluster.endpoints)]
+    return CliRunner().invoke(main, words, env={"P2P_AGENT": "none"})
+
+
+def weights(tmp_path, text):
+    (tmp_path / text).mkdir()
+    (tmp_path / text / "weights").write_text(text)
+    return tmp_path / text
+
+
+@pytest.mark.full
+def test_a_release_is_one_command_and_its_advice_works(cluster, tmp_path):
+    push = "push", "--name", "m", "--tag", "stable", "--wait", "--timeout", "5m"
+    good, broken = weights(tmp_path, "good"), weights(tmp_path, "broken")
+    early = run(cluster, *push, good)
+    assert early.exit_code == 1
+    assert "nothing was published. Run 'p2p-cluster place m@stable'" in early.stderr
+    assert run(cluster, "place", "m@stable", "--at-once", "25 %").exit_code == 0
+    assert run(cluster, "placements").stdout.split()[-1] == "25%"
+
+    first = run(cluster, *push, good)
+    assert first.exit_code == 0, first.stderr
+    assert first.stdout.endswith("m@stable v1, 4 bytes: 1 of 1 hosts have it; 1 at a time\n")
+    again = json.loads(run(cluster, *push, good, "--json").stdout.splitlines()[-1])
+    assert again["version"] == 1
+    assert [(one["name"], one["complete"]) for one in again["rollouts"]] == [("m@stable", True)]
+
+    failed = run(cluster, *push, broken)
+    assert failed.exit_code == 1
+    assert "error: m@v2 is pushed and stays published" in failed.stderr
+    assert "mismatch" in failed.stderr and "\x1b" not in failed.stdout + failed.stderr
+    back, retry = map(shlex.split, re.findall(r"'p2p-cluster (.*?)'", failed.stderr))
+    assert run(cluster, *retry).exit_code == 1
+    (tmp_path / "repaired").touch()
+    assert run(cluster, *retry).exit_code == 0
+    assert run(cluster, *back).exit_code == 0
+    assert run(cluster, "rollout", "m@stable", "--wait").exit_code == 0
+    assert (tmp_path / "paths/m@stable/weights").read_text() == "good"
+    assert "again with --at-once 25%" in run(cluster, "place", "m@stable").stderr
+
+
+@pytest.mark.full
+def test_python_gets_the_rollouts_or_an_error_with_the_push(cluster, tmp_path, monkeypatch):
+    own = {"trackers": cluster.endpoints, "agent": False, "wait": True, "deadline_s": 300}
+    with TrackerClient(cluster.endpoints) as client:
+        for name in "m", "m@rc", "m@other":
+            client.place(name, ahead=True)
+    pushed = peer.push(weights(tmp_path, "good"), "m", tag="rc", **own)
+    assert [(one.name, one.is_complete) for one in pushed.rollouts] == [("m@rc", True), ("m", True)]
+
+    with pytest.raises(peer.NotRolledOut, match="mismatch") as caught:
+        peer.push(weights(tmp_path, "broken"), "m", **own)
+    error = pickle.loads(pickle.dumps(caught.value))  # noqa: S301  # our own
+    assert (error.pushed.record.version, error.pushed.rollouts) == (2, (error.rollout,))
+
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    cancel, wait = threading.Event(), Push.wait
+    monkeypatch.setattr(Push, "wait", lambda *given: (cancel.set(), wait(*given)))
+    with pytest.raises(peer.Cancelled, match="m@v3 is pushed"):
+        peer.push(weights(tmp_path, "third"), "m", cancel=cancel, **own)
+    monkeypatch.setattr(Push, "wait", interrupt)
+    stopped = run(cluster, "push", tmp_path / "third", "--name", "m", "--wait")
+    assert stopped.exit_code == 130
+    assert (
+        "the rollout goes on. To wait again, run 'p2p-cluster rollout m --wait'" in stopped.stderr
+    )
+
+
+@pytest.mark.parametrize("value", ["0", "-1", "150%", "1.5", "0%", "", "many"])
+def test_a_wrong_limit_is_refused_with_what_is_allowed(value):
+    refused = CliRunner().invoke(main, ["place", "m", "--at-once", value])
+    assert refused.exit_code == 2
+    assert "--at-once" in refused.stderr and "expected a number of hosts" in refused.stderr
+
+
+@pytest.mark.parametrize(
+    ("name", "is_newest", "expected"),
+    [
+        ("m", True, ["m@a", "m", "m@v7"]),
+        ("m", False, ["m@a", "m@v7"]),
+        ("m@v7", False, ["m@a", "m@v7"]),
+    ],
+    ids=["new", "overtaken", "restored"],
+)
+def test_a_push_waits_only_for_what_it_has_moved(name, is_newest, expected):
+    record = FileRecord("m", 7, bytes(32), 10, 100, 1 << 20)
+    placed = {"m", "m@a", "m@other", "m@v6", "m@v7", "m2"}
+    assert moved(placed, PushRequest("x", name, ["a", "b"]), record, is_newest) == expected

@@ -1,0 +1,139 @@
+"""The one wait for a rollout, on a virtual clock with scripted answers of the trackers."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from tracker_raft import BadRequest, ClientConfig, NoLeader, NoTracker, RolloutFailed
+from tracker_raft.client import Rollout, RolloutHost
+from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, WaitingCalls
+from tracker_raft.client.results import SwitchFailure
+from tracker_raft.protocol.commands import FileRecord, RolloutState
+from tracker_raft.protocol.turns import SwitchState
+
+FILE = FileRecord("m", 7, bytes(32), 10, 100, 1 << 20)
+HAS = RolloutHost("p", "a", RolloutState.HAS, 100)
+SWITCHING = RolloutHost("q", "b", RolloutState.FETCHING, 100, switch=SwitchState.SWITCHING)
+BROKEN = RolloutHost(
+    "r", "c", RolloutState.FAILED, 100, 0, "bad\x1b[2J", switch=SwitchState.FAILED, previous=5
+)
+HALT = SwitchFailure("r", "c", BROKEN.message, 5)
+
+
+def rollout(*hosts, name="m@stable", **more):
+    return Rollout(name, FILE, hosts, **more)
+
+
+class Scripted(WaitingCalls):
+    """Gives the answers for each name in order, and repeats the last."""
+
+    config = ClientConfig()
+
+    def __init__(self, *answers, **of_others):
+        self.answers = {"m@stable": [*answers], **of_others}
+        self.now_s = 0.0
+        self._clock = lambda: self.now_s
+        self._requester = SimpleNamespace(pause=self._pause)
+
+    def _pause(self, seconds):
+        self.now_s += seconds
+
+    def rollout(self, name, *, deadline_s=None):
+        answers = self.answers[name]
+        answer = answers.pop(0) if len(answers) > 1 else answers[0]
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+
+
+def failure(client, name="m@stable", **how):
+    with pytest.raises(RolloutFailed) as caught:
+        client.wait_for_rollout(name, **how)
+    return caught.value
+
+
+def test_it_ends_when_the_last_command_has_succeeded_and_outlasts_a_leader():
+    going, seen = rollout(HAS, SWITCHING), []
+    client = Scripted(NoLeader("none"), going, NoTracker("none"), NoLeader("none"), rollout(HAS))
+    assert client.wait_for_rollout("m@stable", progress=seen.append) == rollout(HAS)
+    assert set(seen) == {going}
+
+
+def test_a_halt_before_the_wait_ends_it_at_once_with_the_next_steps():
+    """Broken: it waits a minute for another attempt, which no host makes."""
+    found = rollout(SWITCHING, BROKEN, halted=HALT)
+    client = Scripted(found)
+    error = failure(client)
+    assert (client.now_s, error.rollout) == (0, found)
+    assert str(error) == (
+        "m@stable: the switch to v7 failed on c (bad\\x1b[2J), so the rollout has halted. To roll "
+        "back, run 'p2p-cluster tag m@v5 stable'. To try again, run 'p2p-cluster rollout m@stable "
+        "--retry --wait'"
+    )
+
+
+@pytest.mark.parametrize(
+    "found",
+    [
+        rollout(SWITCHING, BROKEN),
+        rollout(SWITCHING, replace(BROKEN, switch=SwitchState.RETURNING)),
+        rollout(HAS, replace(BROKEN, state=RolloutState.GONE)),
+        rollout(HAS, halted=HALT),
+    ],
+    ids=["without a limit", "returning", "gone", "forgotten"],
+)
+def test_any_failed_switch_ends_it_at_once(found):
+    client = Scripted(found)
+    assert "failed on c (bad" in str(failure(client))
+    assert client.now_s == 0
+
+
+@pytest.mark.parametrize(
+    ("name", "previous", "advice"),
+    [
+        ("m", 6, "'p2p-cluster rm m@v7'"),
+        ("m", 5, "push the files of v5 again"),
+        ("m@v7", 0, "'p2p-cluster unplace m@v7'"),
+        ("m@rc", 0, "Push a version that works"),
+        ("a b@rc", 2, "'p2p-cluster tag 'a b@v2' rc'"),
+    ],
+)
+def test_the_way_back_fits_the_placement(name, previous, advice):
+    client = Scripted(**{name: [rollout(replace(BROKEN, previous=previous), name=name)]})
+    assert advice in str(failure(client, name))
+
+
+def test_another_version_is_no_success():
+    assert str(failure(Scripted(rollout(HAS)), version=6)) == "m@stable: it refers to v7, not to v6"
+
+
+def test_the_time_limit_names_who_still_switches():
+    client = Scripted(rollout(HAS, SWITCHING))
+    assert "after 9 s (switching: b). The rollout goes on" in str(failure(client, deadline_s=9))
+    assert client.now_s == pytest.approx(9)
+
+
+def test_an_outage_ends_a_wait_only_at_a_limit():
+    client = Scripted(rollout(SWITCHING), NoTracker("none"))
+    assert "have not answered" in str(failure(client))
+    assert client.now_s == pytest.approx(OUTAGE_S, abs=1)
+    client = Scripted(NoLeader("none"))
+    assert failure(client, deadline_s=2 * OUTAGE_S).rollout is None
+    assert client.now_s == pytest.approx(2 * OUTAGE_S)
+
+
+def test_a_wrong_address_or_argument_fails_at_once():
+    with pytest.raises(NoTracker):
+        Scripted(NoTracker("none"), rollout(HAS)).wait_for_rollout("m@stable")
+    for wrong in {"version": 0}, {"version": "v7"}, {"deadline_s": 0}:
+        with pytest.raises(BadRequest):
+            Scripted(rollout(HAS)).wait_for_rollout("m@stable", **wrong)
+
+
+def test_a_slow_rollout_does_not_hide_the_failure_of_another():
+    client = Scripted(rollout(SWITCHING), m=[rollout(one, name="m") for one in (SWITCHING, BROKEN)])
+    with pytest.raises(RolloutFailed, match=r"^m: the switch to v7 failed"):
+        Waiter(client, ["m@stable", "m"], None).run()

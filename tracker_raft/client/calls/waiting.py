@@ -1,0 +1,140 @@
+"""Waits until hosts run a version. :mod:`tracker_raft.client.rollout_wait` decides the end."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from tracker_raft.client.calls.placements import PlacementCalls
+from tracker_raft.client.results import Rollout
+from tracker_raft.client.rollout_wait import RolloutFailed, Wait, command
+from tracker_raft.client.transport.deadline import Clock, Deadline
+from tracker_raft.errors import NoTracker, OutcomeUnknown, P2PError, Unavailable
+from tracker_raft.protocol.fields import VERSION_MAX, check_int
+from tracker_raft.protocol.placed_repos import repo_url
+
+POLL_S: Final = 1.0
+POLL_S_MIN, HOSTS_PER_S = 0.2, 200
+"""Small fleets are read more often, so that a wait ends soon after the last host is ready."""
+OUTAGE_S: Final = 300.0
+"""A wait without a time limit gives up when no tracker has answered for so long."""
+
+
+class WaitingCalls(PlacementCalls):
+    """The method of :class:`~tracker_raft.client.TrackerClient` that waits for a rollout."""
+
+    _clock: Clock
+
+    def wait_for_rollout(
+        self,
+        name: str,
+        *,
+        version: int | None = None,
+        progress: Callable[[Rollout], object] | None = None,
+        deadline_s: float | None = None,
+    ) -> Rollout:
+        """Wait until all live hosts on which ``name`` is placed have it, and their switch commands
+        have succeeded. It outlasts a change of the leader.
+
+        ``version``: the one to wait for; None: the one that ``name`` refers to now. ``progress`` is
+        called with each state before the last. ``deadline_s``: for the whole wait; None: no limit.
+        Raises :class:`RolloutFailed` as soon as it cannot succeed or the time has passed, and
+        :class:`NotFound` if ``name`` is not placed.
+        """
+        if version is not None:
+            check_int("version", version, 1, VERSION_MAX)
+        limit = None if deadline_s is None else Deadline(deadline_s, self._clock)
+        return Waiter(self, [name], limit, version=version).run(progress)[0]
+
+
+class Waiter:
+    """Waits for the rollouts of ``names`` together, so that the first failure ends the wait.
+
+    ``version`` and ``is_strict``: see :class:`Wait`. ``has_answered``: the caller has just reached
+    the trackers, so silence is an outage and no wrong address.
+    """
+
+    def __init__(
+        self,
+        client: WaitingCalls,
+        names: Sequence[str],
+        limit: Deadline | None,
+        *,
+        version: int | None = None,
+        is_strict: bool = True,
+        has_answered: bool = False,
+    ) -> None:
+        self._client, self._clock = client, client._clock
+        self._names, self._limit = names, limit
+        self._version, self._is_strict = version, is_strict
+        self._has_answered = has_answered
+        self._answered_s = self._clock()
+        self.waits: dict[str, Wait] = {}
+        """Of the names for which the trackers have answered."""
+
+    @property
+    def rollouts(self) -> tuple[Rollout, ...]:
+        return tuple(one.found for one in self.waits.values())
+
+    def run(self, progress: Callable[[Rollout], object] | None = None) -> tuple[Rollout, ...]:
+        """Raises as :meth:`WaitingCalls.wait_for_rollout`."""
+        while True:
+            outage = self._read()
+            if failed := next((one for one in self.waits.values() if one.obstacle), None):
+                raise failed.failure()
+            if not (names := self._open()):
+                return self.rollouts
+            if late := self._late(outage):
+                raise self._given_up(names[0], late) from outage
+            if progress is not None and names[0] in self.waits:
+                progress(self.waits[names[0]].found)
+            hosts = sum(len(one.hosts) for one in self.rollouts)
+            pause_s = min(POLL_S, max(POLL_S_MIN, hosts / HOSTS_PER_S), self._left_s())
+            self._client._requester.pause(pause_s)
+
+    def _open(self) -> list[str]:
+        waits = self.waits
+        return [one for one in self._names if one not in waits or not waits[one].is_complete]
+
+    def _left_s(self) -> float:
+        return math.inf if self._limit is None else self._limit.left_s()
+
+    def _read(self) -> P2PError | None:
+        """Returns the error if the trackers cannot answer now."""
+        for name in self._open():
+            wait = self.waits.get(name)
+            # The first answer gets its usual time, so that even a short wait has a state to report.
+            ask_s = min(self._client.config.deadline_s, max(self._left_s(), POLL_S))
+            try:
+                found = self._client.rollout(name, deadline_s=ask_s if wait else None)
+            except (Unavailable, OutcomeUnknown) as error:
+                if isinstance(error, NoTracker) and not self._has_answered:
+                    raise
+                self._has_answered = True
+                return error
+            self._has_answered, self._answered_s = True, self._clock()
+            if wait is None:
+                self.waits[name] = Wait(
+                    found, self._answered_s, is_strict=self._is_strict, version=self._version
+                )
+            else:
+                wait.update(found, self._answered_s)
+        return None
+
+    def _late(self, outage: P2PError | None) -> str:
+        """Why the wait gives up now; empty: it goes on."""
+        if self._limit is None:
+            if outage is None or self._clock() < self._answered_s + OUTAGE_S:
+                return ""
+            return f"the trackers have not answered for {OUTAGE_S:g} s ({outage})"
+        if not self._limit.over:
+            return ""
+        silent = f", and the trackers do not answer ({outage})" if outage else ""
+        return f"not all hosts have it after {self._limit.seconds:g} s{silent}"
+
+    def _given_up(self, name: str, late: str) -> RolloutFailed:
+        if name in self.waits:
+            return self.waits[name].failure(late)
+        again = command("rollout", repo_url(name), "--wait")
+        return RolloutFailed(f"{repo_url(name)}: {late}. To wait again, run {again}")
