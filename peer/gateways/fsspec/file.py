@@ -15,6 +15,10 @@ from tracker_raft.errors import P2PError
 if TYPE_CHECKING:
     from peer.gateways.fsspec.filesystem import P2PFileSystem
 
+_open: set[BinaryIO] = set()
+"""What the open files read from. pyarrow leaves its files to the garbage collector, which finalizes
+a cycle in any order. Held here, the inner file is closed by its owner, and so does not warn."""
+
 
 class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no types
     """Nothing is fetched before the first read. ``whole``: all of it will be read."""
@@ -58,6 +62,7 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
             self._file = names.peer.open_content(
                 place.content, place.path, names.stall_timeout_s, on_demand=on_demand
             )
+            _open.add(self._file)
         return self._file
 
     def close(self) -> None:
@@ -68,6 +73,7 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
     def _close_file(self) -> None:
         file, self._file = self._file, None
         if file is not None:
+            _open.discard(file)
             file.close()
 
     def __reduce__(self) -> tuple[Any, ...]:
