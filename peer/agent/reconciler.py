@@ -278,9 +278,13 @@ class Reconciler:
         before = self._protected
         if before is None:
             before = {content for content, one in snapshot.stored.items() if one.placed}
-        placed = {one.reference: one.record.content for one in assigned.duties if one.is_placed}
-        keep = to_keep(placed, snapshot.stored, before) | self._parts.paths.contents()
-        keep |= self._parts.switches.contents()  # after the links: its entries come before them
+        paths, switches = self._parts.paths, self._parts.switches
+        duties = [one for one in assigned.duties if one.is_placed]
+        # A name that waits for a turn has its version. One that it has skipped or left may go.
+        placed = {o.reference: o.record.content for o in duties if o.mark not in switches.held}
+        keep = to_keep(placed, snapshot.stored, before).union(o.record.content for o in duties)
+        keep |= paths.contents()
+        keep |= switches.contents()  # after the links: an entry is written before its link moves
         for origins in self._origins():
             keep |= origins.contents()
         if keep != self._protected or "protect what is placed here" in self._problems:

@@ -220,8 +220,10 @@ class SwitchSteps:
             self._note(entry.reference, entry._replace(failure=""))
 
     def _release(self, reference: str, row: Turn) -> None:
-        is_failure = row.state is SwitchState.RETURNING
-        self._tell(reference, row, TurnStep.FAILED if is_failure else TurnStep.DONE)
+        """``row`` may be stale, and a needless failure would halt the rollout."""
+        found = self._tell(reference, row, TurnStep.DONE)
+        if found is not None and found.state is SwitchState.RETURNING:
+            self._tell(reference, found, TurnStep.FAILED)
 
     def _tell(
         self,

@@ -12,7 +12,7 @@ Rules
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Mapping
 from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
@@ -25,12 +25,13 @@ from peer.agent.plan import LOCAL_RETRY_S, WRITES_MAX, Duty, Failure, failure_af
 from peer.agent.reports import failure_report
 from peer.agent.switch_commands import SwitchCommands
 from peer.agent.switch_steps import SwitchSteps
-from peer.agent.switching import Name, Step, has_failed, needs_turn, steps_for
+from peer.agent.switching import Name, Step, has_failed, is_same, needs_turn, steps_for
 from peer.store.local.journal import Journal, Phase
 from peer.tasks import Scope
 from tracker_raft.client.results import Turn
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.agents import AgentReport
+from tracker_raft.protocol.turns import SwitchState
 
 START_S: Final = 2.0
 """After its start, an agent waits so long for the trackers before it acts on its journal alone."""
@@ -62,10 +63,18 @@ class _Pause(NamedTuple):
     until_s: float
     fault: Failure | None = None
 
-    def holds(self, step: Step, name: Name, now_s: float) -> bool:
-        if self.fault is None:
-            return now_s < self.until_s and name == self.name
-        return now_s < self.until_s and (step is not Step.TAKE or name.wanted == self.name.wanted)
+
+def _must_pause(step: Step, name: Name, pauses: Mapping[Step, _Pause], now_s: float) -> bool:
+    lasting = {after: one for after, one in pauses.items() if now_s < one.until_s}
+    if step is Step.RELEASE and (taken := lasting.get(Step.TAKE)) and taken.fault is None:
+        has_place = name.turn.state is not SwitchState.QUEUED
+        if has_place and is_same(name.turn, taken.name.wanted):
+            return True  # that step has freed the place, and the hint lags behind
+    if (pause := lasting.get(step)) is None:
+        return False
+    if pause.fault is None:
+        return name == pause.name
+    return step is not Step.TAKE or name.wanted == pause.name.wanted
 
 
 class Switches:
@@ -137,10 +146,10 @@ class Switches:
             if duty is not None and (needs_turn(name) or (running and running.step.switches)):
                 self.held.add(duty.mark)
                 self.reports += self._failure(name, bytes(duty.record.content))
-            if running is None and (steps := steps_for(name)):
-                self.is_idle = False
-                if may_act:
-                    self._start(steps, name, now_s)
+            steps = steps_for(name) if running is None else []
+            self.is_idle &= not steps and not name.has_fault
+            if steps and may_act:
+                self._start(steps, name, now_s)
 
     def _command(self, reference: str) -> str | None:
         return None if self._commands is None else self._commands.command_for(reference)
@@ -199,7 +208,7 @@ class Switches:
         for step in steps:
             command = name.command if step.switches else None
             is_free = busy.count(command) < (WRITES_MAX if command is None else 1)
-            if not is_free or (step in pauses and pauses[step].holds(step, name, now_s)):
+            if not is_free or _must_pause(step, name, pauses, now_s):
                 continue
             try:
                 done = self._scope.spawn("agent-switch", partial(self._steps.run, step, name))

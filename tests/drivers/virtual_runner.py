@@ -54,7 +54,7 @@ class VirtualRunner:
             self.loops = [loop for loop in self.loops if not loop.cancel.is_set()]
             due_s = min((loop.due_s for loop in self.loops), default=math.inf)
             if due_s > until_s:
-                self.time_s = until_s
+                self.time_s = max(self.time_s, until_s)  # a task may have advanced it too
                 return
             self.time_s = max(self.time_s, due_s)
             next(loop for loop in self.loops if loop.due_s == due_s).turn()
