@@ -22,6 +22,9 @@ from unittest import mock
 import pytest
 from waiting import LIMIT_S
 
+OF_LIBRARIES = "fsspecIO", "tqdm_monitor"
+"""Threads that a library starts at its first use, and keeps until the process ends."""
+
 
 class Owner:
     """One test."""
@@ -53,7 +56,8 @@ def pytest_configure(config):
     start, mktemp = threading.Thread.start, pytest.TempPathFactory.mktemp
 
     def start_with_owner(thread):
-        thread.started_for = owner_of(threading.current_thread())
+        is_shared = thread.name in OF_LIBRARIES
+        thread.started_for = None if is_shared else owner_of(threading.current_thread())
         start(thread)
 
     def mktemp_with_owner(*arguments, **options):
