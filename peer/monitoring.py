@@ -40,60 +40,58 @@ METRICS: Final[tuple[Metric[PeerReadings], ...]] = (
     # -- fetching
     Metric(
         "p2p_peer_received_bytes_total",
-        "received from peers of the `same` zone as this one, and from `other` ones",
+        "from the `same` zone, or `other` zones",
         lambda now: {"same": now.counts.same_zone_bytes, "other": now.counts.other_bytes},
         "zone",
     ),
     Metric(
         "p2p_peer_fetches_started_total",
-        "fetches that began",
+        "fetches started",
         lambda now: now.fetches.started,
     ),
     Metric(
         "p2p_peer_fetches_total",
-        "fetches that ended: `complete`, `already_there`, `no_source` (nobody served the missing "
-        "pieces), `cancelled`, `failed`",
+        "`complete`, `already_there`, `no_source` (no peer served the rest), `cancelled`, `failed`",
         lambda now: now.fetches.outcomes,
         "outcome",
     ),
     Metric(
         "p2p_peer_stalled_seconds_total",
-        "time of fetches without a byte from any peer, beyond the first second of each silence",
+        "fetch time without data, after each stall's first second",
         lambda now: now.counts.stalled_s,
     ),
     Metric(
         "p2p_peer_resumed_bytes_total",
-        "bytes that fetches found on disk, from an interrupted one or an older version",
+        "reused from interrupted fetches or older versions",
         lambda now: now.counts.resumed_bytes,
     ),
     Metric(
         "p2p_peer_wrong_pieces_total",
-        "received pieces with a wrong hash; none was written",
+        "pieces discarded for a wrong hash",
         lambda now: now.counts.wrong_pieces,
     ),
     # -- serving
     Metric(
         "p2p_peer_sent_bytes_total",
-        "pieces sent to peers of the `same` zone, and to `other` ones",
+        "to the `same` zone, or `other` zones",
         lambda now: now.service.bytes_sent_by_zone,
         "zone",
     ),
-    Metric("p2p_peer_contents", "contents that it serves", lambda now: len(now.service.contents)),
+    Metric("p2p_peer_contents", "contents served", lambda now: len(now.service.contents)),
     Metric(
         "p2p_peer_connections",
-        "peers that are connected to fetch from it",
+        "peers connected to fetch",
         lambda now: now.service.connections,
     ),
     Metric(
         "p2p_peer_bans_total",
-        "peers banned by a `fetch` for wrong bytes or a broken protocol, and addresses or keys by "
-        "the `upload`",
+        "`fetch` bans peers (wrong bytes, protocol violations); `upload` bans addresses or keys",
         lambda now: {"fetch": now.counts.banned, "upload": now.service.bans},
         "by",
     ),
     Metric(
         "p2p_peer_hash_cache_files_total",
-        "files that were shared: a `hit` was not hashed again, a `miss` was",
+        "shared files: `hit`, or `miss` (hashed)",
         lambda now: dict(LOOKUPS),
         "result",
     ),

@@ -195,11 +195,28 @@ groups:
         annotations:
           summary: "Pushed versions with too few copies: {{ $value }}"
 
+      - alert: P2PRolloutHalted
+        expr: max by (job) (p2p_tracker_rollouts{job="p2p-tracker", state="halted"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Rollouts that a failed switch has halted: {{ $value }}"
+
+      # Without --at-once a failure halts nothing, and no host retries it.
+      - alert: P2PSwitchFailed
+        expr: |
+          max by (job) (p2p_tracker_switches{job="p2p-tracker", state="failed"}) > 0
+          unless max by (job) (p2p_tracker_rollouts{job="p2p-tracker", state="halted"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Failed switch commands: {{ $value }}"
+
       - alert: P2PRolloutHangs
         expr: max by (job) (p2p_tracker_placement_incomplete_seconds{job="p2p-tracker"}) > 7200
         labels: {severity: warning}
         annotations:
-          summary: "Some hosts have lacked what is placed on them for {{ $value | humanizeDuration }}"
+          summary: "A placement has been incomplete for {{ $value | humanizeDuration }}"
 
       - alert: P2PAgentGone
         expr: max by (job) (p2p_tracker_agents{job="p2p-tracker", state="gone"}) > 0
@@ -220,4 +237,4 @@ groups:
         expr: increase(p2p_tracker_failures_total{job="p2p-tracker"}[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} met an exception of its own; its log has the cause"
+          summary: "{{ $labels.instance }} had an internal error; its log has the cause"

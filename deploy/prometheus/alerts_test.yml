@@ -182,7 +182,7 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {job: p2p-tracker, instance: n1, severity: warning}
-            exp_annotations: {summary: "n1 met an exception of its own; its log has the cause"}
+            exp_annotations: {summary: "n1 had an internal error; its log has the cause"}
 
   - name: it is slow
     interval: 1m
@@ -236,6 +236,31 @@ tests:
           - exp_labels: {job: p2p-tracker, instance: n1, severity: warning}
             exp_annotations: {summary: "The log of n1 has 14.9GiB"}
 
+  - name: a rollout halts and is retried, then a switch fails without a halt
+    interval: 1m
+    input_series:
+      - {series: 'p2p_tracker_rollouts{job="p2p-tracker", instance="n1", state="running"}', values: '1+0x9 0+0x9 1+0x9 0+0x9'}
+      - {series: 'p2p_tracker_rollouts{job="p2p-tracker", instance="n1", state="halted"}', values: '0+0x9 1+0x9 0+0x19'}
+      - {series: 'p2p_tracker_rollouts{job="p2p-tracker", instance="n2", state="halted"}', values: '0+0x9 1+0x9 0+0x19'}
+      - {series: 'p2p_tracker_switches{job="p2p-tracker", instance="n1", state="switching"}', values: '1+0x9 0+0x9 1+0x9 0+0x9'}
+      - {series: 'p2p_tracker_switches{job="p2p-tracker", instance="n1", state="failed"}', values: '0+0x9 1+0x9 0+0x9 3+0x9'}
+    alert_rule_test:
+      - {alertname: P2PRolloutHalted, eval_time: 9m, exp_alerts: []}
+      - {alertname: P2PSwitchFailed, eval_time: 9m, exp_alerts: []}
+      - alertname: P2PRolloutHalted
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: p2p-tracker, severity: warning}
+            exp_annotations: {summary: "Rollouts that a failed switch has halted: 1"}
+      - {alertname: P2PSwitchFailed, eval_time: 12m, exp_alerts: []}
+      - {alertname: P2PRolloutHalted, eval_time: 21m, exp_alerts: []}
+      - {alertname: P2PRolloutHalted, eval_time: 32m, exp_alerts: []}
+      - alertname: P2PSwitchFailed
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {job: p2p-tracker, severity: warning}
+            exp_annotations: {summary: "Failed switch commands: 3"}
+
   - name: a release hangs, and a host is lost
     interval: 1m
     input_series:
@@ -256,7 +281,7 @@ tests:
         eval_time: 150m
         exp_alerts:
           - exp_labels: {job: p2p-tracker, severity: warning}
-            exp_annotations: {summary: "Some hosts have lacked what is placed on them for 2h 30m 0s"}
+            exp_annotations: {summary: "A placement has been incomplete for 2h 30m 0s"}
       - {alertname: P2PAgentGone, eval_time: 35m, exp_alerts: []}
       - alertname: P2PAgentGone
         eval_time: 45m

@@ -17,7 +17,7 @@ pytestmark = [
 ]
 
 
-SOON = {" doctor ": "ok       members: n1, n2, n3 run", " status ": "last backup: "}
+SOON = {" doctor ": "ok       members: n1, n2, n3 are running", " status ": "last backup: "}
 """What commands say once the services before them have started."""
 
 

@@ -59,7 +59,7 @@ def test_a_dead_tracker_is_the_one_problem(p2p: Command, tmp_path: Path) -> None
         machine = "descriptors", "disk space", "file system", "disk sync"  # not ours to judge
         cluster_only = {check: one for check, one in severities.items() if check not in machine}
         assert set(cluster_only.values()) == {"ok"}, done.stdout
-        assert len(cluster_only) == 9
+        assert len(cluster_only) == 10
         cluster.kill("n2")
         cluster.leader()
         done = p2p(*named)

@@ -21,6 +21,7 @@ from peer import share
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.protocol.agents import AgentReport, FetchState
+from tracker_raft.protocol.turns import TurnStep
 
 webdriver = pytest.importorskip("selenium.webdriver")
 CHROMIUM, DRIVER = (shutil.which(name) for name in ("chromium", "chromedriver"))
@@ -97,9 +98,9 @@ def test_the_page_shows_failures_and_outlives_its_tracker(
         page.wait_for("the file", ".swarms", lambda text: "models/a" in text and "1 has it" in text)
 
         cluster.kill(leader)
-        page.wait_for("the loss", "h1", f"{leader} does not answer".__eq__)
+        page.wait_for("the loss", "h1", f"Tracker {leader} does not answer".__eq__)
         page.wait_for("another leader", ".card.leader h3", lambda text: text and leader not in text)
-        page.wait_for("the event", ".events", lambda text: "leads since term" in text)
+        page.wait_for("the event", ".events", lambda text: "became leader in term" in text)
         cluster.restart(leader)
         page.wait_for("recovery", "h1", "All 3 trackers are healthy".__eq__)
         restarted = next(r.get("http") for r in cluster.reports() if r.node == leader)
@@ -108,12 +109,12 @@ def test_the_page_shows_failures_and_outlives_its_tracker(
             "reports to the restarted tracker",
         )
 
-        (source,) = (node for node in cluster.nodes if f"as {node} sees it" in page.text(".where"))
+        (source,) = (node for node in cluster.nodes if f"seen by {node}" in page.text(".where"))
         cluster.kill(source)
         page.wait_for(
-            "another source", ".where", lambda text: "sees it" in text and source not in text
+            "another source", ".where", lambda text: "seen by" in text and source not in text
         )
-        page.wait_for("its view", "h1", f"{source} does not answer".__eq__)
+        page.wait_for("its view", "h1", f"Tracker {source} does not answer".__eq__)
     serious = [line for line in browser.get_log("browser") if "ERR_" not in line["message"]]
     assert serious == [], "the script failed, or its policy forbade something"
 
@@ -193,11 +194,36 @@ def test_a_rollout_on_the_page(browser: webdriver.Chrome, tmp_path: Path) -> Non
             reports = [failed] if host == "lacks" else []
             client.report_agent(host, host=host, labels={"gpu": "h200"}, reports=reports)
         client.join("has", "127.0.0.1:7000", content, complete=True)
-        page.wait_for("the rollout", ".placements .who", "1 of 2 hosts has it, 1 failed".__eq__)
+        page.wait_for("the rollout", ".placements .who", "1 of 2 hosts ready, 1 failed".__eq__)
         page.run("for (const one of document.querySelectorAll('.hosts details')) one.open = true")
         first, second = page.text(".placements .peers").split("\n")
-        assert (first, second) == (f"✕ lacks cannot get it: {why}", "● has has it")
+        assert (first, second) == (f"✕ lacks cannot fetch it: {why}", "● has is ready")
         assert page.text(".agents tbody tr").startswith("lacks\tgpu=h200")
         client.report_agent("lacks", host="lacks", labels={"gpu": "h200"})
         client.join("lacks", "127.0.0.1:7001", content, complete=True)
-        page.wait_for("its end", ".placements .who", "all 2 hosts have it".__eq__)
+        page.wait_for("its end", ".placements .who", "2 of 2 hosts ready".__eq__)
+        assert page.text("h1") == "All 2 hosts are up to date"
+
+
+def test_a_halted_rollout_is_the_headline(browser: webdriver.Chrome, tmp_path: Path) -> None:
+    """Broken: the page or a metric misses a halt, or a command's last line becomes markup."""
+    content, why = bytes(32), "exit status 1: <img src=x> mismatch"
+    with (
+        Cluster.up(1, data_dir=tmp_path / "cluster") as cluster,
+        TrackerClient(cluster.endpoints) as client,
+    ):
+        address = cluster.reports()[0].get("http")
+        page = Page(browser, address)
+        client.publish("m", content=content, size=9, manifest_bytes=1, piece_bytes=1 << 19)
+        client.place("m", at_once=1)
+        for host in ("a", "b"):
+            client.report_agent(host, host=host, run=1, lease_s=600)
+            client.report_turn(host, 1, "m", 1, content, TurnStep.ASK)
+        page.wait_for("the switch", "#summary", lambda text: "a is switching" in text)
+        client.report_turn("a", 1, "m", 1, content, TurnStep.FAILED, why)
+        page.wait_for("the halt", "h1", "Rollout of m v1 is halted".__eq__)
+        assert page.text(".warnings .problem") == f"a failed to switch to m v1: {why}"
+        assert page.text(".placements .peers .failed") == f"✕ a failed to switch: {why}"
+        assert page.run("return document.images.length") == 0
+        halted = 'p2p_tracker_rollouts{state="halted"} 1'
+        wait_until(lambda: halted in http_client.get(address, "/metrics")[1], "the metric")

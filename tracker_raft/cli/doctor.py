@@ -26,6 +26,7 @@ from tracker_raft.doctor.copies import check_copies
 from tracker_raft.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.doctor.host import host_facts
 from tracker_raft.doctor.host_checks import check_host
+from tracker_raft.doctor.rollouts import check_rollouts
 from tracker_raft.errors import Forbidden, LocalError, P2PError
 from tracker_raft.output.printing import echo
 from tracker_raft.output.severity import Severity
@@ -34,15 +35,15 @@ from tracker_raft.output.severity import Severity
 @click.command(
     short_help="Check this machine and the cluster, and say what to do.",
     help="""\
-    Check this machine and the cluster. Each line is ok, a warning or a problem; those that are not
-    ok say what was expected, and what to do.
+    Check this machine and the cluster. Each line is ok, a warning or a problem. Warnings and
+    problems say what was expected, and what to do.
 
-    This machine: open files, disk space, the time of a disk sync. The cluster: members, leader,
-    links, addresses, clocks, versions, certificates, the age of the last backup, and missing
-    copies. Without a cluster, only this machine is checked. On the machine of a tracker, name its
-    --data-dir, and run this as its user.
+    On this machine it checks open files, disk space and disk sync time. In the cluster it checks
+    members, leader, links, addresses, clocks, versions, certificates, backups, copies and rollouts.
+    Without a cluster, it checks only this machine. On a tracker's machine, pass its --data-dir, and
+    run doctor as its user.
 
-    Exit status 1: there is a problem. Nothing is changed.
+    Exit status 1: there is a problem. The command changes nothing.
 
     \b
     Examples:
@@ -84,7 +85,8 @@ def _check_cluster(trackers: str | None, data_dir: Path | None) -> list[Diagnosi
         inside = data_dir is not None or not elsewhere(trackers, data_dir)
         with TrackerClient(settings=settings) as client:
             facts = cluster_facts(client, reports, more.get("silent", {}), inside=inside)
-            copies = [] if leader_of(reports) is None else check_copies(client)
+            has_leader = leader_of(reports) is not None
+            fleet = [*check_copies(client), *check_rollouts(client)] if has_leader else []
     except click.UsageError as error:
         if trackers is not None or data_dir is not None:
             raise
@@ -95,4 +97,4 @@ def _check_cluster(trackers: str | None, data_dir: Path | None) -> list[Diagnosi
     except P2PError as error:
         advice = "Start the trackers, correct --trackers, or run this as the user of the tracker"
         return [problem("cluster", error_text(error), "a tracker that answers", advice)]
-    return [*check_cluster(facts), *copies]
+    return [*check_cluster(facts), *fleet]

@@ -30,8 +30,8 @@ REPLY_BYTES_MAX = 4096
     Print a link that shows the live page in a browser on any host. It needs an operator, and
     trackers that were started with --http 0.0.0.0:7080 or another address that the browser reaches.
 
-    The link is a secret. It shows what an operator sees, and changes nothing. It ends after 12
-    hours, when its tracker restarts, or when your certificate ends or is revoked.
+    Keep the link secret: it gives read-only access to all that an operator sees. It expires after
+    12 hours, when its tracker restarts, or when your certificate expires or is revoked.
 
     Without 'node --http-cert' the browser warns of an unknown certificate. Compare its SHA-256
     fingerprint with the printed one before you continue.
@@ -67,7 +67,7 @@ def page(trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
             echo(f"SHA-256 of the certificate: {fingerprint}", err=True)
         return
     why = "; ".join(problems) or "none has an HTTP port that other hosts reach"
-    raise Unavailable(f"no tracker shows its page ({why}); 'node --http 0.0.0.0:7080' opens one")
+    raise Unavailable(f"no tracker serves the page ({why}); 'node --http 0.0.0.0:7080' opens one")
 
 
 def node_in(data_dir: Path | None) -> str:
@@ -108,7 +108,7 @@ def _link(port: Address, identity: Credentials | None) -> tuple[str, float | Non
         except HTTPException as error:
             raise ValueError(f"no HTTP response: {error!r}") from error
     if reply.status == 404:
-        raise ValueError("its release has no links")
+        raise ValueError("its release is too old to issue links")
     if reply.status != 200:
         raise ValueError(body.strip())
     found = json.loads(body)

@@ -28,6 +28,7 @@ from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.status import NodeReport, leader_of
 from tracker_raft.config import WireLimits, is_loopback
 from tracker_raft.errors import NoLeader
+from tracker_raft.output.elections import because
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration
 from tracker_raft.protocol.access import IdentityMode
@@ -51,14 +52,14 @@ AGAIN_S = 0.02
     help="""\
     Show the leader, the last election and its reason, and the state of each node.
 
-    lag: log entries behind the leader. heard: time since its last message from the leader. log:
-    size of its log on disk. hash: that of the applied state, equal on nodes that have applied the
-    same entries.
+    lag: log entries behind the leader. heard: time since the leader's last message. log: size of
+    the log on disk. hash: hash of the state; nodes that applied the same entries have the same one.
 
-    The default is the cluster last started or joined here. --trackers selects another one, and
-    --data-dir that of a tracker on this machine.
-    Exit status 1: no leader. Exit status 3: degraded, because a member is down, paused, silent or
-    refused, or has a full disk or no file descriptors.
+    By default it shows the cluster that was last started or joined here. --trackers selects a
+    cluster by address, and --data-dir by the directory of a tracker on this machine.
+
+    Exit status 1: there is no leader. Exit status 3: a member is down, paused, silent or refused,
+    or has run out of disk space or file descriptors.
 
     \b
     Examples:
@@ -109,7 +110,9 @@ def reports_of(
 def starts_again(directory: Path, nodes: int) -> str:
     """How to start the cluster of ``directory``, of which no node runs."""
     selected = "" if directory == user_data() else f" --data-dir {shlex.quote(str(directory))}"
-    return f"all are stopped; to start them with their data: {APP} up {nodes} --detach{selected}"
+    return (
+        f"all trackers are stopped; start them with their data: {APP} up {nodes} --detach{selected}"
+    )
 
 
 def _elects(reports: list[NodeReport]) -> bool:
@@ -135,10 +138,10 @@ def _show(reports: list[NodeReport], silent: Mapping[str, str]) -> None:
         echo(f"degraded: {node} {why}")
     for report in reports:
         for other, reason in (report.get("refused") or {}).items():
-            echo(f"{report.node} has no link with {other}: {reason}")
+            echo(f"{report.node} is not connected to {other}: {reason}")
         if (clients := report.get("clients_max") or CLIENTS_MAX) < CLIENTS_MAX:
             limit = report.get("open_files_max")
-            echo(f"{report.node} serves at most {clients} clients: it may open {limit} files")
+            echo(f"{report.node} serves at most {clients} clients: its open file limit is {limit}")
     for address, reason in silent.items():
         echo(f"no reply from {address}: {reason}")
 
@@ -146,10 +149,9 @@ def _show(reports: list[NodeReport], silent: Mapping[str, str]) -> None:
 def _since(election: dict[str, Any] | None) -> str:
     if election is None:
         return ""
-    reason = f": {election['reason']}" if election.get("reason") else ""
     ago_s = election["ago_ms"] / 1000
     ago = f"{ago_s:.1f} s" if ago_s < 60 else duration(ago_s)
-    return f", elected {ago} ago in term {election['term']}{reason}"
+    return f", elected {ago} ago in term {election['term']}{because(election.get('reason'))}"
 
 
 def _changes(changes: Mapping[str, Any] | None) -> str:
@@ -174,7 +176,7 @@ def certificates(reports: Sequence[NodeReport], now: datetime) -> str:
     if not days:
         return ""
     left = ", ".join(f"{node} for {count} more days" for node, count in days.items())
-    return f"certificates: {left}; each tracker renews its own"
+    return f"certificates are valid: {left}; each tracker renews its own"
 
 
 def _authority(reports: Sequence[NodeReport], now: datetime) -> str:
@@ -196,8 +198,8 @@ def _timeouts(reports: list[NodeReport]) -> str:
     if not known:
         return ""
     longer = [
-        f"{report.node} waits {report.get('election_timeout_ms')} ms (event loop late by "
-        f"{report.get('late_ms')} ms, disk syncs of {report.get('sync_ms')} ms)"
+        f"{report.node} waits {report.get('election_timeout_ms')} ms (its event loop lags by "
+        f"{report.get('late_ms')} ms, its disk syncs in {report.get('sync_ms')} ms)"
         for report in reports
         if (report.get("election_timeout_set_ms") or 0) < (report.get("election_timeout_ms") or 0)
     ]
@@ -215,7 +217,7 @@ def _rises(reports: list[NodeReport], version: int) -> str:
     }
     behind |= {report.node: report.condition for report in reports if not report.reachable}
     waits = f"; waiting for {', '.join(f'{k} ({v})' for k, v in behind.items())}" if behind else ""
-    return f", rises to {NEWEST} when all nodes run {SOFTWARE_SINCE[NEWEST]} or later{waits}"
+    return f"; it rises to {NEWEST} when all nodes run {SOFTWARE_SINCE[NEWEST]} or later{waits}"
 
 
 def live_page(reports: Sequence[NodeReport], *, is_here: bool, own: str = "") -> str:

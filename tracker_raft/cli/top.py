@@ -1,8 +1,9 @@
-"""The command ``top``: trackers, hosts and busy files, on one screen that follows them."""
+"""The command ``top``: rollouts, hosts, trackers and busy files, on one live screen."""
 
 from __future__ import annotations
 
 import sys
+import textwrap
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
@@ -15,6 +16,9 @@ from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, tracker_options
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import Unavailable
+from tracker_raft.monitoring.fleet import failure_text, title
+from tracker_raft.monitoring.words import counted
+from tracker_raft.output.escape import shown
 from tracker_raft.output.printing import aligned, echo_lines
 from tracker_raft.output.screen import Line, screen
 from tracker_raft.output.units import duration, size
@@ -22,22 +26,24 @@ from tracker_raft.system.stopping import stopped_by_signals
 
 TURN_S = 1.0
 STYLES = {"ok": "bold green", "warning": "bold yellow", "problem": "bold red"}
+STATUS_STYLES = {"halted": "red", "failed": "red", "blocked": "yellow"}
 NAME_CHARS_MIN = 20
+FILES_ROWS_MIN = 2
+WARNING_ROWS_MAX = 5
+"""Enough for a name and the whole message of a host, on 80 columns."""
 PRINTED = 80, 60
 """Columns and rows of ``--once``."""
 Stats = Mapping[str, Any]
 
 
 @click.command(
-    short_help="Follow trackers and transfers on one screen.",
+    short_help="Watch rollouts, hosts and trackers on one screen.",
     help="""\
-    Show the state of the cluster in one sentence, each tracker, what is placed on hosts, and the
-    files that peers exchange, the busiest first. It changes every second, until Ctrl-C, and goes on
-    with another tracker if one fails.
+    Show a headline, then rollouts and hosts, the trackers, and the busiest files. The screen
+    updates every second until Ctrl-C, and uses another tracker if one fails.
 
-    lag: log entries behind the leader. sync: how long its disk takes. have: peers with all of the
-    newest version. get: peers that fetch it. lack: peers that have an older version. wait: hosts
-    that have not begun.
+    ready: hosts that have the version and have switched to it. lag: log entries behind the leader.
+    seeders: peers with all of the newest version. outdated: peers with only an older one.
 
     \b
     Examples:
@@ -46,7 +52,7 @@ Stats = Mapping[str, Any]
       p2p-cluster top --once --json | jq .verdict
     """,
 )
-@click.option("--once", is_flag=True, help="Print it once, and end.")
+@click.option("--once", is_flag=True, help="Print the screen once and exit.")
 @tracker_options
 @json_option
 def top(trackers: str | None, data_dir: Path | None, once: bool, as_json: bool) -> None:
@@ -85,25 +91,53 @@ def _lost(reason: str, columns: int, rows: int) -> Iterable[Line]:
 
 
 def frame(stats: Stats, rate: float | None, columns: int, rows: int) -> list[Line]:
-    """The lines for a screen of this size. Pure. ``rate``: log entries a second; None: unknown."""
-    verdict = stats["verdict"]
-    now = "" if rate is None else f", {rate:,.0f} entries/s"
-    head = [
-        Line(f"{stats['cluster']} as {stats['node']} sees it{now}", "dim"),
-        Line(verdict["text"], STYLES.get(verdict["severity"], "bold")),
-        Line(verdict["advice"]),
-        *(Line(f"! {warning['text']}", "yellow") for warning in stats["warnings"]),
-        Line(""),
-        *_members(stats, columns),
-        Line(""),
-        *_placements(stats, columns, rows),
-    ]
+    """The lines for a screen of this size. Pure. ``rate``: log entries a second; None: unknown.
+
+    Trackers of earlier releases lack the fields for switches.
+    """
+    now = "" if rate is None else f", {rate:,.0f} log entries/s"
+    source = Line(f"{stats['cluster']}, as seen by {stats['node']}{now}", "dim")
+    head = [source, *_summary(stats, columns, rows), Line("")]
+    trackers = [*_members(stats, columns), Line("")]
     tail = []
     if unseeded := stats["unseeded"]["count"]:
         names = "1 name has" if unseeded == 1 else f"{unseeded} names have"
         tail = [Line(""), Line(f"{names} no seeder", "yellow")]
-    room = rows - len(head) - len(tail) - 1
-    return [*head, *_swarms(stats, columns, max(room, 2)), *tail]
+    room = rows - len(head) - len(trackers) - len(tail) - 1
+    fleet = _fleet(stats, columns, room - FILES_ROWS_MIN)
+    files = _swarms(stats, columns, max(room - len(fleet), FILES_ROWS_MIN))
+    return [*head, *fleet, *trackers, *files, *tail]
+
+
+def _summary(stats: Stats, columns: int, rows: int) -> list[Line]:
+    """The headline, and as many warnings as fit on a quarter of the screen; at least one."""
+    verdict, warnings = stats["verdict"], list[Line]()
+    for at, one in enumerate(stats["warnings"]):
+        style = "red" if one["severity"] == "problem" else "yellow"
+        lines = _wrapped(f"! {one['text']}", style, columns, WARNING_ROWS_MAX, indent="  ")
+        if at and len(warnings) + len(lines) > rows // 4:
+            warnings.append(
+                Line(f"and {counted(len(stats['warnings']) - at, 'more warning')}", "dim")
+            )
+            break
+        warnings += lines
+    return [
+        *_wrapped(verdict["text"], STYLES.get(verdict["severity"], "bold"), columns, 2),
+        *_wrapped(verdict["advice"], "", columns, 2),
+        *warnings,
+    ]
+
+
+def _wrapped(text: str, style: str, columns: int, rows: int, indent: str = "") -> list[Line]:
+    lines = textwrap.wrap(
+        shown(text),
+        max(columns, NAME_CHARS_MIN),
+        subsequent_indent=indent,
+        break_on_hyphens=False,
+        max_lines=rows,
+        placeholder="…",
+    )
+    return [Line(line, style) for line in lines]
 
 
 def _members(stats: Stats, columns: int) -> list[Line]:
@@ -121,47 +155,88 @@ def _members(stats: Stats, columns: int) -> list[Line]:
         else (member["node"], "no answer", "", "", "", "", "")
         for member in stats["members"]
     ]
-    names = ("tracker", "role", "lag", "free", "sync", "clients", "running")
-    lines, _ = aligned(names, rows, columns, ("running", "clients", "sync"))
+    names = ("tracker", "role", "lag", "disk free", "disk sync", "clients", "uptime")
+    lines, _ = aligned(names, rows, columns, ("uptime", "clients", "disk sync"))
     return _table(lines)
 
 
-def _placements(stats: Stats, columns: int, rows: int) -> list[Line]:
-    """Which hosts lack what, and why, on a part of the screen; nothing if nothing is placed."""
-    if not stats["placements"]:
+def _fleet(stats: Stats, columns: int, rows: int) -> list[Line]:
+    """Placements and hosts, on about ``rows`` lines; nothing for a cluster without them."""
+    counts, placements = stats["hosts"], stats["placements"]
+    if counts is None or not (placements or stats["agents"]):
         return []
-    states = "has", "fetching", "waiting", "failed", "gone"
-    shown = stats["placements"][: rows // 6]
+    gone = f", {counts['gone']:,} gone" if counts["gone"] else ""
+    summary = f"{counted(counts['live'], 'host')} online{gone}"
+    if not placements:
+        summary += "; nothing is placed"
+    warned = {one["text"] for one in stats["warnings"]}
+    notes = [one for one in dict.fromkeys(_notes(stats)) if one.text not in warned]
+    room = rows - 3  # the titles, the summary and an empty line
+    notes = notes[: max(room // 3, room - len(placements), 0)]
+    first = placements[: max(room - len(notes), 1)]
+    if hidden := counts["complete"] + counts["incomplete"] - len(first):
+        summary += f"; {counted(hidden, 'more placement')} not shown"
+    return [
+        *(_placements(first, columns) if first else ()),
+        Line(summary, "dim"),
+        *(Line(_ended(one.text, columns), one.style) for one in notes),
+        Line(""),
+    ]
+
+
+def _placements(placements: Sequence[Stats], columns: int) -> list[Line]:
+    statuses = [one.get("status") or "-" for one in placements]
     lines = _named(
-        ("placed", "done", "have", "get", "wait", "fail", "gone"),
-        [one["name"] + (f" on {one['on']}" if one["on"] else "") for one in shown],
-        [(f"{one['percent']} %", *(one[state] for state in states)) for one in shown],
+        ("placement", "status", "fetched", "ready", "other hosts"),
+        [title(one) + (f" on {one['on']}" if one["on"] else "") for one in placements],
+        [
+            (status, f"{one['percent']} %", *_hosts(one))
+            for status, one in zip(statuses, placements, strict=True)
+        ],
         columns,
     )
-    hidden = stats["hosts"]["complete"] + stats["hosts"]["incomplete"] - len(shown)
-    more = [Line(f"and {hidden} more", "dim")] if hidden else []
-    reasons = [Line(text[:columns], "yellow") for text in _reasons(stats)]
-    return [*_table(lines), *more, *reasons[: rows // 12], Line("")]
+    styles = ["dim", *(STATUS_STYLES.get(status, "") for status in statuses)]
+    return [*map(Line, (_ended(line, columns) for line in lines), styles)]
 
 
-def _reasons(stats: Stats) -> Iterator[str]:
-    """Why hosts lack something."""
+def _hosts(placement: Stats) -> tuple[str, str]:
+    """``2/5`` and ``1 failed, 2 queued``."""
+    switching, queued = placement.get("switching", 0), placement.get("queued", 0)
+    others = {
+        "failed": placement["failed"],
+        "switching": switching,
+        "queued": queued,
+        "fetching": placement["fetching"] - switching,
+        "waiting": placement["waiting"] - queued,
+        "gone": placement["gone"],
+        "missing": placement["unassigned"],
+    }
+    ready = f"{placement['has']}/{placement['has'] + sum(others.values())}"
+    return ready, ", ".join(f"{count} {state}" for state, count in others.items() if count > 0)
+
+
+def _notes(stats: Stats) -> Iterator[Line]:
+    """The hosts that have failed, switch or are gone."""
     for one in stats["placements"]:
         for host in one["hosts"]:
             if host["state"] == "failed":
-                name = _cut(one["name"], NAME_CHARS_MIN)
-                yield f"{host['host']} cannot get {name}: {host['message']}"
+                yield Line(failure_text(one, host), "yellow")
+            elif (host["state"], host.get("switch")) == ("fetching", "switching"):
+                yield Line(f"{host['host']} is switching to {title(one)}")
     for agent in stats["agents"]:
         if agent["state"] == "gone":
-            yield f"{agent['host']} has been gone for {duration(agent['seen_ms'] / 1000)}"
+            since = duration(agent["seen_ms"] / 1000)
+            yield Line(f"{agent['host']} has been gone for {since}", "yellow")
 
 
 def _swarms(stats: Stats, columns: int, rows: int) -> list[Line]:
     swarms = stats["swarms"]
     if not swarms:
-        return [Line(f"{stats['counts']['files']} names published, no peer has any")]
+        names = stats["counts"]["files"]
+        published = f"{counted(names, 'name')} published; no peer serves any"
+        return [Line(published if names else "nothing is published yet")]
     lines = _named(
-        ("file", "size", "have", "get", "lack"),
+        ("file", "size", "seeders", "fetching", "outdated"),
         [f"{one['name']}@v{one['version']}" for one in swarms],
         [(size(one["bytes"]), one["seeders"], one["leechers"], _lacking(one)) for one in swarms],
         columns,
@@ -175,7 +250,7 @@ def _named(
     """The lines of a table of figures, with names that are cut to fit."""
     figures, _ = aligned(titles[1:], rows, columns)
     width = max(columns - max(map(len, figures)) - 2, NAME_CHARS_MIN)
-    first = [titles[0], *(_cut(name, width) for name in names)]
+    first = [titles[0], *(_cut(shown(name), width) for name in names)]
     width = max(map(len, first))
     return [f"{name:<{width}}  {rest}" for name, rest in zip(first, figures, strict=True)]
 
@@ -192,6 +267,12 @@ def _cut(text: str, width: int) -> str:
         return text
     kept = width - 1
     return f"{text[: kept - kept // 2]}…{text[-(kept // 2) :]}"
+
+
+def _ended(text: str, width: int) -> str:
+    """``text`` escaped, and cut at its end."""
+    text = shown(text)
+    return text if len(text) <= width else f"{text[: width - 1]}…"
 
 
 def _table(lines: Sequence[str]) -> list[Line]:

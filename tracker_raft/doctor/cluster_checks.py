@@ -77,9 +77,9 @@ def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
         advice = "See its log ('journalctl -u p2p-tracker' or 'p2p-cluster logs'), and restart it"
         if 2 * len(running) > len(reports):
             advice += ". The cluster works; do not stop another tracker now"
-        yield problem("members", f"{node} {why}", "a tracker that serves", advice)
+        yield problem("members", f"{node} {why}", "a running tracker", advice)
     if not impaired:
-        yield ok("members", f"{', '.join(running)} run")
+        yield ok("members", f"{', '.join(running)} {'are' if running[1:] else 'is'} running")
     if len(reports) == 2:
         advice = "Add a third one ('p2p-cluster invite --as tracker'): two tolerate no failure"
         yield warning("members", "there are 2 trackers", "1, 3 or 5", advice)
@@ -89,13 +89,13 @@ def _leader(reports: Sequence[NodeReport]) -> Diagnosis:
     leader, changes = leader_of(reports), changes_of(reports)
     if leader is None:
         advice = "Start trackers until a majority runs. Nothing can be published before that"
-        return problem("leader", "there is none", "one that a majority follows", advice)
+        return problem("leader", "there is none", "a leader with a majority", advice)
     if changes is not None and changes.get("flapping"):
         reasons = ", ".join(f"{count} {reason}" for reason, count in changes["reasons"].items())
         found = f"it changed {changes['recent']} times in 15 minutes ({reasons})"
-        advice = "A machine, disk or network is too slow for the election time-out, or trackers end"
+        advice = "Check for trackers that crash, and for a slow machine, disk or network"
         return warning("leader", found, "fewer than 4", advice)
-    return ok("leader", leader)
+    return ok("leader", f"{leader} is the leader")
 
 
 def _links(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
@@ -108,23 +108,23 @@ def _links(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
         for other in (one.node for one in running if one.node not in linked):
             pair = frozenset((report.node, other))
             if other in refused or pair not in missing:
-                why = refused.get(other, "no reason is known")
-                missing[pair] = f"{report.node} has none with {other}: {why}"
+                why = refused.get(other, "the reason is unknown")
+                missing[pair] = f"{report.node} is not connected to {other}: {why}"
     for found in missing.values():
         advice = "Open the trackers' port (7001) in the firewalls between them"
-        yield problem("links", found, "a connection between each two trackers", advice)
+        yield problem("links", found, "a connection between all trackers", advice)
     if not missing:
-        yield ok("links", "all trackers that run are connected")
+        yield ok("links", "all running trackers are connected")
 
 
 def _addresses(facts: ClusterFacts) -> Iterator[Diagnosis]:
     advice = "Open the port in the firewalls, or restart the tracker with another --advertise"
     unreachable = _unreachable(facts.reports)
     for report in unreachable:
-        found = f"{report.node} runs, but not for this machine at {report.place.endpoint}"
+        found = f"{report.node} runs, but this machine cannot reach it at {report.place.endpoint}"
         yield problem("addresses", f"{found}: {report.problem}", "an answer", advice)
     for node, why in facts.closed.items():
-        found = f"the port of {node} for other trackers cannot be reached from here: {why}"
+        found = f"this machine cannot reach the Raft port of {node}: {why}"
         yield problem("addresses", found, "a connection", advice)
     members = {str(report.place.endpoint) for report in facts.reports}
     for address in facts.silent:
@@ -138,7 +138,7 @@ def _addresses(facts: ClusterFacts) -> Iterator[Diagnosis]:
             advice = "Restart it with --advertise HOST:PORT"
             yield problem("addresses", found, "an address that they can reach", advice)
     elif not unreachable and not facts.closed:
-        yield ok("addresses", "those of all trackers that run can be reached from here")
+        yield ok("addresses", "this machine reaches all running trackers")
 
 
 def _clocks(clocks_s: Mapping[str, float]) -> Iterator[Diagnosis]:
@@ -150,7 +150,7 @@ def _clocks(clocks_s: Mapping[str, float]) -> Iterator[Diagnosis]:
             severe = problem if abs(ahead_s) > CLOCK_MAX_S else warning
             yield severe("clock", found, f"at most {CLOCK_S:.0f} s", advice)
     if clocks_s and max(map(abs, clocks_s.values())) <= CLOCK_S:
-        yield ok("clock", f"within {CLOCK_S:.0f} s of {', '.join(clocks_s)}")
+        yield ok("clock", f"this machine is within {CLOCK_S:.0f} s of {', '.join(clocks_s)}")
 
 
 def _versions(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
@@ -163,7 +163,7 @@ def _versions(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
         return
     text = ", ".join(f"{node} runs {release}" for node, release in releases.items())
     if len(set(releases.values())) > 1:
-        advice = "Finish the upgrade, one tracker after the other"
+        advice = "Finish the upgrade, one tracker at a time"
         yield warning("versions", text, "the same release", advice)
     elif SOFTWARE not in releases.values():
         advice = "Install the same release here, unless you are about to upgrade the trackers"
@@ -195,36 +195,37 @@ def _certificates(facts: ClusterFacts) -> Iterator[Diagnosis]:
         left_s["your certificate"] = facts.certificate_left_s, 0.0
     short = {what: left for what, (left, least_s) in left_s.items() if left < least_s}
     for what, left in short.items():
-        found = f"{what} {'ends in ' + duration(left) if left > 0 else 'has ended'}"
-        yield (warning if left > 0 else problem)("certificates", found, "a later end", _renew(what))
+        found = f"{what} {'expires in ' + duration(left) if left > 0 else 'has expired'}"
+        severe = warning if left > 0 else problem
+        yield severe("certificates", found, "a later expiry date", _renew(what))
     if not left_s:
-        found = "the cluster has no identity: whoever reaches a port can do everything"
+        found = "the cluster has no identity: anyone who reaches a port has full access"
         if all(is_loopback(report.place.endpoint.host) for report in facts.reports):
-            yield ok("certificates", "none needed: the cluster is on this machine only")
+            yield ok("certificates", "none are needed: the cluster runs on this machine only")
         else:
             advice = "See 'p2p-cluster identity --help'"
             yield warning("certificates", found, "certificates", advice)
     elif not short:
         least = min(left for left, _ in left_s.values())
-        yield ok("certificates", f"all valid for {duration(least)} or longer")
+        yield ok("certificates", f"all are valid for {duration(least)} or longer")
 
 
 def _renew(what: str) -> str:
     if what == "the authority":
         return "Replace it with 'p2p-cluster rotate-ca'"
     if what == "your certificate":
-        return "Any command renews it within a day after its end; later, 'p2p-cluster join' again"
+        return "Any command renews it up to a day after it expires; later, run 'p2p-cluster join'"
     return "The tracker renews it by itself while it is connected; its log says what failed"
 
 
 def _backup(facts: ClusterFacts) -> Diagnosis:
     made_s = last_backup_s(facts.reports)
     advice = "Run 'p2p-cluster backup DIR --every 1h' as a service"
-    expected = f"one of the last {BACKUP_HOURS} hours"
+    expected = f"a backup within the last {BACKUP_HOURS} hours"
     if made_s is None:
-        return warning("backup", "the cluster knows of none", expected, advice)
+        return warning("backup", "no backup is on record", expected, advice)
     age_s = max(0.0, facts.now_s - made_s)
-    found = f"the last one was made {duration(age_s)} ago"
+    found = f"the last backup was made {duration(age_s)} ago"
     if age_s > BACKUP_HOURS * 3600:
         return warning("backup", found, expected, f"{advice}, or see why it failed")
     return ok("backup", found)

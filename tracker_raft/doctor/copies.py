@@ -25,7 +25,7 @@ def check_copies(client: TrackerClient) -> list[Diagnosis]:
                 short.remove(one)
         lost = unserved(client, (one.content for one in records))
     except P2PError as error:
-        return [warning("copies", f"not checked: {error}", "an answer", "Run this again")]
+        return [warning("copies", f"not checked: {error}", "an answer", "Run doctor again")]
     without = [*dict.fromkeys(one.versioned for one in records if one.content in lost)]
     return [*judge_copies(short, without, is_partial=is_partial)]
 
@@ -37,16 +37,14 @@ def judge_copies(
     were looked at for that. Pure."""
     by_version = {f"{one.name}@v{one.version}": one for one in short}
     if lost := [one for one in without if one in by_version]:
-        advice = "Start the agents that had it, or push it again: 'push PATH --name NAME@vN'"
-        yield problem(
-            "copies", f"nobody has {first_few(lost)}", "the copies that were wanted", advice
-        )
+        advice = "Start the agents that had it, or run 'p2p-cluster push PATH --name NAME@vN'"
+        yield problem("copies", f"nobody has {first_few(lost)}", "all copies", advice)
     if few := [str(one) for version, one in by_version.items() if version not in lost]:
-        advice = "Unless they are on their way, start more agents or make room in their stores"
+        advice = "If no transfer is running, start more agents or make room in their stores"
         yield warning("copies", first_few(few), "all copies", advice)
     if left := [one for one in without if one not in by_version]:
-        advice = "Leave it with agents by 'p2p-cluster push', or remove it with 'p2p-cluster rm'"
+        advice = "Store it on agents with 'p2p-cluster push', or remove it with 'p2p-cluster rm'"
         yield warning("copies", f"nobody has {first_few(left)}", "a peer that serves it", advice)
     if not short and not without:
         names = f"each of the first {CONTENTS_MAX} names" if is_partial else "each name"
-        yield ok("copies", f"none is missing, and {names} is served")
+        yield ok("copies", f"no copy is missing, and {names} is served")

@@ -54,16 +54,17 @@ def check_host(facts: HostFacts) -> list[Diagnosis]:
 
 
 def _open_files(facts: HostFacts) -> Diagnosis:
-    found, expected = f"up to {facts.open_files} open files", f"{OPEN_FILES} for a tracker"
+    found, expected = (
+        f"a process may have up to {facts.open_files} open files",
+        f"{OPEN_FILES} for a tracker",
+    )
     if facts.open_files >= OPEN_FILES:
         return ok("descriptors", found)
     clients = WireLimits().client_connections_max
     advice = f"Set LimitNOFILE={OPEN_FILES} in the unit, or 'ulimit -Hn {OPEN_FILES}' as root"
     if facts.open_files < OPEN_FILES_MIN:
         return problem("descriptors", found, expected, advice)
-    return warning(
-        "descriptors", found, expected, f"{advice}, or it serves fewer than {clients} clients"
-    )
+    return warning("descriptors", found, expected, f"{advice}, to serve {clients} clients")
 
 
 def _space(facts: HostFacts) -> Diagnosis:
@@ -74,7 +75,7 @@ def _space(facts: HostFacts) -> Diagnosis:
     if facts.bytes_free >= FREE_BYTES:
         return ok("disk space", found)
     expected = size(FREE_BYTES)
-    advice = "Free some. A tracker with a full disk accepts no writes and cannot lead"
+    advice = "Free some space. A tracker with a full disk accepts no writes and cannot lead"
     found_too_little = problem if facts.bytes_free < FREE_BYTES_MIN else warning
     return found_too_little("disk space", found, expected, advice)
 
@@ -96,9 +97,10 @@ def _sync(facts: HostFacts) -> Diagnosis:
     if facts.sync_s is None or facts.sync_max_s is None:
         advice = "Run this as the user of the tracker, or choose another --data-dir"
         found = f"nothing can be written to {facts.directory}: {facts.refusal}"
-        return problem("disk sync", found, "a directory of this user", advice)
-    found = f"{facts.sync_s * 1000:.1f} ms for a small write, at most {facts.sync_max_s * 1000:.1f}"
+        return problem("disk sync", found, "a writable directory", advice)
+    usual_ms, longest_ms = facts.sync_s * 1000, facts.sync_max_s * 1000
+    found = f"a small write takes {usual_ms:.1f} ms, at most {longest_ms:.1f} ms"
     if facts.sync_s <= SYNC_S and facts.sync_max_s <= SYNC_MAX_S:
         return ok("disk sync", found)
-    advice = "Each publish waits for it. Use a solid-state disk that is not busy with other work"
+    advice = "Every write waits for a sync. Use an SSD that is not busy with other work"
     return warning("disk sync", found, f"below {SYNC_S * 1000:.0f} ms", advice)

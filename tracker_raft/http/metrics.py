@@ -43,8 +43,8 @@ class Metric(Generic[State]):
 
 def documented(metrics: Iterable[Metric[State]]) -> str:
     """The table for ``docs/metrics.md``."""
-    rows = [
-        f"| `{one.name}{f'{{{one.label}}}' if one.label else ''}` | {one.kind} | {one.help} |"
-        for one in metrics
-    ]
-    return "\n".join(["| metric | kind | meaning |", "|---|---|---|", *rows]) + "\n"
+    rows = ["| metric | meaning |", "|---|---|"]
+    for one in metrics:
+        label = f"{{{one.label}}}" if one.label else ""
+        rows.append(f"| `{one.name}{label}` | {'histogram: ' * one.is_histogram}{one.help} |")
+    return "\n".join(rows) + "\n"

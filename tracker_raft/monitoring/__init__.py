@@ -9,7 +9,8 @@ In the order to read it:
 * :mod:`swarms`: which swarms are busy, and who lacks which version; :mod:`hosts`: the same of hosts
   that should have it
 * :mod:`events`, :mod:`actions`: what happened lately, and who did what. Pure
-* :mod:`warnings`, :mod:`verdict`: what that means, for people. Pure
+* :mod:`warnings`, :mod:`fleet`: what that means for trackers and for rollouts. Pure
+* :mod:`verdict`: which of it is the headline; :mod:`words`: counts and lists. Pure
 
 Nothing here changes the cluster, and nothing here may end a tracker or hold up its event loop:
 documents are made in slices, at most once a second. :mod:`tracker_raft.http` has the port.

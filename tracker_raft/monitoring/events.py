@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
+from tracker_raft.output.elections import because
 from tracker_raft.structs import dataclass
 
 KEPT: Final = 50
@@ -37,19 +38,20 @@ class ClusterEvent:
 def changes(before: ClusterView, after: ClusterView) -> Sequence[tuple[str, str, str]]:
     """Kind, node and text of what happened between two views."""
     members, linked = set(before.members), set(before.linked)
-    found = [("member_added", n, f"{n} is a member") for n in after.members if n not in members]
-    found += [("linked", n, f"linked with {n}") for n in after.linked if n not in linked]
+    found = [
+        ("member_added", n, f"{n} joined the cluster") for n in after.members if n not in members
+    ]
+    found += [("linked", n, f"Connected to {n}") for n in after.linked if n not in linked]
     for node in before.members:
         if node not in after.members:
-            found += [("member_removed", node, f"{node} is no member any more")]
+            found += [("member_removed", node, f"{node} was removed from the cluster")]
     for node in before.linked:
         if node not in after.linked:
-            found += [("link_lost", node, f"no link with {node}")]
+            found += [("link_lost", node, f"Lost the connection to {node}")]
     if after.leader is None and before.leader is not None:
-        found.append(("leader_lost", before.leader, f"{before.leader} does not lead any more"))
+        found.append(("leader_lost", before.leader, f"{before.leader} is no longer leader"))
     elif after.leader is not None and (before.leader, before.term) != (after.leader, after.term):
-        why = f": {after.reason}" if after.reason else ""
-        text = f"{after.leader} leads since term {after.term}{why}"
+        text = f"{after.leader} became leader in term {after.term}{because(after.reason)}"
         found.append(("leader_elected", after.leader, text))
     return found
 

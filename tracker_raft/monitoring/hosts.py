@@ -11,13 +11,16 @@ import json
 import time
 from collections import Counter
 from collections.abc import Callable, Generator, Sequence
+from dataclasses import field
 from itertools import accumulate
 from typing import Any, Final
 
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.placement.progress import DueVersion
 from tracker_raft.machine.placement.rendezvous import PlacementKey
+from tracker_raft.monitoring.fleet import PlacementStatus, has_failed_switch
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.structs import dataclass
 from tracker_raft.system.tasks import Slices
 
@@ -43,6 +46,9 @@ ORDER: Final = (
     RolloutState.HAS,
 )
 """What needs attention comes first."""
+STATUSES: Final = tuple(PlacementStatus)
+ROLLOUTS: Final = (PlacementStatus.HALTED, PlacementStatus.FAILED, PlacementStatus.RUNNING)
+SWITCHES: Final = ("queued", "switching", "failed")
 
 Row = dict[str, Any]
 
@@ -60,6 +66,10 @@ class HostCounts:
     incomplete: int = 0
     incomplete_ms: int = 0
     """For how long a placement has not been complete, the longest; 0: all are."""
+    rollouts: dict[str, int] = field(default_factory=lambda: dict.fromkeys(ROLLOUTS, 0))
+    """Placed references, each by the most urgent status of its placements."""
+    switches: dict[str, int] = field(default_factory=lambda: dict.fromkeys(SWITCHES, 0))
+    """Pairs of a host and a reference. A host that returns is both switching and failed."""
 
 
 class PlacedHosts:
@@ -76,7 +86,7 @@ class PlacedHosts:
         self.counts: HostCounts | None = None
         """None: the first pass goes on."""
         self.placements: list[Row] = []
-        """The first ones, those that are not complete before the others."""
+        """The first ones, the most urgent status first."""
         self.agents: list[Row] = []
         """The first ones, those that are gone or fail before the others."""
         self._machine = machine
@@ -108,6 +118,7 @@ class PlacedHosts:
     def _examine(self) -> Generator[None]:
         failing: set[str] = set()
         shown, since_s, complete = list[Row](), dict[PlacementKey, float](), 0
+        statuses: dict[str, PlacementStatus] = {}
         for key in [row[:2] for row in self._machine().placements.rows()]:
             row = yield from self._rollout(key, failing)
             if row is None:
@@ -116,13 +127,23 @@ class PlacedHosts:
                 complete += 1
             else:
                 since_s[key] = self._since_s.get(key, self._clock())
+            known = statuses.get(row["name"], row["status"])
+            statuses[row["name"]] = min(known, row["status"], key=STATUSES.index)
             shown = sorted([*shown, row], key=_placement_order)[:PLACEMENTS_SHOWN]
             yield
         agents, states = yield from self._agents(failing)
         live, gone = states["live"], states["gone"]
         now_s = self._clock()
         longest_ms = round((now_s - min(since_s.values(), default=now_s)) * 1000)
-        self.counts = HostCounts(live, gone, len(failing), complete, len(since_s), longest_ms)
+        by_status, turns = (
+            Counter(statuses.values()),
+            [*self._machine().placements.turns.summaries()],
+        )
+        self.counts = HostCounts(
+            *(live, gone, len(failing), complete, len(since_s), longest_ms),
+            rollouts={status.value: by_status[status] for status in ROLLOUTS},
+            switches={state: sum(one[state] for one in turns) for state in SWITCHES},
+        )
         self.placements, self.agents, self._since_s = shown, agents, since_s
 
     def _rollout(self, key: PlacementKey, failing: set[str]) -> Generator[None, None, Row | None]:
@@ -131,7 +152,8 @@ class PlacedHosts:
         if key not in placements:
             return None
         row, due = placements.row(key, self._now_ms()), placements.due(key)
-        states: Counter[str] = Counter()
+        halt = _halt(row, placements.turns.summary(row["name"]))
+        states, switches = Counter[str](), Counter[tuple[str, str | None]]()
         percent = rate_bytes_s = 0
         shown, peers = list[Row](), list(due.peers)
         for start in range(0, len(peers), SLICE):
@@ -141,6 +163,7 @@ class PlacedHosts:
             has, lacks = progress.divide(peers[start : start + SLICE], due)
             lacking = [progress.row(peer, due) for peer in lacks]
             states.update(one["state"] for one in lacking)
+            switches.update((one["state"], one.get("switch")) for one in lacking)
             states[RolloutState.HAS] += len(has)
             percent += sum(one["percent"] for one in lacking)
             rate_bytes_s += sum(one["rate_bytes_s"] for one in lacking)
@@ -151,7 +174,10 @@ class PlacedHosts:
         return {
             **row,
             **_version(due),
-            **_judged(states, due),
+            **_judged(states, due, is_halted=halt is not None),
+            "queued": switches[RolloutState.WAITING, SwitchState.QUEUED],
+            "switching": switches[RolloutState.FETCHING, SwitchState.SWITCHING],
+            "failure": halt or _first_failure(shown),
             "percent": (percent + 100 * states[RolloutState.HAS]) // max(copies, 1),
             "rate_bytes_s": rate_bytes_s,
             "hosts": _fitting(shown, HOSTS_CHARS_MAX),
@@ -174,12 +200,36 @@ class PlacedHosts:
         return _fitting(shown, AGENTS_CHARS_MAX), states
 
 
-def _placement_order(row: Row) -> tuple[bool, str, str]:
-    return row["complete"], row["name"], row["on"]
+def _placement_order(row: Row) -> tuple[int, bool, str, str]:
+    needs_person = has_failed_switch(row["failure"] or {})
+    return STATUSES.index(row["status"]), not needs_person, row["name"], row["on"]
 
 
-def _host_order(row: Row) -> tuple[int, str, str]:
-    return ORDER.index(row["state"]), row["host"], row["peer"]
+def _host_order(row: Row) -> tuple[bool, bool, int, str, str]:
+    """Hosts that have failed or switch are few among many that wait, and come first."""
+    has_failed = row["state"] == RolloutState.FAILED
+    needs_person = has_failed and has_failed_switch(row)
+    is_urgent = has_failed or row.get("switch") == SwitchState.SWITCHING
+    return not needs_person, not is_urgent, ORDER.index(row["state"]), row["host"], row["peer"]
+
+
+def _halt(placement: Row, turns: Row | None) -> Row | None:
+    """The failure that halts a placement, even if its host is gone or in another placement."""
+    is_paced = placement.get("at_once") or placement.get("at_once_percent")
+    if turns is None or not turns["halted"] or not is_paced:
+        return None
+    return _failure(turns["failure"], SwitchState.FAILED)
+
+
+def _first_failure(hosts: Sequence[Row]) -> Row | None:
+    for one in hosts:
+        if one["state"] == RolloutState.FAILED:
+            return _failure(one, one["switch"] if has_failed_switch(one) else None)
+    return None
+
+
+def _failure(host: Row, switch: str | None) -> Row:
+    return {**{key: host[key] for key in ("peer", "host", "message")}, "switch": switch}
 
 
 def _version(due: DueVersion) -> Row:
@@ -188,12 +238,26 @@ def _version(due: DueVersion) -> Row:
     return {"version": file.get("version"), "bytes": file.get("size"), "bound": due.is_bound}
 
 
-def _judged(states: Counter[str], due: DueVersion) -> Row:
-    """How many hosts are in each state, and whether that is a complete rollout."""
-    has, gone = states[RolloutState.HAS], states[RolloutState.GONE]
-    is_complete = has > 0 and has + gone == states.total() and not due.unassigned
-    counts = {state.value: states[state] for state in RolloutState}
-    return {"complete": is_complete, **counts, "unassigned": due.unassigned}
+def _judged(states: Counter[str], due: DueVersion, *, is_halted: bool) -> Row:
+    """How many hosts are in each state, and what that means for the placement."""
+    has_version = due.file is not None or due.is_bound
+    lacking = states[RolloutState.FETCHING] + states[RolloutState.WAITING]
+    if is_halted:
+        status = PlacementStatus.HALTED
+    elif states[RolloutState.FAILED]:
+        status = PlacementStatus.FAILED
+    elif lacking and has_version:
+        status = PlacementStatus.RUNNING
+    elif lacking or due.unassigned or not states[RolloutState.HAS]:
+        status = PlacementStatus.BLOCKED
+    else:
+        status = PlacementStatus.COMPLETE
+    return {
+        "status": status,
+        "complete": status is PlacementStatus.COMPLETE,
+        **{state.value: states[state] for state in RolloutState},
+        "unassigned": due.unassigned,
+    }
 
 
 def _fitting(rows: Sequence[Row], chars_max: int) -> list[Row]:

@@ -113,125 +113,125 @@ def _ends(text: str | None) -> Reading:
 
 METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
     Metric("p2p_tracker_build_info", "1, with the release", lambda now: {SOFTWARE: 1}, "version"),
-    Metric("p2p_tracker_cluster_version", "what the log can hold", _cluster_version),
+    Metric("p2p_tracker_cluster_version", "the cluster version", _cluster_version),
     # -- consensus
     Metric(
         "p2p_tracker_has_leader",
-        "1 if this tracker knows a leader",
+        "1 if it knows a leader",
         lambda now: now.status.leader is not None,
     ),
     Metric("p2p_tracker_is_leader", "1 if it leads", lambda now: now.status.role == "leader"),
     Metric(
         "p2p_tracker_is_voter",
-        "1 if it votes, 0 while it joins",
+        "0 while it joins",
         lambda now: now.source.replica.membership.votes,
     ),
-    Metric("p2p_tracker_term", "the term of its log", lambda now: now.status.term),
+    Metric("p2p_tracker_term", "its Raft term", lambda now: now.status.term),
     Metric(
         "p2p_tracker_leader_changes_total",
-        "leader changes that it noticed, by the reason in `status`",
+        "leader changes seen",
         _leader_changes,
         "reason",
     ),
     Metric(
         "p2p_tracker_commit_index",
-        "the newest entry known to be committed",
+        "newest committed entry",
         lambda now: now.status.commit,
     ),
     Metric(
         "p2p_tracker_member_apply_lag_entries",
-        "committed entries that a member has not applied, by its last report",
+        "committed entries not applied, as last reported",
         _apply_lag,
         "member",
     ),
     Metric(
         "p2p_tracker_member_log_lag_entries",
-        "entries that a member is not known to have in its log. From the leader only",
+        "unacknowledged entries; leader only",
         lambda now: now.status.elections.behind,
         "member",
     ),
     Metric(
         "p2p_tracker_operations_total",
-        "writes of clients of this tracker, and on the leader of the others: `answered` by the "
-        "log, `unanswered` (no leader, or an unknown outcome), `refused` under overload",
+        "writes, on the leader also forwarded ones: `answered`, `unanswered` (no leader, or "
+        "outcome unknown), `refused` (overload)",
         _operations,
         "outcome",
     ),
     Metric(
         "p2p_tracker_commit_duration_seconds",
-        "from proposing an entry to applying it. From the leader only",
+        "from proposal to apply; leader only",
         lambda now: now.source.replica.commits,
         is_histogram=True,
     ),
     Metric(
         "p2p_tracker_loop_delay_seconds",
-        "how late the event loop runs what is due, measured twice a second or more often",
+        "event loop lag, sampled at least twice a second",
         lambda now: now.loop_delays,
         is_histogram=True,
     ),
     # -- links
     Metric(
         "p2p_tracker_member_linked",
-        "1 if the member is connected with this tracker",
+        "1 if connected",
         _links,
         "member",
     ),
     Metric(
         "p2p_tracker_members_refused",
-        "members that do not link with this tracker, for a reason in `status`",
+        "refused members; `status` says why",
         lambda now: len(now.source.links.refused),
     ),
     Metric(
         "p2p_tracker_member_round_trip_seconds",
-        "the last round trip to a member, with both event loops",
+        "last round trip, including both event loops",
         lambda now: now.round_trips_s,
         "member",
     ),
     # -- the disk
     Metric(
         "p2p_tracker_sync_duration_seconds",
-        "syncs of the log to disk",
+        "log syncs",
         lambda now: now.source.syncs,
         is_histogram=True,
     ),
     Metric(
         "p2p_tracker_log_bytes",
-        "space of the log on disk",
+        "log size on disk",
         lambda now: now.own.log_bytes,
     ),
     Metric("p2p_tracker_log_entries", "entries kept", lambda now: now.status.log_entries),
     Metric(
         "p2p_tracker_free_bytes",
-        "space left on the disk of the data directory",
+        "free space for the data directory",
         lambda now: now.own.free_bytes,
     ),
     Metric(
         "p2p_tracker_disk_full",
-        "1 while there is no space for the log: no writes here",
+        "1 while a full disk blocks writes",
         lambda now: now.status.disk_full,
     ),
     Metric(
         "p2p_tracker_snapshot_timestamp_seconds",
-        "when the newest snapshot was written. Absent before the first",
+        "newest snapshot, if any",
         lambda now: now.source.disk().snapshot_s or None,
     ),
     Metric(
         "p2p_tracker_backup_timestamp_seconds",
-        "when the last backup of the cluster was made. Absent if the cluster knows of none",
+        "last cluster backup, if any",
         lambda now: now.source.replica.machine.settings.backup_made_s or None,
     ),
     # -- clients
-    Metric("p2p_tracker_limit_used", "what clients use of a limit", _limits("used"), "limit"),
+    Metric("p2p_tracker_limit_used", "use by clients", _limits("used"), "limit"),
     Metric("p2p_tracker_limit_max", "the limit", _limits("limit"), "limit"),
     Metric(
         "p2p_tracker_limit_refusals_total",
-        "what was refused or closed because of it",
+        "refusals and closed connections",
         _limits("refused"),
         "limit",
     ),
     Metric(
         "p2p_tracker_failures_total",
-        "exceptions that were met; `/stats` and the log say where. 0 on a healthy tracker",
+        "internal exceptions, normally 0; see the log",
         lambda now: sum(now.source.replica.boundary.counts.values()),
     ),
     # -- what is replicated
@@ -239,52 +239,62 @@ METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
     Metric("p2p_tracker_versions", "versions of all names", _count("versions")),
     Metric(
         "p2p_tracker_names_unseeded",
-        "names whose newest version no peer has whole. Found by passes over all names, 500 a "
-        "second; absent before the first",
+        "names whose newest version has no seeder; absent until scanned, at 500 a second",
         lambda now: now.unseeded.count,
     ),
     Metric("p2p_tracker_contents", "contents that peers serve", _count("contents")),
     Metric("p2p_tracker_peers", "peers with a lease", _count("leases")),
-    Metric("p2p_tracker_memberships", "pairs of a peer and a content", _count("memberships")),
+    Metric("p2p_tracker_memberships", "peer-content pairs", _count("memberships")),
     Metric("p2p_tracker_sessions", "open request sessions", _count("sessions")),
     # -- hosts
     Metric(
         "p2p_tracker_agents",
-        "hosts with an agent: `live`, and `gone` within the last hour",
+        "`live`, or `gone` within the last hour",
         _hosts(lambda found: {"live": found.live, "gone": found.gone}),
         "state",
     ),
     Metric(
         "p2p_tracker_agents_failing",
-        "live agents that cannot get something that is placed on them",
+        "live agents that failed to fetch or switch",
         _hosts(lambda found: found.failing),
     ),
     Metric(
         "p2p_tracker_placements",
-        "placements by whether all their hosts have the present version: `complete`, `incomplete`",
+        "`complete` (all hosts have the current version), `incomplete`",
         _hosts(lambda found: {"complete": found.complete, "incomplete": found.incomplete}),
         "state",
     ),
     Metric(
         "p2p_tracker_placement_incomplete_seconds",
-        "for how long a placement has been incomplete, the longest, since this tracker started. 0: "
-        "all are complete",
+        "longest time incomplete, at most the uptime; else 0",
         _hosts(lambda found: found.incomplete_ms / 1000),
     ),
     Metric(
+        "p2p_tracker_rollouts",
+        "`running`, `halted`, or `failed` on some hosts",
+        _hosts(lambda found: found.rollouts),
+        "state",
+    ),
+    Metric(
+        "p2p_tracker_switches",
+        "switches on hosts: `queued`, `switching`, `failed`",
+        _hosts(lambda found: found.switches),
+        "state",
+    ),
+    Metric(
         "p2p_tracker_versions_missing_copies",
-        "pushed versions that fewer agents hold than are wanted, including pushes under way",
+        "pushed versions with too few copies, including running pushes",
         lambda now: now.source.replica.machine.placements.copies.missing,
     ),
     # -- identity
     Metric(
         "p2p_tracker_certificate_expiry_timestamp_seconds",
-        "when the certificate of this tracker ends; it renews it. Absent without identity",
+        "its certificate, if any; renewed automatically",
         lambda now: _ends(now.identity["certificate_ends"]),
     ),
     Metric(
         "p2p_tracker_authority_expiry_timestamp_seconds",
-        "when the authority of the trackers ends. Absent without identity",
+        "the trackers' authority, if any",
         lambda now: _ends((now.identity["authorities"] or {}).get("ends")),
     ),
 )

@@ -15,7 +15,7 @@ from typing import Any, Final
 from tracker_raft.histogram import Histogram
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
-from tracker_raft.monitoring import warnings
+from tracker_raft.monitoring import fleet, warnings
 from tracker_raft.monitoring.actions import sentence
 from tracker_raft.monitoring.hosts import PlacedHosts
 from tracker_raft.monitoring.members import MemberReport, MemberReports
@@ -23,6 +23,7 @@ from tracker_raft.monitoring.source import Source
 from tracker_raft.monitoring.swarms import SLICE_S, BusySwarms
 from tracker_raft.monitoring.unseeded import UnseededNames
 from tracker_raft.monitoring.verdict import judge
+from tracker_raft.output.elections import because
 from tracker_raft.protocol import commands
 from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.structs import dataclass
@@ -69,13 +70,16 @@ class Stats:
         self._measured.read_s = time.monotonic()
         hosts = self._measured.hosts
         await hosts.update()
+        # One pass for the whole document: the next one may end while the tables are packed.
+        placements, agents = hosts.placements, hosts.agents
+        counts = None if hosts.counts is None else asdict(hosts.counts)
         tables = [
-            await self._packed("placements", hosts.placements),
-            await self._packed("agents", hosts.agents),
+            await self._packed("placements", placements),
+            await self._packed("agents", agents),
             await self._packed("swarms", await self._swarms.rows()),
         ]
-        head = self.head()
-        stats = _json({**_judged(head, hosts.placements), **head})
+        head = {**self.head(), "hosts": counts}
+        stats = _json({**_judged(head, placements, agents), **head})
         return f"{stats[:-1]},{','.join(tables)}}}".encode()
 
     async def _packed(self, name: str, rows: Sequence[dict[str, Any]]) -> str:
@@ -87,10 +91,10 @@ class Stats:
         return f'"{name}":[{",".join(packed)}]'
 
     def head(self) -> dict[str, Any]:
-        """All but the tables of swarms and hosts: constant work."""
+        """All but swarms and hosts: constant work."""
         source, replica = self._source, self._source.replica
         status, machine = replica.status(), replica.machine
-        elections, counts = status.elections, self._measured.hosts.counts
+        elections = status.elections
         return {
             "format": FORMAT,
             "node": source.config.node,
@@ -104,7 +108,7 @@ class Stats:
             "term": status.term,
             "commit": status.commit,
             "applied": status.applied,
-            "election": elections.last_election(),
+            "election": _election(elections.last_election()),
             "leader_changes": asdict(elections.changes),
             "members": self._members(status),
             "identity": str(source.identity.mode),
@@ -114,7 +118,6 @@ class Stats:
             "counts": {**machine.counts(), "clients": len(source.server.connections)},
             "unseeded": {"count": self._unseeded.count, "names": self._unseeded.names},
             "copies": _copies(machine),
-            "hosts": None if counts is None else asdict(counts),
             "events": [asdict(event) for event in source.events.kept],
             "changes": _changes(machine),
             "actions": [
@@ -131,7 +134,9 @@ class Stats:
         for member in links.allowed.in_force.configuration.completed(links.identity).members:
             node = member.node
             report = source.report() if node == own else self._reports.of(node)
-            role = "learner" if not member.votes else _role(node, status.leader, report)
+            role = (
+                "learner" if not member.votes else _role(node, status.leader, status.term, report)
+            )
             found.append(
                 {
                     "node": node,
@@ -154,14 +159,23 @@ def _json(value: dict[str, Any]) -> str:
     return json.dumps(value, separators=(",", ":"))
 
 
-def _judged(head: dict[str, Any], placements: Sequence[dict[str, Any]]) -> dict[str, Any]:
+def _election(last: dict[str, Any] | None) -> dict[str, Any] | None:
+    return None if last is None else {**last, "because": because(last["reason"])}
+
+
+def _judged(
+    head: dict[str, Any], placements: Sequence[dict[str, Any]], agents: Sequence[dict[str, Any]]
+) -> dict[str, Any]:
     """What it means, for people."""
     lacking, short = warnings.missing_copies(head["copies"], placements)
     found = [*short, *warnings.find(head)]
     voters = [member for member in head["members"] if member["role"] != "learner"]
     silent = [member["node"] for member in voters if not member["linked"]]
-    severities = [one.severity for one in found]
-    verdict = judge([one["node"] for one in voters], silent, head["leader"], severities, lacking)
+    nodes, hosts = (
+        [one["node"] for one in voters],
+        fleet.describe(head["hosts"], placements, agents),
+    )
+    verdict, found = judge(nodes, silent, head["leader"], found, lacking, hosts)
     return {"verdict": verdict._asdict(), "warnings": [one._asdict() for one in found]}
 
 
@@ -176,13 +190,14 @@ def _reported(report: MemberReport | None) -> dict[str, Any]:
     return {name: None if report is None else getattr(report, name) for name in REPORTED}
 
 
-def _role(node: str, leader: str | None, report: MemberReport | None) -> str | None:
+def _role(node: str, leader: str | None, term: int, report: MemberReport | None) -> str | None:
     """The role of a voter. Its last report may be from before an election."""
     if node == leader:
         return "leader"
     if report is None:
         return None
-    return "follower" if report.role == "leader" else report.role
+    is_over = report.role == "leader" or (leader is not None and report.term <= term)
+    return "follower" if is_over else report.role
 
 
 def _copies(machine: TrackerMachine) -> dict[str, Any]:

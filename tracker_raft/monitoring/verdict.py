@@ -1,63 +1,80 @@
-"""The state of the cluster in one sentence, for people. Pure."""
+"""Chooses the headline of the page and of ``top``. Pure.
+
+The order is: a lost majority; a rollout that is halted, has failed or runs; a tracker that does not
+answer; warnings; the hosts. What is wrong and does not get the headline becomes a warning, and the
+headline takes the worst severity of all.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Final
 
+from tracker_raft.monitoring.fleet import Fleet, Headline
+from tracker_raft.monitoring.warnings import ClusterWarning
+from tracker_raft.monitoring.words import counted, listed
 from tracker_raft.output.severity import Severity
 
-
-class ClusterVerdict(NamedTuple):
-    """``text`` is a headline. ``advice``: what follows from it; complete sentences."""
-
-    severity: Severity
-    text: str
-    advice: str
+WORST_FIRST: Final = (Severity.PROBLEM, Severity.WARNING, Severity.OK)
+NO_LEADER: Final = Headline(
+    Severity.PROBLEM,
+    "The trackers have no leader",
+    "Publishing and rollouts stop until a majority of trackers is connected. Transfers continue.",
+)
 
 
 def judge(
     voters: Sequence[str],
     silent: Sequence[str],
     leader: str | None,
-    warnings: Sequence[Severity],
-    lacking: int = 0,
-) -> ClusterVerdict:
-    """``voters``: ids of the members that vote. ``silent``: those of them that do not answer.
-    ``warnings``: the severity of each warning that is shown beside the sentence. ``lacking``:
-    versions with fewer copies than are wanted."""
+    warnings: Sequence[ClusterWarning],
+    lacking: int,
+    fleet: Fleet,
+) -> tuple[Headline, list[ClusterWarning]]:
+    """The headline, and all warnings to show below it.
+
+    ``voters``: ids of the members that vote. ``silent``: those of them that do not answer.
+    ``lacking``: the number of versions with too few copies.
+    """
+    found = [*fleet.failures, *warnings]
     if leader is None:
-        return ClusterVerdict(
-            Severity.PROBLEM,
-            "No tracker leads",
-            "Nothing can be published until most trackers reach each other. Transfers go on.",
-        )
+        return NO_LEADER, found
+    trackers, hosts = _trackers(voters, silent, leader), fleet.hosts
+    if fleet.rollout is not None:
+        headline = fleet.rollout
+    elif silent:
+        headline = trackers
+    elif warnings:
+        headline = Headline(Severity.WARNING, _counted(warnings, lacking), trackers.advice)
+    elif hosts is None:
+        headline = trackers
+    else:
+        headline = hosts._replace(advice=hosts.advice or f"{trackers.text}. {trackers.advice}")
+    outranked = [
+        ClusterWarning(one.severity, "", f"{one.text}. {one.advice}")
+        for one in (trackers, hosts)
+        if one is not None and one.severity is not Severity.OK and one.text != headline.text
+    ]
+    found = [*fleet.failures, *outranked, *warnings]
+    severities = [headline.severity, *(one.severity for one in found)]
+    return headline._replace(severity=min(severities, key=WORST_FIRST.index)), found
+
+
+def _trackers(voters: Sequence[str], silent: Sequence[str], leader: str) -> Headline:
     spare = (len(voters) - 1) // 2 - len(silent)
+    advice = f"{leader} is the leader."
     if silent:
-        does = "does" if len(silent) == 1 else "do"
-        last = "If another one fails, nothing can be published."
-        then = f"{_more(spare)} may fail." if spare > 0 else last
-        return ClusterVerdict(
-            Severity.WARNING, f"{_listed(silent)} {does} not answer", f"{leader} leads. {then}"
-        )
-    advice = f"{leader} leads."
+        text = f"Tracker {silent[0]} does" if len(silent) == 1 else f"Trackers {listed(silent)} do"
+        last = "If another tracker fails, writes stop."
+        then = f"The cluster tolerates {counted(spare, 'more failure')}." if spare > 0 else last
+        return Headline(Severity.WARNING, f"{text} not answer", f"{advice} {then}")
     if spare > 0:
-        advice += f" Any {'one' if spare == 1 else spare} of them may fail."
-    if warnings:
-        severity = Severity.PROBLEM if Severity.PROBLEM in warnings else Severity.WARNING
-        text = "1 warning" if len(warnings) == 1 else f"{len(warnings)} warnings"
-        if lacking and severity is Severity.WARNING:
-            text = "1 version lacks copies" if lacking == 1 else f"{lacking} versions lack copies"
-        return ClusterVerdict(severity, text, advice)
+        advice += f" The cluster tolerates {counted(spare, 'tracker failure')}."
     several = f"All {len(voters)} trackers are healthy"
-    healthy = several if len(voters) > 1 else "The tracker is healthy"
-    return ClusterVerdict(Severity.OK, healthy, advice)
+    return Headline(Severity.OK, several if len(voters) > 1 else "The tracker is healthy", advice)
 
 
-def _more(spare: int) -> str:
-    return "One more" if spare == 1 else f"{spare} more"
-
-
-def _listed(names: Sequence[str]) -> str:
-    """``a``, ``a and b``, ``a, b and c``."""
-    return " and ".join([", ".join(names[:-1]), names[-1]]) if len(names) > 1 else names[0]
+def _counted(warnings: Sequence[ClusterWarning], lacking: int) -> str:
+    if lacking and all(one.severity is Severity.WARNING for one in warnings):
+        return "1 version lacks copies" if lacking == 1 else f"{lacking} versions lack copies"
+    return f"The cluster has {counted(len(warnings), 'warning')}"

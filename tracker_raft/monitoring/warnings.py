@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
+from tracker_raft.monitoring.words import counted
 from tracker_raft.output.severity import Severity
 from tracker_raft.output.units import size
 
@@ -37,11 +38,11 @@ def find(stats: Mapping[str, Any]) -> Iterator[ClusterWarning]:
     if ends is not None:
         left = datetime.fromisoformat(ends).timestamp() - stats["time_ms"] / 1000
         if (days := left / 86_400) < CERTIFICATE_DAYS_MIN:
-            when = f"ends in {days:.0f} days" if days > 0 else "has ended"
+            when = f"expires in {days:.0f} days" if days > 0 else "has expired"
             text = f"The certificate of {stats['node']} {when} and was not renewed; see its log"
             yield ClusterWarning(Severity.PROBLEM, stats["node"], text)
     if failures := sum(stats["failures"].values()):
-        text = f"{stats['node']} met {failures} errors of its own; see its log"
+        text = f"{stats['node']} had {counted(failures, 'internal error')}; see its log"
         yield ClusterWarning(Severity.WARNING, stats["node"], text)
 
 
@@ -68,9 +69,11 @@ def missing_copies(
 def _of(member: Mapping[str, Any]) -> Iterator[ClusterWarning]:
     node = member["node"]
     if member["refused"]:
-        yield ClusterWarning(Severity.PROBLEM, node, f"{node} is not admitted: {member['refused']}")
+        text = f"The connection with {node} was refused: {member['refused']}"
+        yield ClusterWarning(Severity.PROBLEM, node, text)
     if member["disk_full"]:
-        yield ClusterWarning(Severity.PROBLEM, node, f"The disk of {node} is full: no writes")
+        text = f"The disk of {node} is full, so it accepts no writes"
+        yield ClusterWarning(Severity.PROBLEM, node, text)
     elif member["free_bytes"] is not None and member["free_bytes"] < FREE_BYTES_MIN:
         free = size(member["free_bytes"])
         yield ClusterWarning(Severity.WARNING, node, f"The disk of {node} has {free} left")
@@ -78,5 +81,5 @@ def _of(member: Mapping[str, Any]) -> Iterator[ClusterWarning]:
         text = f"The disk of {node} takes {member['sync_ms']} ms to sync"
         yield ClusterWarning(Severity.WARNING, node, text)
     if (member["late_ms"] or 0) > LATE_MS_MAX:
-        text = f"{node} runs up to {member['late_ms']} ms late: its machine is overloaded"
+        text = f"{node} is overloaded: its event loop lags by up to {member['late_ms']} ms"
         yield ClusterWarning(Severity.WARNING, node, text)

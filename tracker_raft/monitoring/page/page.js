@@ -2,7 +2,7 @@
 
 import { fill, part, repeat, shown } from "./dom.js";
 import { Live } from "./live.js";
-import { count, duration, holders, progress, rollout, size } from "./words.js";
+import { count, duration, holders, mark, progress, rollout, size, terms } from "./words.js";
 
 const SECONDS = 120; // drawn
 const EVENTS = 50;
@@ -29,8 +29,8 @@ function drawSummary({ cluster, node, software, verdict, warnings }) {
   part(body, "verdict").parentElement.className = verdict.severity;
   document.title = shown(`${verdict.text} · ${cluster}`);
   fill(body, {
-    cluster,
-    source: `as ${node} sees it`,
+    cluster: `${cluster},`,
+    source: `as seen by ${node}`,
     verdict: verdict.text,
     advice: verdict.advice,
     software: `p2p-cluster ${software}`,
@@ -44,7 +44,7 @@ function drawSummary({ cluster, node, software, verdict, warnings }) {
 function drawMember(card, member, { leader, election }) {
   const leads = member.node === leader;
   card.className = `card ${leads ? "leader" : ""} ${member.linked ? "" : "lost"}`;
-  let state = leads && election ? `elected ${duration(election.ago_ms / 1000)} ago: ${election.reason}` : "";
+  let state = leads && election ? `elected ${duration(election.ago_ms / 1000)} ago${election.because ?? ""}` : "";
   if (!member.linked) state = member.refused ?? member.endpoint;
   fill(card, { node: member.node, role: member.linked ? member.role ?? "" : "no answer", state });
   if (member.uptime_ms === null) return;
@@ -76,7 +76,7 @@ function drawRate({ commit, leader }) {
   part(body, "changes-of-leader").setAttribute("d", marks.join(""));
   fill(body, {
     rate: Math.round(history.at(-1)?.rate ?? 0).toLocaleString("en"),
-    "rate-range": `now, ${Math.round(most).toLocaleString("en")} at most`,
+    "rate-range": `now, peak ${Math.round(most).toLocaleString("en")}`,
   });
 }
 
@@ -86,12 +86,12 @@ function drawHosts({ hosts, placements, agents }) {
   const { live, gone, complete, incomplete } = hosts;
   const all = complete + incomplete;
   const number = (some) => some.toLocaleString("en");
-  let note = all > placements.length ? `${number(all)} placements, ${number(incomplete)} not complete.` : "";
-  if (!all) note = "Nothing is placed on them. Make them have a name: p2p-cluster place NAME";
+  let note = all > placements.length ? `${number(all)} placements, ${number(incomplete)} incomplete.` : "";
+  if (!all) note = "Nothing is placed yet. To roll out a name, run: p2p-cluster place NAME";
   fill(body, {
     "placements-note": note,
-    "agents-title": count(live, "host") + (gone ? `, ${number(gone)} gone` : ""),
-    "agents-more": agents.length < live + gone ? "and others; p2p-cluster agents lists all" : "",
+    "agents-title": `${count(live, "host")} online` + (gone ? `, ${number(gone)} gone` : ""),
+    "agents-more": agents.length < live + gone ? "To list all hosts, run: p2p-cluster agents" : "",
   });
   const key = (one) => `${one.name} ${one.on}`;
   repeat(part(body, "placements"), "placement", placements, key, drawPlacement);
@@ -108,31 +108,32 @@ function drawHosts({ hosts, placements, agents }) {
 }
 
 function drawPlacement(row, placement) {
-  const { name, copies, ttl_ms: left, version, bytes, hosts, failed } = placement;
+  const { name, status = "", version, bytes, hosts, has, fetching, waiting, failed, gone } = placement;
   const label = version === null ? (placement.bound ? " from its origin" : "") : ` v${version}`;
   const selector = placement.on.replaceAll(",", ", ");
-  const moves = placement.fetching + placement.waiting;
-  const all = placement.has + moves + failed + placement.gone;
-  row.className = failed || !(placement.complete || moves) ? "stuck" : "";
-  part(row, "done").value = placement.percent;
+  const all = has + fetching + waiting + failed + gone;
+  // Open it once when it needs attention. After that, the reader decides.
+  const isTroubled = status === "halted" || status === "failed";
+  if (isTroubled && row.className !== status) row.querySelector("details").open = true;
+  row.className = status;
+  // Hosts that switch have fetched everything, so then the bar counts those that are ready.
+  const switches = placement.queued || placement.switching || placement.failure?.switch;
+  part(row, "done").value = switches ? (100 * has) / Math.max(all - gone, 1) : placement.percent;
   fill(row, {
     name,
+    status,
     version: label + (selector && ` on ${selector}`),
     size: bytes === null ? "" : size(bytes),
     who: rollout(placement),
-    where: [
-      copies && `${count(copies, "copy", "copies")} wanted`,
-      placement.unassigned && count(all, "host matches", "hosts match"),
-      left && `ends in ${duration(left / 1000)}`,
-    ].filter(Boolean).join(", "),
-    more: hosts.length < all ? `and others; p2p-cluster rollout ${name} lists all` : "",
+    where: terms(placement, all),
+    more: hosts.length < all ? `To list all hosts, run: p2p-cluster rollout ${name}` : "",
   });
   repeat(part(row, "hosts"), "peer", hosts, (one) => one.peer, (line, one) => {
     line.className = one.state;
     fill(line, {
-      mark: { has: "●", fetching: "◐", waiting: "○", failed: "✕", gone: "✕" }[one.state],
+      mark: mark(one),
       host: one.host,
-      has: progress(one),
+      has: progress(one, status),
     });
   });
 }
@@ -141,8 +142,8 @@ function drawFiles({ swarms, counts, unseeded }) {
   const names = count(counts.files, "name");
   fill(body, {
     "files-note": counts.files
-      ? `${names} in all${swarms.length < counts.files ? `, the busiest ${swarms.length} here` : ""}.`
-      : "Nothing is published yet. Share a file: p2p-cluster share PATH",
+      ? `${names} published.${swarms.length && swarms.length < counts.files ? " The busiest are listed." : ""}`
+      : "Nothing is published yet. To share a file, run: p2p-cluster share PATH",
   });
   repeat(part(body, "swarms"), "swarm", swarms, (one) => one.name, drawSwarm);
   const more = (unseeded.count ?? 0) - unseeded.names.length;

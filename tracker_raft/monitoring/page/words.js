@@ -21,40 +21,61 @@ export function count(number, one, several = `${one}s`) {
   return `${number.toLocaleString("en")} ${number === 1 ? one : several}`;
 }
 
-const LACKING = ["failed", "gone", "missing", "waiting", "fetching"];
-
-/** How many hosts of a placement have it: "8 of 12 hosts have it, 1 failed, 3 fetching at 1.2 GB/s". */
-export function rollout({ version, bound, has, unassigned, rate_bytes_s: rate, ...states }) {
-  const lacking = { ...states, missing: unassigned };
-  const hosts = LACKING.reduce((sum, state) => sum + lacking[state], has);
-  if (version === null && !bound) return "nothing has this name";
+/** The hosts of a placement: "8 of 12 hosts ready, 1 failed, 3 fetching at 1.2 GB/s". */
+export function rollout(placement) {
+  const { version, bound, has, failed, gone, switching = 0, queued = 0, rate_bytes_s: rate } = placement;
+  const waiting = placement.waiting - queued;
+  const fetching = placement.fetching - switching;
+  const others = Object.entries({ failed, gone, missing: placement.unassigned, switching, queued, waiting, fetching });
+  const hosts = others.reduce((sum, [, some]) => sum + some, has);
+  if (version === null && !bound) return "no version has this name yet";
   if (!hosts) return "no host matches";
-  const number = (some) => some.toLocaleString("en");
   return [
-    has < hosts ? `${number(has)} of ${count(hosts, "host")} ${has === 1 ? "has" : "have"} it`
-      : hosts === 1 ? "its host has it" : `all ${number(hosts)} hosts have it`,
-    ...LACKING.filter((state) => lacking[state]).map((state) => `${number(lacking[state])} ${state}`),
-  ].join(", ") + (states.fetching && rate ? ` at ${size(rate)}/s` : "");
+    `${has.toLocaleString("en")} of ${count(hosts, "host")} ready`,
+    ...others.filter(([, some]) => some > 0).map(([state, some]) => `${some.toLocaleString("en")} ${state}`),
+  ].join(", ") + (fetching && rate ? ` at ${size(rate)}/s` : "");
 }
 
-/** What one host does about its copy, as the end of a sentence that begins with its name. */
-export function progress({ state, percent, rate_bytes_s: rate, message }) {
+/** The settings of a placement that `hosts` hosts match: "1 host switches at a time, ends in 2 h". */
+export function terms({ copies, unassigned, at_once: atOnce, at_once_percent: percent, ttl_ms: left }, hosts) {
+  return [
+    atOnce && `${count(atOnce, "host switches", "hosts switch")} at a time`,
+    percent && `${percent} % of the hosts switch at a time`,
+    copies && `${count(copies, "copy", "copies")} wanted`,
+    unassigned && count(hosts, "host matches", "hosts match"),
+    left && `ends in ${duration(left / 1000)}`,
+  ].filter(Boolean).join(", ");
+}
+
+export function mark({ state }) {
+  return { has: "●", fetching: "◐", waiting: "○", failed: "✕", gone: "✕" }[state];
+}
+
+/** The rest of a sentence that begins with the name of a host. `status` is that of its placement. */
+export function progress({ state, switch: step, percent, rate_bytes_s: rate, message, previous }, status) {
+  const why = message ? `: ${message}` : "";
   return {
-    has: "has it",
+    "waiting queued": status === "halted" ? "has fetched it, and keeps its version" : "has fetched it, and waits for its turn",
+    "fetching switching": "is switching",
+    "failed returning": `failed to switch${previous ? `, and is returning to v${previous}` : ""}${why}`,
+    "failed failed": `failed to switch${why}`,
+    "gone failed": `failed to switch, and is gone${why}`,
+  }[`${state} ${step}`] ?? {
+    gone: "is gone",
+    has: "is ready",
     fetching: `is fetching it, ${percent} %${rate ? ` at ${size(rate)}/s` : ""}`,
-    waiting: "has not begun",
-    failed: `cannot get it${message && `: ${message}`}`,
-    gone: "does not answer any more",
+    waiting: "has not started",
+    failed: `cannot fetch it${why}`,
   }[state];
 }
 
-/** Who has the newest version, in words: "2 have it, 1 is fetching, 3 have an older one". */
+/** Who has the newest version, in words: "2 have it, 1 is fetching, 3 have an older version". */
 export function holders({ seeders, leechers, lacking }) {
   const older = lacking.filter((peer) => !peer.fetches).length;
   const have = (number) => `${number.toLocaleString("en")} ${number === 1 ? "has" : "have"}`;
   return [
-    seeders ? `${have(seeders)} it` : "nobody has all of it",
+    seeders ? `${have(seeders)} it` : "no seeder",
     leechers && `${leechers.toLocaleString("en")} fetching`,
-    older && `${have(older)} an older one`,
+    older && `${have(older)} an older version`,
   ].filter(Boolean).join(", ");
 }

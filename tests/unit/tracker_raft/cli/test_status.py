@@ -139,7 +139,27 @@ def test_the_days_left_of_each_certificate_are_shown() -> None:
 def test_an_election_long_ago_is_not_in_seconds(ago_ms: int, says: str) -> None:
     """Broken: ``elected 864000.0 s ago``."""
     elected = {"term": 7, "leader": "n1", "reason": "no leader was known", "ago_ms": ago_ms}
-    assert status._since(elected) == f", elected {says} in term 7: no leader was known"
+    assert (
+        status._since(elected) == f", elected {says} in term 7, because the cluster had no leader"
+    )
+
+
+@pytest.mark.parametrize(
+    ("reason", "says"),
+    [
+        (None, ""),
+        ("alone", ", because it is the only tracker"),
+        ("leader n1 is gone (refused)", ", because leader n1 is gone"),
+        ("leader n1 is gone (other run)", ", because leader n1 is gone (it restarted)"),
+        ("leader n1 silent for 0.31 s", ", because leader n1 was silent for 0.31 s"),
+        ("leadership transferred by alone", ", because leadership was transferred by alone"),
+        ("n1 stopped leading", ", because n1 stopped leading"),
+    ],
+)
+def test_the_reason_of_an_election_is_a_sentence(reason: str | None, says: str) -> None:
+    """Broken: ``elected 9m ago in term 1: alone``."""
+    elected = {"term": 1, "leader": "n1", "reason": reason, "ago_ms": 540_000}
+    assert status._since(elected) == f", elected 9m ago in term 1{says}"
 
 
 def test_stopped_trackers_can_be_started_as_status_says(

@@ -90,7 +90,7 @@ CASES = {
     "down": (without("n2", "refused", links=False), "members", "problem", "n2 is down (refused)"),
     "firewall": (
         *(without("n2", "timed out", links=True), "addresses", "problem"),
-        "n2 runs, but not for this machine at 10.0.0.2:7000: timed out",
+        "n2 runs, but this machine cannot reach it at 10.0.0.2:7000: timed out",
     ),
     "disk full": (on_one(disk_full=True), "members", "problem", "n2 has a full disk"),
     "flapping": (on_all(leader_changes=FLAPPING), "leader", "warning", "5 times in 15 minutes"),
@@ -102,11 +102,11 @@ CASES = {
             }
         ),
         *("links", "problem"),
-        "n2 has none with n3: timed out",
+        "n2 is not connected to n3: timed out",
     ),
     "closed port": (
         *(replace(facts(), closed={"n3": "10.0.0.3:7001: timed out"}), "addresses", "problem"),
-        "the port of n3 for other trackers cannot be reached from here: 10.0.0.3:7001: timed out",
+        "this machine cannot reach the Raft port of n3: 10.0.0.3:7001: timed out",
     ),
     "old address": (
         *(replace(facts(), silent={"10.0.0.9:7000": "refused"}), "addresses", "warning"),
@@ -122,7 +122,7 @@ CASES = {
     "old version": (on_all(cluster_version=1), "versions", "warning", "cluster version 1"),
     "certificate": (
         *(on_one(certificate_ends="2027-01-16T00:00:00+00:00"), "certificates", "warning"),
-        "the certificate of n2 ends in 16h",
+        "the certificate of n2 expires in 16h",
     ),
     "authority": (
         *(on_all(authorities={"ends": "2027-03-01T00:00:00+00:00"}), "certificates", "warning"),
@@ -130,13 +130,13 @@ CASES = {
     ),
     "own certificate": (
         *(replace(facts(), certificate_left_s=-5.0), "certificates", "problem"),
-        "your certificate has ended",
+        "your certificate has expired",
     ),
     "no identity": (
         replace(on_all(certificate_ends=None, authorities=None), certificate_left_s=None),
-        *("certificates", "warning", "whoever reaches a port can do everything"),
+        *("certificates", "warning", "anyone who reaches a port has full access"),
     ),
-    "no backup": (on_all(backup_made_s=0), "backup", "warning", "the cluster knows of none"),
+    "no backup": (on_all(backup_made_s=0), "backup", "warning", "no backup is on record"),
     "old backup": (on_all(backup_made_s=int(NOW_S) - 3 * 86_400), "backup", "warning", "3d ago"),
 }
 

@@ -27,7 +27,7 @@ def test_a_failover_is_told_from_its_newest_event_on() -> None:
     ]
     newest = events.kept[0]
     assert (newest.number, newest.time_ms) == (4, 3)
-    assert newest.text == "n2 leads since term 4: leader n1 is gone"
+    assert newest.text == "n2 became leader in term 4, because leader n1 is gone"
 
 
 def test_members_come_and_go() -> None:

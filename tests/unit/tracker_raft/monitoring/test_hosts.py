@@ -28,6 +28,13 @@ LONG = "\u00e9" * 60
 Reports = Iterable[tuple[Any, ...]]
 
 
+def counts(status: str = "", **more: int) -> HostCounts:
+    """Of a cluster with one rollout in this status, or with none."""
+    found = HostCounts(**more)
+    found.rollouts.update({status: 1} if status else {})
+    return found
+
+
 class Hosts:
     """A state, and what is shown of it."""
 
@@ -84,7 +91,7 @@ def test_the_answer_to_who_lacks_it_and_why(hosts: Hosts) -> None:
         ("fetches", ""),
         ("has", ""),
     ]
-    assert hosts.shown.counts == HostCounts(live=4, gone=1, failing=1, incomplete=1)
+    assert hosts.shown.counts == counts("failed", live=4, gone=1, failing=1, incomplete=1)
     assert [one["peer"] for one in hosts.shown.agents][:2] == ["gone", "failed"]
 
 
@@ -99,11 +106,11 @@ def test_a_rollout_that_hangs_is_known_by_its_age(hosts: Hosts) -> None:
     hosts.update()
     hosts.now_s += 60
     hosts.driver.ok(publish("m", "three", replace=True))
-    assert hosts.update().counts == HostCounts(live=1, incomplete=1, incomplete_ms=60_000)
+    assert hosts.update().counts == counts("running", live=1, incomplete=1, incomplete_ms=60_000)
     hosts.driver.ok(join("a", "three", complete=True, lease_ms=LEASE_MS))
     assert hosts.update().counts == HostCounts(live=1, complete=1)
     hosts.driver.ok(publish("m", "four", replace=True))
-    assert hosts.update().counts == HostCounts(live=1, incomplete=1)
+    assert hosts.update().counts == counts("running", live=1, incomplete=1)
 
 
 @pytest.mark.parametrize("obstacle", ["no agent matches", "copies without an agent", "no name"])
@@ -121,7 +128,7 @@ def test_what_cannot_be_complete_is_not(hosts: Hosts, obstacle: str) -> None:
             assert hosts.update().placements[0]["complete"]
             hosts.driver.ok({"op": "remove", "name": "m"})
     (row,) = hosts.update().placements
-    assert not row["complete"]
+    assert (row["complete"], row["status"]) == (False, "blocked")
     assert row["unassigned"] == (obstacle == "copies without an agent")
     assert (row["version"] is None) == (obstacle == "no name")
 
@@ -146,7 +153,9 @@ def test_a_large_cluster_is_examined_in_slices(hosts: Hosts) -> None:
     assert agents * placements > SLICE * SLICES
     assert hosts.update().counts is None
     hosts.driver.ok({"op": "unplace", "name": f"m{placements - 1:02}", "on": ""})
-    assert hosts.update().counts == HostCounts(live=agents, incomplete=placements - 1)
+    running = {"halted": 0, "failed": 0, "running": placements - 1}
+    expected = HostCounts(live=agents, incomplete=placements - 1, rollouts=running)
+    assert hosts.update().counts == expected
 
 
 def test_long_names_do_not_make_the_document_too_large(hosts: Hosts) -> None:

@@ -40,12 +40,18 @@ def test_a_healthy_cluster_has_none() -> None:
 @pytest.mark.parametrize(
     ("member", "warns"),
     [
-        ({"refused": "wrong cluster"}, "problem: n2 is not admitted: wrong cluster"),
-        ({"disk_full": True, "free_bytes": 0}, "problem: The disk of n2 is full: no writes"),
+        (
+            {"refused": "wrong cluster"},
+            "problem: The connection with n2 was refused: wrong cluster",
+        ),
+        (
+            {"disk_full": True, "free_bytes": 0},
+            "problem: The disk of n2 is full, so it accepts no writes",
+        ),
         ({"free_bytes": 1_500_000_000}, "warning: The disk of n2 has 1.5 GB left"),
         ({"free_bytes": 0}, "warning: The disk of n2 has 0 bytes left"),
         ({"sync_ms": 700}, "warning: The disk of n2 takes 700 ms to sync"),
-        ({"late_ms": 1500}, "warning: n2 runs up to 1500 ms late: its machine is overloaded"),
+        ({"late_ms": 1500}, "warning: n2 is overloaded: its event loop lags by up to 1500 ms"),
     ],
 )
 def test_of_a_tracker(member: dict[str, Any], warns: str) -> None:
@@ -62,13 +68,13 @@ def test_of_a_tracker(member: dict[str, Any], warns: str) -> None:
         ),
         (
             {"time_ms": 26 * DAY_MS},
-            "problem: The certificate of n1 ends in 3 days and was not renewed; see its log",
+            "problem: The certificate of n1 expires in 3 days and was not renewed; see its log",
         ),
         (
             {"time_ms": 30 * DAY_MS},
-            "problem: The certificate of n1 has ended and was not renewed; see its log",
+            "problem: The certificate of n1 has expired and was not renewed; see its log",
         ),
-        ({"failures": {"a": 2, "b": 1}}, "warning: n1 met 3 errors of its own; see its log"),
+        ({"failures": {"a": 2, "b": 1}}, "warning: n1 had 3 internal errors; see its log"),
         ({"certificate_ends": None}, None),
     ],
 )

@@ -102,5 +102,6 @@ def test_who_waits_longer_says_why() -> None:
     slow = {**usual, "election_timeout_ms": 910, "late_ms": 60}
     assert status._timeouts([report("n1")]) == ""
     assert status._timeouts([report("n1", **usual), report("n2", **slow)]) == (
-        "election time-out: 250 ms; n2 waits 910 ms (event loop late by 60 ms, disk syncs of 2 ms)"
+        "election time-out: 250 ms; n2 waits 910 ms (its event loop lags by 60 ms, its disk syncs "
+        "in 2 ms)"
     )

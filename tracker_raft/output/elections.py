@@ -1,0 +1,26 @@
+"""The reason of an election in plain words. Pure.
+
+Trackers of all releases send a short form, which JSON output keeps.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+ENDINGS: Final = {
+    "alone": "it is the only tracker",
+    "no leader was known": "the cluster had no leader",
+    " is gone (refused)": " is gone",
+    " is gone (other run)": " is gone (it restarted)",
+}
+
+
+def because(reason: str | None) -> str:
+    """The end of a sentence: ``, because it is the only tracker``. Empty without a reason."""
+    if not reason:
+        return ""
+    for short, plain in ENDINGS.items():
+        if reason.endswith(short) and (reason == short or short.startswith(" ")):
+            reason = reason.removesuffix(short) + plain
+    reason = reason.replace(" silent for ", " was silent for ")
+    return f", because {reason.replace('leadership transferred', 'leadership was transferred')}"
