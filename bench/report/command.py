@@ -11,7 +11,7 @@ from subprocess import SubprocessError
 import click
 
 from bench.harness import measure
-from bench.report import costs, delegated, first_push, page, published, training, transfers
+from bench.report import costs, delegated, first_push, page, published, training, transfers, turns
 from bench.report.figure import Measured
 
 CASES = {
@@ -28,6 +28,7 @@ CASES = {
         transfers.swarm,
         first_push.first_push,
         training.step,
+        turns.turn,
         delegated.failed_leader,
         delegated.writes,
         delegated.deltas,

@@ -67,6 +67,11 @@ RUNS = [
         "50 files of 10 kB through the agent",
         needs_namespaces,
     ),
+    run(
+        "report --case turn --runs 1 --scale 0.001",
+        "a turn passes to the next of 4 hosts",
+        needs_namespaces,
+    ),
     *(
         slow(f"report --case {case} --runs 1 --scale 0.125", figure, needs_namespaces, *marks)
         for case, figure, *marks in (
