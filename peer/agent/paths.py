@@ -162,7 +162,10 @@ class PlacedPaths:
 
     def current(self, reference: str) -> bytes | None:
         """The content that its link leads to."""
-        return self._shown.get(link_of(reference))
+        try:
+            return self._shown.get(link_of(reference))
+        except BadRequest:  # switching it gives the reason
+            return None
 
     def record(self, reference: str) -> FileRecord | None:
         """The version that its link leads to. Raises :class:`LocalError`."""

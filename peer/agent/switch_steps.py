@@ -90,7 +90,7 @@ class SwitchSteps:
         assert wanted is not None
         until_s = self._heartbeat.registered_until_s  # a later one may be of another lease
         if (turn := self._tell(reference, wanted, TurnStep.ASK)) is None:
-            if self.has_turns:
+            if self.has_turns or name.turn.paced:
                 return
             turn = Turn(granted=True)
         if not turn.granted:

@@ -35,6 +35,8 @@ from tracker_raft.protocol.turns import SwitchState
 
 START_S: Final = 2.0
 """After its start, an agent waits so long for the trackers before it acts on its journal alone."""
+UPGRADE_S: Final = 30.0
+"""Between two attempts to report a failed switch to a cluster below version 5."""
 
 
 class Versions(NamedTuple):
@@ -121,7 +123,8 @@ class Switches:
     def _ended(self, step: Step, name: Name, error: BaseException | None, now_s: float) -> None:
         pauses = self._pauses.setdefault(name.reference, {})
         if error is None or self._scope.cancel.is_set():
-            pauses[step] = _Pause(name, now_s + RETRY_S)
+            is_futile = step is Step.REPORT and not self._steps.has_turns
+            pauses[step] = _Pause(name, now_s + (UPGRADE_S if is_futile else RETRY_S))
             return
         before = pauses[step].fault if step in pauses else None
         fault = failure_after(before, str(error), now_s)
