@@ -22,7 +22,7 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 
 GOLDEN = Path(__file__).with_name("golden_operations.json")
-LATER_FIELDS = {"place": " ahead=False"}
+LATER_FIELDS = {"place": " ahead=False at_once=0 at_once_percent=0"}
 """Trackers refuse any value but the default until the cluster version says that all know it."""
 ROLES = {"olga": "operator", "ann": "publisher", "bob": "publisher", "n1": "tracker"}
 KEYS = {name: sha256(name.encode()).hexdigest() for name in (*ROLES, "eve", "fay")}

@@ -39,7 +39,7 @@ LEAVES_NO_TRACE = (
     *(commands.BeginRollover, commands.AdvanceRollover, commands.SetIdentity),
     *(commands.ClaimPart, commands.DescribeOrigin, commands.ReportPart, commands.ReleasePart),
     *(commands.BindHash, commands.RegisterAgent, commands.ReportCopies, commands.ReleaseCopies),
-    *(commands.ReportFailures, commands.RenewStage),
+    *(commands.ReportFailures, commands.RenewStage, commands.ReportTurn),
 )
 """Operations that the audit trail does not list."""
 
@@ -204,6 +204,8 @@ def _changes(operation: Operation, ok: dict[str, Any]) -> int:
             return ok["created"] + sum(one != ok["file"]["version"] for one in ok["before"])
         case commands.CommitStage():
             return 0
+        case commands.RetryRollout():
+            return int(bool(ok["cleared"]))
         case commands.EndStage():
             return int(bool(ok["aborted"]))
         case _:

@@ -17,6 +17,7 @@ from tests.sim.operations import (
 )
 from tests.sim.origins import OriginReader
 from tests.sim.pushes import Pusher
+from tests.sim.switches import Switcher
 from tracker_raft.protocol.commands import BY_NAME, Operation
 from tracker_raft.versions import NEWEST, RAISE_VERSION
 
@@ -35,12 +36,14 @@ def play() -> tuple[Kinds, Kinds]:
     random, driver, bound = Random(1), Driver(), dict[str, bytes]()
     driver.entry((0, 0, 0, {"op": RAISE_VERSION, "version": NEWEST}))
     reader, pusher = OriginReader(CLIENT, bound), Pusher(CLIENT, 1)
-    asked, done = Kinds(), Kinds()
+    switcher, asked, done = Switcher(CLIENT, 1), Kinds(), Kinds()
     for step in range(STEPS):
-        write = reader.draw(random, step) or pusher.draw(step) or draw_write(random, CLIENT, step)
+        write = reader.draw(random, step) or pusher.draw(step) or switcher.draw(step)
+        write = write or draw_write(random, CLIENT, step)
         reply = driver.run(write.to_wire())
         reader.told(write, reply)
         pusher.told(write, reply)
+        switcher.told(write, reply)
         _, read = draw_read(random, CLIENT, step, bound)
         found = msgpack.unpackb(result_of(driver.machine, read, None))
         asked |= {type(write), type(read)}

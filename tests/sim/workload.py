@@ -22,6 +22,7 @@ from tests.sim.operations import (
 )
 from tests.sim.origins import OriginReader
 from tests.sim.pushes import Pusher
+from tests.sim.switches import Switcher
 from tests.sim.violations import Rule, Violation
 from tests.sim.world import Process
 from tracker_raft.client.transport.deadline import Deadline
@@ -81,6 +82,7 @@ class SimClient:
         """Versions of its newest file that it asked for."""
         self._origins = OriginReader(name, watch.bound)
         self._pusher = Pusher(name, self.world.seed)
+        self._switcher = Switcher(name, self.world.seed)
         self._calls: set[Call] = set()
         self.world.after(self.world.random.uniform(0, 0.05), None, self._next)
 
@@ -117,7 +119,7 @@ class SimClient:
         if about_origins := self._origins.draw(random, self._step):
             return about_origins
         drawn = draw_write(random, self.name, self._step)
-        return self._pusher.draw(self._step) or drawn
+        return self._pusher.draw(self._step) or self._switcher.draw(self._step) or drawn
 
     # -- writes ------------------------------------------------------------------------------------
 
@@ -156,6 +158,7 @@ class SimClient:
         self.outcomes["ok" if "ok" in reply else "refused"] += 1
         self._origins.told(operation, reply)
         self._pusher.told(operation, reply)
+        self._switcher.told(operation, reply)
         number = 0 if session is None else session.session
         asked, what = (number, call.seq, operation.op), f"{self.name} {operation}"
         self.watch.acknowledged.append(

@@ -227,10 +227,9 @@ class Rollout:
         if self.unassigned:
             return f"copies without an agent: {self.unassigned}"
         if failed and failed + gone + self.count(RolloutState.HAS) == len(self.hosts):
-            switches = (
-                one for one in self.hosts if one.switch and one.state is RolloutState.FAILED
-            )
-            why = f": {_failed_to_switch(first)}" if (first := next(switches, None)) else ""
+            ended = SwitchState.RETURNING, SwitchState.FAILED
+            first = next((one for one in self.hosts if one.switch in ended), None)
+            why = "" if first is None else f": {_failed_to_switch(first)}"
             return f"{failed} of {len(self.hosts)} hosts failed{why}"
         return ""
 

@@ -181,7 +181,7 @@ class AwaitAssignments(Operation):
 
     Reply: ``{"revision": text, "assignments": [{"name", "file": FileRecord}...]}``, complete, also
     if nothing changed. ``not_found`` when the agent has no lease: it must report first. An
-    assignment may have ``turn``, as in the reply to ``turn`` but without ``granted`` and ``halted``.
+    assignment may have ``turn``, like the reply to ``turn`` without ``granted`` and ``halted``.
     """
 
     peer: str

@@ -29,7 +29,7 @@ from tracker_raft.protocol.roles import PUBLISHER, READER
 from tracker_raft.versions import SOFTWARE_SINCE, TURNS_SINCE
 
 AT_ONCE_MAX: Final = MachineLimits().agents_max
-_AT_ONCE: Final = re.compile(r"([0-9]{1,9})(%?)")
+_AT_ONCE: Final = re.compile(r"([0-9]{1,9}) *(%?)")
 
 
 class TurnStep(StrEnum):
@@ -65,7 +65,7 @@ def parse_at_once(value: object) -> tuple[int, int]:
     if not 1 <= number <= (100 if is_percent else AT_ONCE_MAX):
         raise BadRequest(
             f"at_once is {brief(value)}, expected a number of hosts from 1 to {AT_ONCE_MAX}, or a "
-            f"share from 1% to 100%"
+            f"share from 1% to 100%, such as 2 or 25%"
         )
     return (0, number) if is_percent else (number, 0)
 

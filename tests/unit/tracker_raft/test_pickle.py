@@ -50,6 +50,11 @@ SPECIAL: dict[type[BaseException], BaseException] = {
     DamagedFile: DamagedFile(PublishedFile(FileEntry("a", 0, False, b""), 1 << 14)),
     HubRefusal: HubRefusal("gated", 403, "GatedRepo"),
     NotLinearizable: NotLinearizable(check([], Register())),
+    peer.NotRolledOut: peer.NotRolledOut(
+        "text",
+        peer.Pushed(FileRecord("a", 1, bytes(32), 5, 9, 524288), (), (), False),
+        tracker_raft.Rollout("a", None, ()),
+    ),
     S3Error: S3Error(404, "NoSuchKey", "no such key"),
 }
 """Of those that are made of more than a text."""
@@ -121,6 +126,9 @@ VALUES: dict[str, Any] = {
     "Placement": tracker_raft.Placement("a", "gpu=a", None, 1, 1.5),
     "Rollout": tracker_raft.Rollout("a", FILE, (), 1),
     "RolloutHost": tracker_raft.RolloutHost("p", "h", tracker_raft.RolloutState.FAILED),
+    "SwitchFailure": tracker_raft.SwitchFailure("p", "h", "no", 1),
+    "Switches": tracker_raft.Switches("a", 2, 1, 3, 1, 0, False),
+    "Turn": tracker_raft.Turn(True, tracker_raft.SwitchState.QUEUED, 2, ID),
     "NamespaceMember": tracker_raft.NamespaceMember(
         "ab" * 32, "ann", tracker_raft.NamespaceRole.OWNER
     ),

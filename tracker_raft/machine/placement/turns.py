@@ -94,10 +94,8 @@ class TurnTable:
         if self._holders.require(peer).run != said.run:
             raise Conflict(f"agent {peer!r} has registered again with another run; nothing changed")
         self.settle()
-        row, is_granted = self._rows.get((name, peer)), False
-        if row is None or (
-            row.target == (said.version, said.content) and row.serial <= said.serial
-        ):
+        row, target, is_granted = self.get(name, peer), (said.version, said.content), False
+        if row is None or (row.target == target and row.serial <= said.serial):
             if said.step == TurnStep.ASK:
                 is_granted = self._ask(said, row)
             elif said.step != TurnStep.DONE:

@@ -281,8 +281,8 @@ def test_all_placements_on_one_agent_fit_into_a_reply() -> None:
     """Broken: one placement more, and the agents never hear of any again."""
     limits = MachineLimits()
     driver = Audited(BOSS)
-    driver.raw(0, 0, 0, {"op": RAISE_VERSION, "version": 4})
-    driver.ok({**report("a"), "op": "register_agent"})
+    driver.raw(0, 0, 0, {"op": RAISE_VERSION, "version": 5})
+    driver.ok({**report("a"), "op": "register_agent", "run": 1})
     space = "n" * 100
     signature = Signature(1, bytes(16), bytes(32), 1, bytes(64)).packed()
     for number in range(limits.placements_max):
@@ -290,7 +290,10 @@ def test_all_placements_on_one_agent_fit_into_a_reply() -> None:
         more = {"owner": "o" * 128, "group": "g" * 128, "signature": signature}
         driver.ok(publish(name, name, **more))
         driver.ok({"op": "tag", "name": name, "tag": "t" * 63, "version": 1})
-        driver.ok(place(f"{name}@{'t' * 63}"))
+        placed = {**place(f"{name}@{'t' * 63}"), "at_once": 1}
+        driver.ok(placed)
+        ask = {"op": "turn", "peer": "a", "run": 1, "version": 1, "step": "ask"}
+        driver.ok({**ask, "name": placed["name"], "content": content(name)})
         driver.ok({"op": "keep", "name": name})
     reply = driver.machine.placements.assignments("a")
     assert len(reply["kept"]) == copies.TO_FETCH_MAX

@@ -1,0 +1,71 @@
+"""The client's methods for turns, on a state machine."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+from machine_driver import Driver, content, publish
+
+from tracker_raft import RolloutState, Switches, SwitchFailure, SwitchState, Turn, TurnStep
+from tracker_raft.client.calls.placements import PlacementCalls
+from tracker_raft.client.calls.turns import TurnCalls
+from tracker_raft.errors import Unsupported
+from tracker_raft.protocol import commands
+
+
+class Client(PlacementCalls, TurnCalls):
+    """``unknown``: the operations that its tracker does not know."""
+
+    def __init__(self, version=5, unknown=()):
+        self.driver, self.unknown = Driver(), unknown
+        self.driver.raw(0, 0, 0, {"op": "raise_version", "version": version})
+        self.driver.ok(publish("m", "1"))
+        for peer in "ab":
+            self.report_agent(peer, host=f"host-{peer}", run=1)
+
+    def call(self, operation, deadline_s=None):
+        if operation.op in self.unknown:
+            raise commands.unknown(operation.op)
+        is_read = type(operation) in commands.READS
+        body = self.driver.query(operation) if is_read else self.driver.ok(operation.to_wire())
+        return SimpleNamespace(body=body, endpoint="here")
+
+    def say(self, peer, step, *message, **more):
+        return self.report_turn(peer, 1, "m", 1, content("1"), step, *message, **more)
+
+
+def test_a_halted_rollout_names_the_host_and_its_message():
+    client = Client()
+    assert client.place("m", at_once="50%").at_once == "50%"
+    granted = Turn(True, SwitchState.SWITCHING, 1, content("1"), granted=True)
+    assert client.say("a", TurnStep.ASK) == granted
+    assert client.say("b", TurnStep.ASK).state is SwitchState.QUEUED
+    assert client.say("a", TurnStep.FAILED, "no\x1bway " + "é" * 200, previous=7).halted
+    failure = SwitchFailure("a", "host-a", "no way " + "é" * 96, 7)
+    found = client.rollout("m")
+    assert (found.at_once, found.halted, found.is_complete) == (1, failure, False)
+    assert found.obstacle == f"the rollout has halted: host-a failed to switch: {failure.message}"
+    assert [(one.state, one.switch, one.previous) for one in found.hosts] == [
+        (RolloutState.FAILED, SwitchState.FAILED, 7),
+        (RolloutState.WAITING, SwitchState.QUEUED, 0),
+    ]
+    assert [*client.switches()] == [Switches("m", 1, 1, 1, 0, 1, True, failure)]
+    assert client.retry_rollout("m") == 1
+    assert client.rollout("m").obstacle == ""
+
+
+def test_failed_switches_without_a_pace_name_the_first_host():
+    client = Client()
+    assert client.place("m").at_once is None
+    for peer in "ab":
+        client.say(peer, TurnStep.FAILED, "no")
+    assert client.rollout("m").obstacle == "2 of 2 hosts failed: host-a failed to switch: no"
+
+
+@pytest.mark.parametrize("unknown", [(), ("switches",)])
+def test_older_trackers_get_no_placement_whose_pace_they_would_ignore(unknown):
+    client = Client(4, unknown)
+    with pytest.raises(Unsupported, match="Upgrade all trackers"):
+        client.place("m", at_once=1)
+    assert [*client.placements()] == []
