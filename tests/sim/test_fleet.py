@@ -5,7 +5,7 @@ from itertools import count, product
 
 import pytest
 
-from tests.sim.fleet import push_mutants, random_runs, sweep
+from tests.sim.fleet import push_mutants, random_runs, sweep, switch_mutants
 from tests.sim.fleet.mutants import MUTANTS
 from tests.sim.fleet.promises import Promise
 from tests.sim.fleet.stories import STORIES
@@ -79,5 +79,5 @@ def test_a_mutant_is_caught(mutant, tmp_path):
 
 
 def test_each_promise_has_a_mutant():
-    mutants = MUTANTS | push_mutants.MUTANTS
+    mutants = MUTANTS | push_mutants.MUTANTS | switch_mutants.MUTANTS
     assert {one.breaks for one in mutants.values()} == {*Promise} - {Promise.SOUND}

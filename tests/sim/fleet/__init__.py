@@ -8,6 +8,8 @@
 * :mod:`mutants`: the code without its safeguards.
 * :mod:`pushes`: publishers that run ``push``, with :mod:`push_checks`, :mod:`push_stories` and
   :mod:`push_mutants`.
+* :mod:`servers`: hosts with switch commands, with :mod:`switch_checks`, :mod:`switch_stories`,
+  :mod:`switch_runs` and :mod:`switch_mutants`.
 
 ``python -m tests.sim.fleet --help`` explores more, and replays a failure.
 """

@@ -12,12 +12,23 @@ from pathlib import Path
 
 import click
 
-from tests.sim.fleet import mutants, push_mutants, push_stories, pushes, random_runs, sweep
+from tests.sim.fleet import (
+    mutants,
+    push_mutants,
+    push_stories,
+    pushes,
+    random_runs,
+    sweep,
+    switch_mutants,
+    switch_runs,
+    switch_stories,
+)
 from tests.sim.fleet.promises import Broken
+from tests.sim.fleet.servers import SwitchFleet
 from tests.sim.fleet.stories import STORIES
 from tests.sim.fleet.world import Fleet
 
-MUTANTS = mutants.MUTANTS | push_mutants.MUTANTS
+MUTANTS = mutants.MUTANTS | push_mutants.MUTANTS | switch_mutants.MUTANTS
 
 
 @click.group()
@@ -112,6 +123,31 @@ def push_command(runs, first, seeds, only):
                 break
     for seed in range(first, first + seeds) if only in (None, "races") else ():
         play(f"seed {seed}", push_stories.race, seed)
+
+
+@main.command("switch")
+@click.option("--first", default=0, show_default=True, help="The first seed.")
+@click.option("--seeds", default=20, show_default=True, help="How many seeds.")
+@click.option("--every", default=1, type=click.IntRange(1), help="Fail only every Nth call.")
+@click.option("--at", type=int, help="Fail only the call with this number.")
+@click.option(
+    "--only",
+    multiple=True,
+    type=click.Choice(["stories", "random", *switch_stories.STORIES, *sweep.FAULTS]),
+)
+@click.pass_obj
+def switch_command(runs, first, seeds, every, at, only):
+    """Play the stories of switches, fail each of their calls in turn, and mix faults."""
+    play = partial(runs.play, world=SwitchFleet)
+    for name, story in switch_stories.STORIES.items():
+        if not only or {name, "stories"}.intersection(only):
+            play(name, story)
+    for fault in (one for one in sweep.FAULTS if not only or one in only):
+        for number in count(0, every) if at is None else [at]:
+            if not play(f"{fault} --at {number}", switch_runs.sweep, fault, number):
+                break
+    for seed in range(first, first + seeds) if not only or "random" in only else ():
+        play(f"seed {seed}", switch_runs.play, seed)
 
 
 if __name__ == "__main__":

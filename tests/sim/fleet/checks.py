@@ -163,13 +163,16 @@ class Checks:
             for row in found.hosts:
                 host = fleet.hosts.get(row.peer)
                 has_ended = row.state == "has" or (row.state == "failed" and row.message)
-                if host is not None and not has_ended:
+                if host is not None and not has_ended and not self._may_take_long(found):
                     key = host, name, found.file.version
                     since_s = still_open[key] = self._open_since_s.get(key, fleet.now_s())
                     open_s = fleet.now_s() - max(since_s, host.calm_since_s)
                     said = f"{name} is {row.state} on {host} after {open_s:.0f} s"
                     require(open_s <= LEASE_S, Promise.ENDS, said)
         self._open_since_s = still_open
+
+    def _may_take_long(self, found):
+        return False
 
     # -- once faults have ended -------------------------------------------------------------------
 

@@ -36,12 +36,17 @@ class HostDisk(FaultyDisk):
     def __init__(self, top, now_ns, places):
         super().__init__(top, now_ns)
         self._top, self._places = top, places
+        self.after_rename = lambda: None
         if places is not None:
             self.total = places * SIZE + PIECE
 
     def enter(self, op, place):
         require(len(self.calls) < CALLS_MAX, Promise.SOUND, "a task never stops using the disk")
         super().enter(op, place)
+
+    def rename(self, source, target):
+        super().rename(source, target)
+        self.after_rename()
 
     def free_bytes(self, directory):
         if self._places is None:
@@ -66,6 +71,7 @@ class Host:
         self.reading_disk.fail(errno.EROFS)
         self.reading_disk.boot_id = self.disk.boot_id
         self.client = Client(fleet.trackers)
+        self.commands = None
         self.distrusts: set[tuple[str, int]] = set()
         self.damaged: set[bytes] = set()
         """What a fault has spoilt in its files or paths, until that is mended."""
@@ -127,6 +133,7 @@ class Host:
                 labels={"zone": self.zone},
                 host=self.peer,
                 run=self._starts,
+                commands=self.commands,
             )
             core.start()
             Upkeep(self.store, scope, wall_s=lambda: self.fleet.wall_ns() / 10**9)

@@ -23,6 +23,14 @@ class Promise(Enum):
     ORDER = "push 5: no push takes a tag or the name from one that began later"
     BEFOREHAND = "push 6: what can be known is refused before anything is staged"
     TRUE = "push 7: a push says what happened, and advises only what can help"
+    PACED = "switch 1: at most N hosts switch at a time"
+    HALTS = "switch 2: no switch begins after a halt"
+    WAITS = "switch 3: a host that waits keeps its link"
+    RUNS = "switch 4: the command runs at least once for each switch, and never twice at a time"
+    SERVES = "switch 5: a host has a version only while its server runs it"
+    RETURNS = "switch 6: a failed host returns to its previous version, and stays there"
+    BLAMES = "switch 7: only a command's failure counts against a version"
+    FINISHES = "switch 8: every rollout ends"
     SOUND = "replicas agree, and no task fails or spins"
 
 

@@ -43,6 +43,8 @@ class Trackers:
         """Writes that are on their way."""
         self.after_entry = lambda operation: None
         """Called with the write of a client that the entry holds, or with None."""
+        self.after_write = lambda operation, reply: None
+        """Called with each write that was not refused."""
         self.load_snapshot()
 
     @property
@@ -83,6 +85,7 @@ class Trackers:
         (reply,) = self._apply([pack_operation(*numbers, operation.to_wire())], operation)
         if "error" in reply:
             raise from_wire(reply)
+        self.after_write(operation, reply["ok"])
         return reply["ok"]
 
     def _now_ms(self):

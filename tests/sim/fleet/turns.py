@@ -18,6 +18,10 @@ def wait_until(condition):
     _here.job.wait_until(condition)
 
 
+def is_in_job():
+    return hasattr(_here, "job")
+
+
 class _Job:
     def __init__(self, name, work):
         self.name, self.may_run = name, lambda: True

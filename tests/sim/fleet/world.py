@@ -72,9 +72,12 @@ class Fleet:
         """For the times of files: no two are equal."""
         return next(self._wall_ns) + round(self._now_s * 10**9)
 
-    def step(self, seconds=STEP_MIN_S):
+    def pass_time(self, seconds):
         self._now_s += seconds
         self.trackers.tick()
+
+    def step(self, seconds=STEP_MIN_S):
+        self.pass_time(seconds)
         for host in [*self.hosts.values()]:
             host.run()
             self.checks.after_turn(host)

@@ -1,0 +1,68 @@
+"""Rollouts with switch commands keep their promises in the simulation, which catches mutants."""
+
+import logging
+from itertools import count
+
+import pytest
+
+from tests.sim.fleet import switch_runs
+from tests.sim.fleet.servers import SwitchFleet
+from tests.sim.fleet.sweep import FAULTS
+from tests.sim.fleet.switch_mutants import MUTANTS
+from tests.sim.fleet.switch_stories import STORIES
+
+EVERY = {"unanswered": 2, "late": 3, "kill": 7, "cut-any": 7, "lasting-ENOSPC": 5}
+"""CI fails one in so many calls."""
+
+
+@pytest.fixture(autouse=True)
+def _short_logs(caplog):
+    caplog.set_level(logging.ERROR)
+
+
+@pytest.mark.parametrize("story", STORIES)
+def test_a_story(story, tmp_path):
+    with SwitchFleet(tmp_path / "fleet") as fleet:
+        STORIES[story](fleet)
+
+
+@pytest.mark.parametrize(
+    ("fault", "every"),
+    [
+        *(pytest.param(*one, marks=pytest.mark.full) for one in EVERY.items()),
+        *(pytest.param(one, 1, marks=pytest.mark.slow) for one in FAULTS if "EIO" not in one),
+    ],
+)
+def test_each_call_fails_in_turn(fault, every, tmp_path):
+    for at in count(0, every):
+        print(f"python -m tests.sim.fleet -v switch --only {fault} --at {at}")
+        with SwitchFleet(tmp_path / "fleet") as fleet:
+            if not switch_runs.sweep(fleet, fault, at):
+                break
+    assert at > 0
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param(range(6), marks=pytest.mark.full),
+        pytest.param(range(6, 100), marks=pytest.mark.slow),
+    ],
+    ids=str,
+)
+def test_mixed_faults(seeds, tmp_path):
+    reached = set()
+    for seed in seeds:
+        print(f"python -m tests.sim.fleet -v switch --only random --first {seed} --seeds 1")
+        with SwitchFleet(tmp_path / "fleet") as fleet:
+            switch_runs.play(fleet, seed)
+            reached |= fleet.checks.reached
+    assert reached == {"halted", "returned", "superseded", "interrupted", "lapsed", "together"}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("mutant", MUTANTS)
+def test_a_mutant_is_caught(mutant, tmp_path):
+    broken = MUTANTS[mutant].hunt(tmp_path / "fleet")
+    assert broken is not None
+    assert broken.promise is MUTANTS[mutant].breaks, broken
