@@ -71,6 +71,7 @@ def test_a_release_is_one_command_and_its_advice_works(cluster, tmp_path):
     assert failed.exit_code == 1
     assert "error: m@v2 is pushed and stays published" in failed.stderr
     assert "mismatch" in failed.stderr and "\x1b" not in failed.stdout + failed.stderr
+    assert "halted: m@stable" in run(cluster, "placements").stderr
     back, retry = map(shlex.split, re.findall(r"'p2p-cluster (.*?)'", failed.stderr))
     assert run(cluster, *retry).exit_code == 1
     (tmp_path / "repaired").touch()

@@ -87,7 +87,10 @@ copies_option = click.option(
 
 
 def _at_once(value: object) -> int | str:
-    hosts, percent = parse_at_once(value)
+    try:
+        hosts, percent = parse_at_once(value)
+    except BadRequest as error:  # click names the option
+        raise BadRequest(error.message.replace("at_once is", "it is", 1)) from None
     return hosts or f"{percent}%"
 
 
@@ -312,12 +315,17 @@ def unplace(name: str, on: str, trackers: str | None) -> None:
 def placements(prefix: str, trackers: str | None, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         found = list(client.placements(prefix))
+        paced = {one.name for one in found if one.at_once}
+        switches = client.switches() if paced and not as_json else ()
+        halted = [one.name for one in switches if one.halted and one.name in paced]
     if as_json:
         emit_json({"placements": [*map(asdict, found)]})
         return
     columns = "name", "on", "copies", "hosts", "ends in", "at once"
-    shown = len(columns) if any(one.at_once for one in found) else -1
+    shown = len(columns) if paced else -1
     print_table(columns[:shown], (_row(one)[:shown] for one in found))
+    if halted:
+        echo(f"halted: {first_few(halted, NAMED_MAX)}; '{APP} rollout NAME' says why", err=True)
     if pending := [*dict.fromkeys(one.name for one in found if one.is_pending)]:
         echo(f"not published, so hosts wait for a push: {first_few(pending, NAMED_MAX)}", err=True)
 

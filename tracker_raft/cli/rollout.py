@@ -109,7 +109,7 @@ def rollout(
 def _retried(count: int) -> str:
     if not count:
         return "no switch has failed, so there is nothing to retry"
-    return "1 host tries again" if count == 1 else f"{count} hosts try again"
+    return f"cleared {count} failed {'switch' if count == 1 else 'switches'}; the rollout goes on"
 
 
 def _wait(waiter: Waiter, name: str, is_live: bool) -> tuple[Wait, RolloutFailed | None]:
