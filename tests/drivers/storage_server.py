@@ -7,9 +7,11 @@ import json
 import re
 import threading
 from contextlib import suppress
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 from xml.sax.saxutils import escape
+
+from closing_server import ClosingServer
 
 TIME = "Mon, 01 Jan 2024 00:00:00 GMT"
 """Of every object, so that only its ETag shows a change."""
@@ -32,7 +34,7 @@ class StorageServer:
         self.requests = []
         """(path, Authorization)."""
         self.sent = self.connections = 0
-        self._server = ThreadingHTTPServer(("127.0.0.1", 0), _Handler)
+        self._server = ClosingServer(_Handler)
         self._server.store = self
         self.url = f"http://127.0.0.1:{self._server.server_port}"
         self._thread = threading.Thread(target=self._server.serve_forever, args=(0.01,))
