@@ -42,7 +42,8 @@ class Switcher:
             return commands.ReportTurn(hosts[host], 1, name, 1, content, what.value)
 
         failure = [turn(0, TurnStep.RETURNING), turn(0, TurnStep.FAILED), turn(1, TurnStep.ASK)]
-        ends = [], [turn(0, TurnStep.DONE)], failure, [*failure, commands.RetryRollout(name)]
+        retry = commands.RetryRollout(name), turn(0, TurnStep.ASK), turn(0, TurnStep.DONE)
+        ends = [], [turn(0, TurnStep.DONE)], failure, [*failure, *retry]
         return [
             commands.Publish(name, content, 1, 100, PIECE_BYTES, replace=True),
             commands.AddPlacement(name, on, at_once=1),

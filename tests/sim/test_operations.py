@@ -22,7 +22,7 @@ from tracker_raft.protocol.commands import BY_NAME, Operation
 from tracker_raft.versions import NEWEST, RAISE_VERSION
 
 CLIENT = "c0"
-STEPS = 1_000
+STEPS = 2_000
 Kinds = set[type[Operation]]
 
 

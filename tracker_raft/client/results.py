@@ -107,7 +107,7 @@ class Turn:
     may_ask: bool = False
     """It is queued, and a place is free for it."""
     asks: int = 0
-    """How often it was refused."""
+    """How often it was queued."""
     granted: bool = False
     """Only in the reply to an ask: it may begin."""
     halted: bool = False

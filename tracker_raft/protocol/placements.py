@@ -60,7 +60,8 @@ class AddPlacement(Operation):
     Reply: ``{"placement": {"name", "on", "copies", "ttl_ms"}, "hosts": int}``. ``hosts``: how many
     agents are to have it now. ``not_found`` when nothing has this name, unless ``ahead``. Replaces
     a placement of the same name with the same selector; ``conflict`` if only the new one would have
-    an end. A paced placement also has ``at_once`` or ``at_once_percent``.
+    an end, or if it would remove the limit of a halted rollout. A paced placement also has
+    ``at_once`` or ``at_once_percent``.
     """
 
     name: str

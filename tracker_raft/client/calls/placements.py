@@ -71,7 +71,7 @@ class PlacementCalls:
         ``ahead``: place it also if the name, tag or version is yet to come; the agents fetch it
         once it is pushed. ``at_once``: up to this many hosts switch to a version at a time, or a
         share of them such as ``"25%"``; the first failure halts the rollout. Both need cluster
-        version 5.
+        version 5. Removing the limit of a halted rollout raises :class:`Conflict`.
         """
         ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
         if copies == 0:

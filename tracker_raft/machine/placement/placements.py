@@ -245,6 +245,8 @@ class PlacementTable(TimedPart):
                 f"{wanted.name!r} is placed on {wanted.on or 'all hosts'} already, without an end; "
                 f"nothing was done"
             )
+        if not wanted.is_paced and self._paces.get(key) is not None:
+            self.turns.require_running(wanted.name)
         ends_ms = now_ms + wanted.ttl_ms if wanted.ttl_ms else 0
         owner = "" if actor is None else actor.key
         row = PlacementRow(*key, wanted.copies, ends_ms, owner)

@@ -36,11 +36,11 @@ class TurnRow(NamedTuple):
     host: str
     state: str
     order: int
-    """Among the queued rows of its reference, or among the failures. From 1 on."""
+    """Among the queued rows of its reference, or among the failures. 0: it tries again, first."""
     paces: bytes = b""
     """The ids of the paces that it waits for or counts against, in order and joined."""
     asks: int = 0
-    """Refused asks. Each changes the agent's assignments, so the next "ask now" is a change too."""
+    """Times it was queued. Each changes its assignments, so the next "ask now" is a change too."""
     message: str = ""
     previous: int = 0
     is_cleared: bool = False
@@ -159,14 +159,12 @@ def check_turn(*fields: object) -> None:
     if len(fields) != len(TurnRow._fields):
         raise ValueError(f"a turn with {len(fields)} fields")
     row = TurnRow._make(fields)
-    said = row.message, row.previous, row.serial
-    ReportTurn(row.peer, 1, row.name, *row.target, TurnStep.ASK, *said)
+    switch = row.peer, 1, row.name, row.version, row.content
+    ReportTurn(*switch, TurnStep.ASK, row.message, row.previous, row.serial)
     check_host(row.host)
     SwitchState(row.state)
     row_checks.numbers(row.order, row.asks)
     row_checks.indices(row.order, row.asks)
-    if not row.order:
-        raise ValueError("a turn without an order")
     if type(row.paces) is not bytes or len(row.paces) % PACE_ID_BYTES:
         raise ValueError("a turn with invalid paces")
     if row.pace_ids != sorted({*row.pace_ids}):

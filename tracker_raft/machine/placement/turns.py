@@ -8,7 +8,7 @@ Rules
 * A host keeps its turn until it reports or its lease ends, also after a restart, when the version
   changes, and when it leaves the placement.
 * A failure for the present version halts all paces of the reference. Only a retry, another version
-  or the end of the last placement clears it.
+  or the end of the last placement clears it. After a retry the failed hosts go first.
 * An agent is woken whenever its :meth:`~TurnTable.hint` changes, and hardly any other is.
 
 What to re-check when you change it: :meth:`~TurnTable.settle` must learn of everything that changes
@@ -121,7 +121,7 @@ class TurnTable:
         if row is None and not (is_granted and not line.switching):
             self._require_room()
         if is_granted:
-            self._replace(row, asking._replace(state=SWITCHING, asks=0))
+            self._replace(row, asking._replace(state=SWITCHING))
         else:
             self._replace(row, asking._replace(asks=asking.asks + 1))
         return is_granted
@@ -141,12 +141,20 @@ class TurnTable:
         failed = failed._replace(
             state=RETURNING,
             order=order,
-            asks=0,
             message=said.message or failed.message,
             previous=said.previous or failed.previous,
             is_cleared=failed.is_cleared or failed.target != self._present(said.name),
         )
-        self._replace(row, failed if is_returning else failed.abandoned())
+        self._replace(row, failed if is_returning else failed.abandoned() or self._retried(failed))
+
+    def _retried(self, row: TurnRow) -> TurnRow | None:
+        """A paced host that has failed goes first, so a version that is still broken reaches no
+        other host."""
+        paces = b"".join(sorted(self._paces.ids_for(row.name, row.peer)))
+        is_there = self._holders.get(row.peer) is not None
+        if not paces or not is_there or row.target != self._present(row.name):
+            return None
+        return TurnRow(row.name, row.peer, *row.target, row.host, QUEUED, 0, paces, row.asks + 1)
 
     def _is_due(self, said: ReportTurn) -> bool:
         """Whether the agent should have this version."""
@@ -173,8 +181,19 @@ class TurnTable:
         line = self._lines.get(name) or Line(None)
         failures = [line.rows[peer] for _, peer in line.failures]
         for row in failures:
-            self._replace(row, row.cleared())
+            self._replace(row, row.cleared() or self._retried(row))
         return {"cleared": len(failures)}
+
+    def require_running(self, name: str) -> None:
+        """Before a pace is removed. Raises :class:`Conflict` if the rollout has halted."""
+        self.settle()
+        if self._is_halted(name):
+            host = _first_failure(self._lines[name])["host"]
+            raise Conflict(
+                f"the rollout of {name!r} has halted at {host}, and without its limit all hosts "
+                f"would switch to the version that failed. Keep the limit, or first move to "
+                f"another version or retry the rollout. Nothing was done"
+            )
 
     # -- what happens to agents, names and placements ---------------------------------------------
 

@@ -82,6 +82,7 @@ def test_a_refused_ask_changes_the_assignments():
     hosts.say("c", "failed")
     assert not hosts.gets("b")
     hosts.driver.ok(RETRY)
+    hosts.say("c", "done")
     assert before["may_ask"] and hosts.hint("b")["may_ask"] and hosts.hint("b") != before
 
 
@@ -120,7 +121,29 @@ def test_a_host_that_still_returns_keeps_its_turn_and_halts_no_new_rollout(by):
     assert "halted" not in hosts.rollout() and not hosts.gets("b")
     assert hosts.switches() == {"a": "switching", "b": "queued"}
     hosts.say("a", "failed")
-    assert hosts.gets("b")
+    assert [hosts.gets(peer) for peer in "ba"] == [False, True]
+
+
+def test_a_retry_begins_with_the_host_that_failed():
+    """Broken: each retry of a broken version takes another healthy server down."""
+    hosts = Hosts()
+    assert [hosts.gets(peer) for peer in "cab"] == [True, False, False]
+    hosts.say("c", "failed")
+    hosts.driver.ok(RETRY)
+    assert [peer for peer in "abc" if hosts.hint(peer).get("may_ask")] == ["c"]
+    assert [hosts.gets(peer) for peer in "abc"] == [False, False, True]
+
+
+def test_a_halted_rollout_keeps_its_limit():
+    """Broken: a script that repeats a plain ``place`` sends the broken version to all hosts."""
+    hosts = Hosts()
+    hosts.say("a", "failed")
+    code, message = hosts.driver.refused(ops.AddPlacement(NAME).to_wire())
+    assert code == "conflict" and "halted at host-a" in message
+    hosts.place(at_once=3)
+    assert not hosts.gets("b")
+    hosts.tag(1)
+    assert "at_once" not in hosts.place()["placement"]
 
 
 def test_a_switch_to_an_older_version_counts_but_its_failure_halts_nothing():
