@@ -258,7 +258,7 @@ class Reconciler:
         if assigned is None:
             return
         parts, before = self._parts, self._acted_on
-        if (retained := assigned.placed | parts.switches.unfinished()) != self._retained:
+        if (retained := assigned.placed | parts.switches.in_use()) != self._retained:
             with self._trying("remove the paths of other names"):
                 parts.paths.retain(retained)
                 self._retained = retained

@@ -27,7 +27,14 @@ from peer.tasks import Scope
 from peer.tasks.scope import Closing
 from peer.trackers import Trackers
 from tracker_raft.client.results import Turn
-from tracker_raft.errors import LocalError, P2PError, UnknownOperation, Unsupported
+from tracker_raft.errors import (
+    LocalError,
+    NotFound,
+    P2PError,
+    Refused,
+    UnknownOperation,
+    Unsupported,
+)
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.turns import SwitchState, TurnStep
@@ -80,7 +87,7 @@ class SwitchSteps:
                 self._release(reference, name.turn)
             case Step.SAVE:
                 self._journal.put(reference, name.entry)
-            case Step.FORGET:
+            case Step.FORGET if not self._awaits_a_version(name, entry):
                 self._journal.put(reference, None)
 
     # -- forward ----------------------------------------------------------------------------------
@@ -212,6 +219,25 @@ class SwitchSteps:
             self._tell(entry.reference, entry.target, TurnStep.DONE)
 
     # -- the trackers and the journal -------------------------------------------------------------
+
+    def _awaits_a_version(self, name: Name, entry: Entry) -> bool:
+        """The trackers assign no reference that names nothing, as after the removal of a broken
+        version with its tag. The server then keeps the good version, while that is published."""
+        good, trackers = entry.good, self._trackers
+        if name.command is None or entry.phase is not Phase.IDLE or name.is_placed:
+            return False
+        if good is None or name.linked != good.content:
+            return False
+        try:
+            placements = trackers.placements(good.name, deadline_s=CALL_S)
+            if all(one.name != name.reference for one in placements):
+                return False
+            with suppress(NotFound):
+                trackers.lookup(name.reference, deadline_s=CALL_S)
+                return False  # other hosts have it now
+            return is_same(trackers.lookup(good.versioned, deadline_s=CALL_S), good)
+        except P2PError as error:
+            return not isinstance(error, Refused)
 
     def _report(self, entry: Entry, *, is_superseded: bool = False) -> None:
         assert entry.target is not None

@@ -35,8 +35,8 @@ from tracker_raft.protocol.turns import SwitchState
 
 START_S: Final = 2.0
 """After its start, an agent waits so long for the trackers before it acts on its journal alone."""
-UPGRADE_S: Final = 30.0
-"""Between two attempts to report a failed switch to a cluster below version 5."""
+FUTILE_S: Final = 10.0
+"""Between two steps that wait for an operator: to upgrade the cluster, or to end a placement."""
 
 
 class Versions(NamedTuple):
@@ -108,11 +108,10 @@ class Switches:
         """Those that must stay in the store."""
         return self._journal.contents()
 
-    def unfinished(self) -> set[str]:
-        """The references whose links stay although they may be unplaced: a command needs them."""
-        begun = (one for one in self._journal.entries().values() if one.phase is not Phase.IDLE)
+    def in_use(self) -> set[str]:
+        """The references whose links stay although they may be unplaced: a server needs them."""
         switching = (name for name, one in self._running.items() if one.step.switches)
-        return {*switching, *(one.reference for one in begun)}
+        return {*switching, *filter(self._command, self._journal.entries())}
 
     def collect(self, now_s: float) -> None:
         """Take note of the steps that have ended."""
@@ -123,8 +122,8 @@ class Switches:
     def _ended(self, step: Step, name: Name, error: BaseException | None, now_s: float) -> None:
         pauses = self._pauses.setdefault(name.reference, {})
         if error is None or self._scope.cancel.is_set():
-            is_futile = step is Step.REPORT and not self._steps.has_turns
-            pauses[step] = _Pause(name, now_s + (UPGRADE_S if is_futile else RETRY_S))
+            is_futile = step is Step.FORGET or (step is Step.REPORT and not self._steps.has_turns)
+            pauses[step] = _Pause(name, now_s + (FUTILE_S if is_futile else RETRY_S))
             return
         before = pauses[step].fault if step in pauses else None
         fault = failure_after(before, str(error), now_s)

@@ -33,7 +33,7 @@ class Step(Enum):
     SAVE = auto()
     """Write an entry that the disk has refused."""
     FORGET = auto()
-    """Remove the entry."""
+    """Remove the entry, unless its reference is still placed and only lacks a version."""
 
     @property
     def switches(self) -> bool:

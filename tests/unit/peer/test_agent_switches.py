@@ -288,6 +288,31 @@ def test_an_unplaced_name_keeps_its_link_until_the_command_ends(host):
     assert not [*(host.store.directory / SWITCHES).iterdir()]
 
 
+@pytest.mark.parametrize("then", ["tag", "unplace", "remove"])
+def test_a_server_keeps_its_version_when_the_broken_one_is_removed_with_its_tag(host, then):
+    trackers, host.broken[2] = host.trackers, "no"
+    host.place("m", "v2")
+    trackers.unplace("m")
+    trackers.tag("m", "s", 1)
+    trackers.place("m@s", at_once=1)
+    host.wait(2)
+    trackers.tag("m", "s", 2)
+    host.wait(2)
+    trackers.remove("m@v2")
+    host.ran.clear()
+    host.start()
+    host.wait(15)
+    assert (host.paths.current("m@s"), host.protected()) == (host.first, {host.first})
+    if then == "tag":
+        trackers.tag("m", "s", 1)
+    elif then == "unplace":
+        trackers.unplace("m@s")
+    else:
+        trackers.remove("m")
+    host.wait(15)
+    assert (host.loaded, host.paths.current("m@s")) == ([], host.first if then == "tag" else None)
+
+
 def test_a_newer_version_waits_for_the_command_whose_failure_halts_nothing(host):
     host.broken[2] = "no"
     host.during.append(lambda: (host.release("v3", at_once=1), host.wait(3)))
