@@ -234,7 +234,12 @@ def _cause(outcome: str, limit_s: float) -> str:
 def _end_marked(mark: str) -> None:
     """Kill what is left of a run whose watcher was killed. Raises :class:`LocalError`."""
     entry, until_s = f"{MARK_ENV}={mark}".encode(), time.monotonic() + watcher.KILLED_S
-    while left := [pid for pid, all_ in watcher.process_files("environ").items() if entry in all_]:
+
+    def marked(after_s: float = 0.0) -> list[int]:
+        time.sleep(after_s)
+        return [pid for pid, found in watcher.process_files("environ").items() if entry in found]
+
+    while left := marked() or marked(LOOK_S):  # a process shows no environment during exec
         if time.monotonic() >= until_s:
             raise LocalError(f"process {left[0]} of an earlier switch command does not end")
         for pid in left:

@@ -181,7 +181,7 @@ def test_the_run_of_a_killed_agent_has_ended_before_the_next_begins(host, with_w
 
 
 def test_a_killed_watcher_leaves_no_command_behind(host):
-    running = host.start("echo $$ >> pids; kill -KILL $PPID; exec sleep 600")
+    running = host.start("echo $$ >> pids; kill -KILL $PPID; while :; do sleep 0.01; done")
     assert isinstance(running.exception(), LocalError)
     wait_until(lambda: not living(), "its end")
 
