@@ -19,6 +19,7 @@ from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.placement.progress import DueVersion
 from tracker_raft.machine.placement.rendezvous import PlacementKey
 from tracker_raft.monitoring.fleet import PlacementStatus, has_failed_switch
+from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.structs import dataclass
@@ -127,8 +128,8 @@ class PlacedHosts:
                 complete += 1
             else:
                 since_s[key] = self._since_s.get(key, self._clock())
-            known = statuses.get(row["name"], row["status"])
-            statuses[row["name"]] = min(known, row["status"], key=STATUSES.index)
+            status: PlacementStatus = row["status"]
+            statuses[key[0]] = min(statuses.get(key[0], status), status, key=STATUSES.index)
             shown = sorted([*shown, row], key=_placement_order)[:PLACEMENTS_SHOWN]
             yield
         agents, states = yield from self._agents(failing)
@@ -173,6 +174,7 @@ class PlacedHosts:
         copies = states.total() - states[RolloutState.GONE] + due.unassigned
         return {
             **row,
+            "label": repo_url(row["name"]),
             **_version(due),
             **_judged(states, due, is_halted=halt is not None),
             "queued": switches[RolloutState.WAITING, SwitchState.QUEUED],

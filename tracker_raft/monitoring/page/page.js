@@ -120,13 +120,13 @@ function drawPlacement(row, placement) {
   const switches = placement.queued || placement.switching || placement.failure?.switch;
   part(row, "done").value = switches ? (100 * has) / Math.max(all - gone, 1) : placement.percent;
   fill(row, {
-    name,
+    name: placement.label ?? name,
     status,
     version: label + (selector && ` on ${selector}`),
     size: bytes === null ? "" : size(bytes),
     who: rollout(placement),
     where: terms(placement, all),
-    more: hosts.length < all ? `To list all hosts, run: p2p-cluster rollout ${name}` : "",
+    more: hosts.length < all ? "To list all hosts, run: p2p-cluster rollout NAME" : "",
   });
   repeat(part(row, "hosts"), "peer", hosts, (one) => one.peer, (line, one) => {
     line.className = one.state;

@@ -55,7 +55,7 @@ export function mark({ state }) {
 export function progress({ state, switch: step, percent, rate_bytes_s: rate, message, previous }, status) {
   const why = message ? `: ${message}` : "";
   return {
-    "waiting queued": status === "halted" ? "has fetched it, and keeps its version" : "has fetched it, and waits for its turn",
+    "waiting queued": status === "halted" ? "has fetched it, but will not switch" : "has fetched it, and waits for its turn",
     "fetching switching": "is switching",
     "failed returning": `failed to switch${previous ? `, and is returning to v${previous}` : ""}${why}`,
     "failed failed": `failed to switch${why}`,
