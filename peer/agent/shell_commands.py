@@ -225,7 +225,7 @@ def _environment(switch: Switch) -> dict[str, str]:
 
 def _cause(outcome: str, limit_s: float) -> str:
     if outcome == watcher.LATE:
-        return f"time limit of {limit_s:g} s"
+        return f"time limit of {limit_s:g} s, which --switch-timeout sets"
     if (code := int(outcome)) > 0:
         return f"exit status {code}"
     return f"signal {next((one.name for one in signal.Signals if one == -code), -code)}"

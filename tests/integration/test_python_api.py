@@ -18,6 +18,7 @@ import tracker_raft
 from peer import NoSource, Peer, Progress
 from peer.api import PeerSettings
 from peer.following import STALLED_S, CancelWhenSuperseded
+from peer.gateways.host import HostAgent
 from peer.tasks import Cancel
 from tracker_raft import BadRequest, ContentId, FileRecord, P2PError, Unavailable, errors
 
@@ -108,6 +109,10 @@ def test_the_functions_take_every_setting() -> None:
     fields = {field.name for field in dataclasses.fields(peer_package.Settings)}
     fields.remove("bind_is_shared")  # follows from where `bind` was given
     fields.remove("offline")  # only for calls that read
+    fields.remove("commands_file")  # follows from where commands were given
+    of_agents = {"on_switch", "switch_timeout_s", "switch"}
+    assert of_agents <= set(inspect.signature(HostAgent).parameters)
+    fields -= of_agents
     for function in (peer_package.fetch, peer_package.open, peer_package.path):
         assert "offline" in inspect.signature(function).parameters
     assert set(PeerSettings.__annotations__) == {*fields, "settings"}
