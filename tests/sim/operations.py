@@ -189,7 +189,7 @@ def draw_rare_read(random: Random, client: str, name: str) -> Operation:
     copies = commands.ReadCopies(newest(client)), commands.ReadMissingCopies()
     push = commands.CheckPush(pushed(client), copies=1), commands.Lookup(pushed(client))
     drawn = random.choice((*reads, *placed, commands.AwaitAssignments(client)))
-    return (*[drawn] * 3, commands.ReadSwitches(), *copies, *push)[content_of(name)[0] % 8]
+    return (*[drawn] * 4, *copies, *push)[content_of(name)[0] % 8]
 
 
 _BY_ITSELF = "a tracker answers it by itself, in :mod:`tracker_raft.server`, which is not simulated"

@@ -10,7 +10,10 @@ from tests.sim.operations import PIECE_BYTES, content_of
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import Operation, TurnStep
 
-BEGIN_SHARE = 0.01
+LAST_DIGIT = 6
+"""Of the seeds with rollouts. Those that catch mutants end in others, and keep their histories."""
+BEGIN_SHARE = 0.05
+READ_SHARE = 0.2
 GO_ON_SHARE = 0.7
 LEASE_MS = 4_000
 
@@ -21,18 +24,27 @@ class Switcher:
     def __init__(self, client: str, seed: int) -> None:
         self._client, self._random = client, Random(f"{client} switches {seed}")
         self._name = f"{client}/paced"
+        self._is_on = seed % 10 == LAST_DIGIT
         self._version = 1
         self._next: list[Operation] = []
 
     def draw(self, step: int) -> Operation | None:
         """The write number ``step``; None: it is not about a rollout."""
-        if self._random.random() >= (GO_ON_SHARE if self._next else BEGIN_SHARE):
+        if not self._happens(GO_ON_SHARE if self._next else BEGIN_SHARE):
             return None
         self._next = self._next or self._plan(step)
         drawn = self._next.pop(0)
         if isinstance(drawn, commands.ReportTurn):
             return replace(drawn, version=self._version, serial=step)
         return drawn
+
+    def draw_read(self) -> Operation | None:
+        """None: the next read is not about a rollout."""
+        reads = commands.ReadSwitches(), commands.ReadRollout(self._name)
+        return self._random.choice(reads) if self._happens(READ_SHARE) else None
+
+    def _happens(self, share: float) -> bool:
+        return self._is_on and self._random.random() < share
 
     def _plan(self, step: int) -> list[Operation]:
         name, content = self._name, content_of(f"{self._name}/{step}")

@@ -17,12 +17,12 @@ from tests.sim.operations import (
 )
 from tests.sim.origins import OriginReader
 from tests.sim.pushes import Pusher
-from tests.sim.switches import Switcher
+from tests.sim.switches import LAST_DIGIT, Switcher
 from tracker_raft.protocol.commands import BY_NAME, Operation
 from tracker_raft.versions import NEWEST, RAISE_VERSION
 
 CLIENT = "c0"
-STEPS = 2_000
+STEPS = 3_000
 Kinds = set[type[Operation]]
 
 
@@ -36,7 +36,7 @@ def play() -> tuple[Kinds, Kinds]:
     random, driver, bound = Random(1), Driver(), dict[str, bytes]()
     driver.entry((0, 0, 0, {"op": RAISE_VERSION, "version": NEWEST}))
     reader, pusher = OriginReader(CLIENT, bound), Pusher(CLIENT, 1)
-    switcher, asked, done = Switcher(CLIENT, 1), Kinds(), Kinds()
+    switcher, asked, done = Switcher(CLIENT, LAST_DIGIT), Kinds(), Kinds()
     for step in range(STEPS):
         write = reader.draw(random, step) or pusher.draw(step) or switcher.draw(step)
         write = write or draw_write(random, CLIENT, step)
@@ -45,6 +45,7 @@ def play() -> tuple[Kinds, Kinds]:
         pusher.told(write, reply)
         switcher.told(write, reply)
         _, read = draw_read(random, CLIENT, step, bound)
+        read = switcher.draw_read() or read
         found = msgpack.unpackb(result_of(driver.machine, read, None))
         asked |= {type(write), type(read)}
         done |= {type(one) for one, ended in ((write, reply), (read, found)) if _did(ended)}

@@ -202,6 +202,7 @@ class SimClient:
         if up:
             bound = self.watch.bound
             level, operation = draw_read(self.world.random, self.name, self._step, bound)
+            operation = self._switcher.draw_read() or operation
             if self.actor is not None and self.world.random.random() < TEAM_SHARE:
                 operation = draw_team_read(self.world.random)
             self.read(self.world.random.choice(up), level, operation)
