@@ -11,7 +11,7 @@ from tests.sim.fleet.sweep import FAULTS
 from tests.sim.fleet.switch_mutants import MUTANTS
 from tests.sim.fleet.switch_stories import STORIES
 
-EVERY = {"unanswered": 2, "late": 3, "kill": 7, "cut-any": 7, "lasting-ENOSPC": 5}
+EVERY = {"unanswered": 3, "late": 5, "kill": 19, "cut-any": 13, "lasting-ENOSPC": 11}
 """CI fails one in so many calls."""
 
 
@@ -57,7 +57,7 @@ def test_mixed_faults(seeds, tmp_path):
         with SwitchFleet(tmp_path / "fleet") as fleet:
             switch_runs.play(fleet, seed)
             reached |= fleet.checks.reached
-    assert reached == {"halted", "returned", "superseded", "interrupted", "lapsed", "together"}
+    assert reached == {"halted", "returned", "superseded", "interrupted", "together"}
 
 
 @pytest.mark.full

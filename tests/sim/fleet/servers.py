@@ -103,10 +103,6 @@ class Server:
         return [one.switch.version for one in self.runs if one.switch.name == name]
 
 
-def _is_same_sender(one, turn):
-    return isinstance(one, commands.ReportTurn) and (one.peer, one.run) == (turn.peer, turn.run)
-
-
 class _Connection(Client):
     """Its replies may be slow, and its assignments may come from a tracker that lags."""
 
@@ -117,17 +113,14 @@ class _Connection(Client):
         self.answers = deque()
 
     def call(self, operation, **options):
-        is_turn, late = isinstance(operation, commands.ReportTurn), self._trackers.late
         reply, now_s = super().call(operation, **options), self._fleet.now_s
-        if is_turn:  # a request session refuses a write that a later one has overtaken
-            late[:] = [one for one in late if not _is_same_sender(one, operation)]
         if isinstance(operation, commands.AwaitAssignments):
             self.answers.append((now_s(), reply))
             while len(self.answers) > 1 and self.answers[1][0] <= now_s() - self.lag_s:
                 self.answers.popleft()
             self.failures += bool(self.lag_s)
             return self.answers[0][1]
-        if is_turn and self.delay_s and is_in_job():
+        if self.delay_s and is_in_job() and isinstance(operation, commands.ReportTurn):
             until_s, agent = now_s() + self.delay_s, self._host.core
             wait_until(lambda: now_s() >= until_s or self._host.stopping is agent)
         return reply

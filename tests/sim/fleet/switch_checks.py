@@ -34,10 +34,15 @@ class Seen:
     grant: Grant | None = None
     """The one that its present agent has got, and not used up."""
     has_lapsed: bool = False
-    """Since its grant its lease has ended, the name was unplaced, or a fault barred its return."""
+    """It does not count. Since its grant its lease has ended, the name was unplaced, or a fault has
+    made it give up its place."""
+    was_unplaced: bool = False
+    """Since its grant."""
     owes_run: bool = False
     """No command has ended since the link moved."""
     owes_return: bool = False
+    is_interrupted: bool = False
+    """Its agent has ended since its grant, perhaps before the journal had the result."""
     is_called: bool = False
     failed: set[bytes] = field(default_factory=set)
     """All that has ever failed here."""
@@ -74,7 +79,7 @@ class SwitchChecks(Checks):
         self.begin_rollout(name)
         for host in self._fleet.hosts.values():
             seen = self._seen[host, name]
-            seen.has_lapsed, seen.owes_return = True, False
+            seen.has_lapsed, seen.was_unplaced, seen.owes_return = True, True, False
 
     def look_at_leases(self):
         fleet = self._fleet
@@ -84,29 +89,36 @@ class SwitchChecks(Checks):
         live = {one.peer for one in fleet.operator.agents() if one.state != "gone"}
         for host in fleet.hosts.values():
             if host.peer not in live:
-                for name, seen in self._of(host):
-                    if host in self._switching(name):
-                        self.reached.add("lapsed")
+                for _, seen in self._of(host):
                     seen.has_lapsed = True
 
     def after_write(self, operation, reply):
         fleet = self._fleet
         if not isinstance(operation, commands.ReportTurn) or operation.peer not in fleet.hosts:
             return
-        name, turn = operation.name, turn_of(reply["turn"])
-        seen = self._seen[fleet.hosts[operation.peer], name]
+        host, name, turn = fleet.hosts[operation.peer], operation.name, turn_of(reply["turn"])
+        seen = self._seen[host, name]
         fleet.note(operation.peer, operation.step, name, f"v{operation.version}:", turn.state)
         if turn.granted:
             seen.grant = Grant(operation.content, self._rollout[name], name in self._halted)
-            seen.has_lapsed = False
-        if operation.step is TurnStep.FAILED and seen.owes_return:
-            seen.has_lapsed |= fleet.hosts[operation.peer].has_fault
+            seen.has_lapsed = seen.was_unplaced = seen.is_interrupted = False
+        elif turn.state in (None, "failed") and self._is_hindered(host, name):
+            seen.has_lapsed, seen.grant = True, None
         is_failure = operation.step in (TurnStep.RETURNING, TurnStep.FAILED)
         if is_failure and self._has_failed(seen, name, operation.content):
             seen.is_reported = True
             if fleet.at_once[name]:
                 self._halted.add(name)
                 self.reached.add("halted")
+
+    def _is_hindered(self, host, name):
+        """A crash or a local fault has ended its switch, so it may return later, without a turn."""
+        seen, server = self._seen[host, name], host.server
+        if server is None or seen.is_called:
+            return False
+        if seen.owes_return:
+            return host.has_fault
+        return seen.is_interrupted or server.serves.get(name) != seen.link
 
     def _has_failed(self, seen, name, content):
         """In the present rollout."""
@@ -140,7 +152,7 @@ class SwitchChecks(Checks):
 
     def after_exit(self, host):
         for _, seen in self._of(host):
-            seen.grant, seen.owes_return = None, False
+            seen.grant, seen.owes_return, seen.is_interrupted = None, False, True
             seen.verdict = seen.verdict if seen.is_reported else None
 
     def _check_begin(self, host, name, content, promise):
@@ -195,7 +207,7 @@ class SwitchChecks(Checks):
         version = fleet.versions[f"{name.partition('@')[0]}@v{run.switch.version}"]
         is_whole = read_tree(run.switch.path) == version.files
         require(is_whole, Promise.RUNS, f"{said} its path holds something else")
-        is_linked = host.linked(name) == version.content or seen.has_lapsed
+        is_linked = host.linked(name) == version.content
         require(is_linked, Promise.RUNS, f"{said} its link leads elsewhere")
         self._check_begin(host, name, run.content, Promise.PACED)
 
@@ -237,9 +249,13 @@ class SwitchChecks(Checks):
             seen.good = [content]
         if row.switch in ("returning", "failed") and row.state == "failed":
             require(seen.failed, Promise.BLAMES, f"no command has failed on {host}: {row.message}")
-        if seen.good and not seen.has_lapsed:
+        if seen.good and not seen.was_unplaced:
             is_kept = self._stored[host].intersection(seen.good)
             require(is_kept, Promise.RETURNS, f"{host} has evicted {self._title(seen.good[-1])}")
+
+    def _check_still_has_one(self, host, reference):
+        if not self._seen[host, reference].was_unplaced:  # it may learn that late
+            super()._check_still_has_one(host, reference)
 
     def _may_take_long(self, found):
         """It waits for a turn or a command. :meth:`lacking` demands its end."""

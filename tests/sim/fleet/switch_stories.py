@@ -156,6 +156,21 @@ def an_agent_dies_in_its_turn(fleet):
 
 
 @story
+def a_command_outlasts_the_lease(fleet):
+    """Its host is cut off. The next one goes on, and neither loads the version twice."""
+    hosts = serving(fleet, 2)
+    content = fleet.release()
+    first = loading(fleet)
+    first.server.running.until_s += LEASE_S + SOON_S
+    first.client.is_cut = True
+    fleet.run(LEASE_S + SOON_S, lambda: all(one.linked() == content for one in hosts))
+    fleet.heal()
+    fleet.settle()
+    for host in hosts:
+        has_loaded(host, [1, 2])
+
+
+@story
 def an_agent_stops_in_its_turn(fleet):
     serving(fleet, 2, takes_s=2)
     content = fleet.release()
