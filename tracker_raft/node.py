@@ -41,7 +41,7 @@ from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server.admin import Admin
 from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.server import Server
-from tracker_raft.system import descriptors
+from tracker_raft.system import descriptors, readiness
 from tracker_raft.system.few_events import FewEvents
 from tracker_raft.system.own_files import FILE_MODE, make_directories, open_own
 
@@ -224,6 +224,25 @@ def tune_garbage_collection() -> None:
     gc.set_threshold(2_000, 50, 5_000)
 
 
+def report_when_ready(
+    replica: Replica, protection: Protection, loop: asyncio.AbstractEventLoop
+) -> None:
+    """Notify systemd once this tracker votes, knows a leader, and finds its key in the log."""
+
+    def is_ready() -> bool:
+        own = protection.credentials
+        is_known = own is None or replica.machine.key_left_ms(own.principal.key) > 0
+        return is_known and replica.membership.votes and replica.leader is not None
+
+    pauses = readiness.pauses_until_ready(is_ready, "a majority of the trackers")
+
+    def look() -> None:
+        if (pause_s := next(pauses, None)) is not None:
+            loop.call_later(pause_s, look)
+
+    look()
+
+
 class Tracker:
     """One tracker process: creates its parts and connects them."""
 
@@ -281,6 +300,7 @@ class Tracker:
             monitoring.start()
             control.stats = monitoring.stats.get
             self._serves(writer, loop)
+            report_when_ready(replica, protection, loop)
             await self._stop.wait()
             await self._leave(control, server)
         finally:

@@ -33,6 +33,7 @@ from tracker_raft.settings import Settings
 from tracker_raft.switch_settings import command_and_limit
 from tracker_raft.system.locks import lock_within
 from tracker_raft.system.own_files import make_directories, open_own, other_writer
+from tracker_raft.system.readiness import SOCKET_ENV
 
 LOCKS: Final = "switch-locks"
 """A directory of the store."""
@@ -215,7 +216,8 @@ def _stop(process: subprocess.Popen[bytes]) -> None:
 
 def _environment(switch: Switch) -> dict[str, str]:
     previous = switch.previous_path
-    return {name: value for name, value in os.environ.items() if name not in SECRETS} | {
+    withheld = SECRETS | {SOCKET_ENV}
+    return {name: value for name, value in os.environ.items() if name not in withheld} | {
         "P2P_SWITCH_NAME": switch.name,
         "P2P_SWITCH_VERSION": str(switch.version),
         "P2P_SWITCH_PATH": str(switch.path.absolute()),

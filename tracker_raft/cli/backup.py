@@ -24,6 +24,7 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.output.printing import echo
 from tracker_raft.output.units import duration
+from tracker_raft.system.readiness import report_ready
 from tracker_raft.system.stopping import stopped_by_signals
 
 if TYPE_CHECKING:
@@ -109,7 +110,12 @@ def _take_regularly(
     # Imported here: it loads the consensus code, which most commands do not need.
     from tracker_raft.backup.regular import BackupDirectory, take_regularly
 
+    def taken(done: Backup) -> None:
+        show(done)
+        report_ready()
+
     def failed(error: Exception, pause_s: float) -> None:
+        report_ready()  # it keeps trying, and must not hold up the machine's boot
         echo(
             f"error: no backup: {error_text(error)}; trying again in {duration(pause_s)}", err=True
         )
@@ -118,7 +124,8 @@ def _take_regularly(
     with stopped_by_signals(), suppress(KeyboardInterrupt), place.owned():
         if (left_s := place.due_in_s(every_s)) > 0:
             echo(f"{directory} has a recent backup; the next one in {duration(left_s)}", err=True)
-        take_regularly(client, place, every_s, taken=show, failed=failed)
+            report_ready()
+        take_regularly(client, place, every_s, taken=taken, failed=failed)
 
 
 def _show(done: Backup) -> None:

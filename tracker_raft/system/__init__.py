@@ -1,6 +1,7 @@
 """The process and its machine: signals, streams, descriptors, directories, file ownership.
 
 * :mod:`entry`: the start of a command; :mod:`stopping`: signals that end it
+* :mod:`readiness`: tells systemd that a service is ready
 * :mod:`arguments`: hides a secret in the command line
 * :mod:`streams`: closed standard streams, and file names that are not UTF-8
 * :mod:`descriptors`: the limit of open files, and a spare descriptor
