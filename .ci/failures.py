@@ -9,6 +9,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 LINES_IN_ALL = 16
+SHOWN = 12
 WIDTH = 200
 RAISED = re.compile(r"^(?:E|\s*\|)[E\s|]*\s(assert .*|[\w.]+(?:Error|Warning|Group)\b.*)$", re.M)
 """Also in the output of an inner pytest, and in a group of exceptions."""
@@ -32,10 +33,12 @@ def main(paths: list[str]) -> None:
         for case in ElementTree.parse(path).iter("testcase"):
             for failure in (*case.iter("failure"), *case.iter("error")):
                 tests[lines_of(failure)].append(f"{case.get('classname')}::{case.get('name')}")
-    for lines, (first, *others) in tests.items():
+    for lines, (first, *others) in [*tests.items()][:SHOWN]:
         print(f"* {first}" + f" and {len(others)} more" * bool(others))
         for line in lines[: max(2, LINES_IN_ALL // len(tests))]:
             print(f"    {line}")
+    if len(tests) > SHOWN:
+        print(f"* and {len(tests) - SHOWN} other messages")
 
 
 if __name__ == "__main__":
