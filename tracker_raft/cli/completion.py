@@ -60,12 +60,17 @@ def completion(context: click.Context, shell: str, only_print: bool) -> None:
     echo(f"completion of {APP} works in each new {shell}")
 
 
-def _read_at_start(shell: str, script: Path) -> None:
-    """Make ``shell`` read ``script`` when it starts."""
+def start_up_line(shell: str, script: Path) -> tuple[Path, str]:
+    """The start-up file of ``shell``, and the line in it that reads ``script``."""
     home = os.environ.get("ZDOTDIR") if shell == "zsh" else None
-    start = Path(home or Path.home()) / f".{shell}rc"
     quoted = shlex.quote(str(script))
     line = f"[ ! -r {quoted} ] || {{ {COMPINIT if shell == 'zsh' else ''}. {quoted}; }}"
+    return Path(home or Path.home()) / f".{shell}rc", line
+
+
+def _read_at_start(shell: str, script: Path) -> None:
+    """Make ``shell`` read ``script`` when it starts."""
+    start, line = start_up_line(shell, script)
     before = start.read_text(errors="surrogateescape") if start.exists() else ""
     if line in before.splitlines():
         return
