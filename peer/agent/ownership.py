@@ -97,6 +97,8 @@ def listening(named: str | None) -> Iterator[tuple[Path, socket.socket]]:
         try:
             make_directories(place.parent)
             _require_private(place.parent)
+            if not named:
+                _keep_from_cleaning(place.parent, ends)
             _require_free(place)
             listener = ends.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
             _listen(listener, place)
@@ -122,6 +124,14 @@ def _require_private(directory: Path) -> None:
             f"other users may write into {directory}, so no agent can be found there; nothing was "
             f"started. P2P_AGENT names another socket, for this agent and for those who use it"
         ) from None
+
+
+def _keep_from_cleaning(directory: Path, ends: ExitStack) -> None:
+    """systemd-tmpfiles deletes old files in ``/tmp``, except in a locked directory."""
+    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    ends.callback(os.close, fd)
+    with suppress(OSError):  # the watchdog notices a lost socket
+        fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
 
 def _require_free(place: Path) -> None:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import os
+import time
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from shlex import quote
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -20,18 +24,28 @@ from peer.cli.options import (
 from peer.gateways.s3.options import BUCKET, environment
 from peer.store.local.directory import Readers
 from tracker_raft.cli.common import given_path
-from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
 from tracker_raft.cli.value_types import SIZE, Parsed
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.printing import echo
+from tracker_raft.output.escape import shown
+from tracker_raft.output.printing import echo, echo_lines
 from tracker_raft.output.units import duration, size
 from tracker_raft.protocol.agents import HOST_LABEL
 from tracker_raft.switch_settings import SWITCH_TIMEOUT_S, command_of, timeout_of
 from tracker_raft.system.descriptors import raise_limit
+from tracker_raft.system.readiness import pauses_until_ready
 from tracker_raft.system.stopping import stopped_by_signals
 from tracker_raft.system.streams import as_text
 from tracker_raft.values import labels_of
+
+if TYPE_CHECKING:
+    from peer.agent.core import AgentCore
+
+_ARGUMENTS = f"{__name__}.arguments"
+
+REGISTER_S, REGISTER_POLL_S = 10.0, 0.02
+"""How long ``--detach`` waits for the trackers, and how often it looks."""
 
 WATCH_S = 10.0
 """Between two looks at the files that it serves: hardly anybody else changes a store."""
@@ -53,7 +67,7 @@ def _labels(context: click.Context, option: click.Parameter, value: tuple[str, .
 
 def _limit(context: click.Context, option: click.Parameter, limit: int | None) -> int | None:
     if limit is not None and limit < LIMIT_MIN:
-        raise click.BadParameter(f"{size(limit)} are too few for a store; write 200G or 2T")
+        raise click.BadParameter(f"{size(limit)} is too small for a store; add a unit: 200G, 2T")
     return limit
 
 
@@ -64,22 +78,33 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
         raise click.BadParameter(str(error)) from None
 
 
+class _Agent(click.Command):
+    """Keeps the command line, which ``--detach`` passes on."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.meta[_ARGUMENTS] = [*args]
+        return super().parse_args(ctx, args)
+
+
 @click.command(
-    short_help="Fetch, keep and serve contents for this host.",
+    cls=_Agent,
+    short_help="Run the agent, which fetches and serves files for this host.",
     help="""\
-    Keep a store of contents, serve it to other hosts, and fetch for the programs of this one, until
-    Ctrl-C. 'get', 'follow' and Python programs of the same user find the agent by themselves.
-    However many of them want a content, it is fetched once.
+    Run the agent of this host until Ctrl-C, or in the background with --detach. The agent keeps
+    files in a store and serves them to other hosts. It fetches each version that 'p2p-cluster
+    place' assigns to this host.
 
-    The agent also fetches what 'p2p-cluster place' places on this host, and each new version of it.
-    After a restart it serves what it had. With --http its files can be read there too.
+    'get', 'follow' and Python programs of the same user find the agent automatically. If several
+    programs ask for the same version, the agent fetches it once.
 
-    It never evicts a copy that the cluster needs, and nothing while the trackers do not answer. It
-    ends with status 1 if it loses its store or socket, or if the trackers refuse its key.
+    The agent never evicts a copy that the cluster needs, and it evicts nothing while the trackers
+    do not answer. It exits with status 1 if it loses its store or socket, or if the trackers refuse
+    its key.
 
     \b
     Examples:
-      p2p-cluster agent
+      p2p-cluster agent --detach
+      p2p-cluster agent --stop
       p2p-cluster agent --hf
       p2p-cluster agent --s3
       p2p-cluster agent --on-switch './reload.sh "$P2P_SWITCH_PATH"'
@@ -87,14 +112,25 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
       p2p-cluster agent --store /scratch/p2p --limit 2T --label gpu=h200 --label zone=a
     """,
 )
+@click.option(
+    "--detach",
+    is_flag=True,
+    help="Run in the background, with a log file. Return when the agent serves.",
+)
+@click.option(
+    "--stop",
+    is_flag=True,
+    help="Stop this user's agent, or the agent of --store, and wait until it has ended.",
+)
+@click.option("--ready-fd", type=click.IntRange(min=3), hidden=True)
 @store_option("'store' in the user's cache directory")
 @click.option(
     "--limit",
     type=SIZE,
     callback=_limit,
     metavar="SIZE",
-    help="Bytes that the store may have: 200G, 2T. What was used longest ago goes first. Default: "
-    "what the disk has.",
+    help="Maximum size of the store: 200G, 2T. The agent evicts the least recently used versions "
+    "first. Default: the free space of the disk.",
 )
 @click.option(
     "--label",
@@ -102,7 +138,8 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
     multiple=True,
     callback=_labels,
     metavar="KEY=VALUE",
-    help="Describes this host to 'place --on': gpu=h200. Its name is the label 'host'. Repeatable.",
+    help="Label this host for 'place --on': gpu=h200. The label 'host' always holds the host's "
+    "name. Repeatable.",
 )
 @click.option(
     "--paths",
@@ -122,8 +159,8 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
     "--on-switch",
     type=Parsed("command", command_of),
     metavar="COMMAND",
-    help="Run this with /bin/sh when a placed name switches to a version here. It gets "
-    "P2P_SWITCH_NAME, P2P_SWITCH_VERSION, P2P_SWITCH_PATH and P2P_SWITCH_PREVIOUS_PATH. If it "
+    help="Run COMMAND with /bin/sh when this host switches a placed name to a version. COMMAND "
+    "gets P2P_SWITCH_NAME, P2P_SWITCH_VERSION, P2P_SWITCH_PATH and P2P_SWITCH_PREVIOUS_PATH. If it "
     "fails, the host returns to its previous version.",
 )
 @click.option(
@@ -131,7 +168,7 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
     "switch_timeout_s",
     type=Parsed("time", timeout_of),
     metavar="TIME",
-    help="End that command and its children after this time, as a failure. Default: "
+    help="Stop the switch command after this time, and count it as failed. Default: "
     f"{duration(SWITCH_TIMEOUT_S)}.",
 )
 @mirror_options
@@ -139,17 +176,56 @@ def _readers(context: click.Context, option: click.Parameter, value: str | None)
 @signed_by_option
 @peer_options
 @trackers_option
-def agent(**options: Any) -> None:
+def agent(detach: bool, stop: bool, ready_fd: int | None, **options: Any) -> None:
+    if detach and stop:
+        raise click.UsageError("--detach and --stop cannot be combined; run --stop first")
+    if stop or (detach and ready_fd is None):
+        from peer.cli import background  # the agent itself does not need it
+
+        if stop:
+            return background.stop(options["store"], settings_given().agent)
+        arguments = click.get_current_context().meta[_ARGUMENTS]
+        return background.detach(arguments, cluster_meant(options["trackers"]).agent)
+
     from peer.agent.heartbeat import Cloned
+
+    def announce(summary: list[str], core: AgentCore) -> None:
+        nonlocal ready_fd
+        echo_lines(summary if detach else [*summary, "serving; Ctrl-C stops"])
+        if ready_fd is not None and _settles(core):
+            with suppress(BrokenPipeError), os.fdopen(ready_fd, "wb") as pipe:
+                pipe.write(os.fsencode("\n".join(map(shown, summary))))
+            ready_fd = None
+        for pause_s in pauses_until_ready(lambda: core.heartbeat.is_heard, "the trackers"):
+            if core.fatal is not None:
+                break
+            time.sleep(pause_s)
 
     while True:
         try:
-            return _run(**options)
+            return _run(announce, **options)
         except Cloned as error:
-            echo(f"{error}; this one starts again with a new id", err=True)
+            echo(f"{error}; this agent restarts with a new id", err=True)
+
+
+def _settles(core: AgentCore) -> bool:
+    """Wait until the trackers know the agent, so that the user's next command finds it. False: the
+    agent is about to fail."""
+    until_s = time.monotonic() + REGISTER_S
+    while not core.heartbeat.is_heard and core.fatal is None:
+        if time.monotonic() >= until_s:
+            echo(
+                "warning: no tracker has answered yet. The agent serves its store and keeps "
+                "trying; 'p2p-cluster status' shows the trackers",
+                err=True,
+            )
+            break
+        time.sleep(REGISTER_POLL_S)
+    return core.fatal is None
 
 
 def _run(
+    announce: Callable[[list[str], AgentCore], None],
     store: Path | None,
     limit: int | None,
     labels: dict[str, str],
@@ -201,23 +277,22 @@ def _run(
         ) as running,
     ):
         of = f" of {size(limit)}" if limit else ""
-        echo(f"agent    {peer.id}")
-        echo(f"address  {peer.address}")
-        echo(f"store    {contents.directory}")
-        echo(f"size     {size(contents.used_bytes())}{of}")
-        echo(f"socket   {place}")
+        summary = [f"agent    {peer.id}", f"address  {peer.address}"]
+        summary.append(f"store    {contents.directory}")
+        summary.append(f"size     {size(contents.used_bytes())}{of}")
+        summary.append(f"socket   {place}")
         if paths is not None or readers is not None:
-            echo(f"paths    {running.paths.directory}")
+            summary.append(f"paths    {running.paths.directory}")
         if running.mirror is not None:
-            echo(f"mirror   of {running.mirror.upstream}, for programs after:")
-            echo(f"         export HF_ENDPOINT={running.mirror.endpoint}")
-            echo("         export HF_HUB_DISABLE_XET=1")
+            summary.append(f"mirror   of {running.mirror.upstream}, for programs after:")
+            summary.append(f"         export HF_ENDPOINT={running.mirror.endpoint}")
+            summary.append("         export HF_HUB_DISABLE_XET=1")
         if running.s3 is not None:
-            echo(f"s3       s3://{BUCKET}/NAME@TAG/PATH, for programs after:")
+            summary.append(f"s3       s3://{BUCKET}/NAME@TAG/PATH, for programs after:")
             for variable, value in environment(running.s3.endpoint).items():
-                echo(f"         export {variable}={quote(value)}")
-        echo("serving; Ctrl-C stops")
+                summary.append(f"         export {variable}={quote(value)}")
         try:
+            announce(summary, running.agent.core)
             running.wait()
         except KeyboardInterrupt:
             echo("stopping")

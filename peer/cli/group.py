@@ -21,6 +21,7 @@ _ROWS: Final = (
     (Task.HOSTS, "peer.cli.hub", "hf-cache"),
     (Task.HOSTS, "peer.cli.store", "store"),
     (Task.OTHER, "peer.cli.demo", "demo"),
+    (Task.OTHER, "peer.cli.uninstalling.command", "uninstall"),
     (Task.OTHER, "tracker_raft.testing.command", "chaos"),
     *cluster_cli.ROWS,
 )

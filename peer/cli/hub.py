@@ -87,15 +87,18 @@ def hf_cache(
 ) -> None:
     # Imported here: they load libraries that other commands do not need.
     from peer.gateways.hub.cache import default_cache, link_snapshot
+    from peer.store.local.places import Kind, record
     from peer.transfer.origin.credentials import hub_credentials
     from peer.transfer.origin.hub import HubPath
 
     text = from_browser(as_text(repository))
     if text.startswith("models/") and text.partition("@")[0].count("/") == 1:
         text = f"models/{text}"  # the first segment of a name, not the kind of a repository
+    cache_dir = cache_dir or default_cache()
+    record(Kind.HUB_CACHE, cache_dir)
     snapshot = link_snapshot(
         HubPath.parse(f"hf://{text.removeprefix('hf://')}"),
-        cache_dir or default_cache(),
+        cache_dir,
         hf or _mirror_of_environment(),
         hub_credentials(),
         include=include,

@@ -110,27 +110,14 @@ class Processes:
         if self._tied:
             tied = (self._parent_pipe(),)
             command += ["--parent-pipe", str(tied[0])]
-        log_path = self.log_path(node)
         try:
-            if log_path.exists() and log_path.stat().st_size > LOG_BYTES_MAX:
-                log_path.replace(log_path.with_suffix(".log.1"))
-            flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT
-            with os.fdopen(open_own(log_path, flags), "ab") as log:
-                child = subprocess.Popen(
-                    command,
-                    stdin=subprocess.DEVNULL,
-                    stdout=log,
-                    stderr=subprocess.STDOUT,
-                    pass_fds=tied,
-                    process_group=0 if self._tied else None,
-                    start_new_session=not self._tied,
-                    env=child_environment(),
-                    cwd=cwd,
-                )
+            child, _ = start_logged(
+                command, self.log_path(node), child_environment(), tied, cwd=cwd, tied=self._tied
+            )
         except OSError as error:
             raise LocalError(f"{node} could not be started: {error}") from error
         if node in self._children:  # it may have ended just after find() polled it
-            _release(self._children[node])
+            release(self._children[node])
         self._children[node] = child
         try:
             mark = ProcessMark.of(child.pid)
@@ -218,11 +205,41 @@ class Processes:
                 os.close(end)
             self._pipe = None
         for child in self._children.values():
-            _release(child)
+            release(child)
         self._children.clear()
 
 
-def _release(child: subprocess.Popen[bytes]) -> None:
+def start_logged(
+    command: Sequence[str],
+    log_path: Path,
+    environment: dict[str, str],
+    pass_fds: Sequence[int] = (),
+    *,
+    cwd: str | None = None,
+    tied: bool = False,
+) -> tuple[subprocess.Popen[bytes], int]:
+    """Start a process that appends its output to a log, and inherits only ``pass_fds``. Returns it
+    with the offset at which its output begins. Raises ``OSError`` and :class:`LocalError`."""
+    if log_path.exists() and log_path.stat().st_size > LOG_BYTES_MAX:
+        log_path.replace(log_path.with_suffix(".log.1"))
+    with os.fdopen(open_own(log_path, os.O_WRONLY | os.O_APPEND | os.O_CREAT), "ab") as log:
+        start = os.fstat(log.fileno()).st_size
+        child = subprocess.Popen(
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=subprocess.STDOUT,
+            pass_fds=pass_fds,
+            process_group=0 if tied else None,
+            start_new_session=not tied,
+            env=environment,
+            cwd=cwd,
+        )
+    return child, start
+
+
+def release(child: subprocess.Popen[bytes]) -> None:
+    """Let ``child`` run on without its handle."""
     if child.poll() is None:
         # Popen warns if it is dropped without a return code.
         child.returncode = 0

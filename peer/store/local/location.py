@@ -16,6 +16,8 @@ from pathlib import Path
 from peer.agent.client.location import sockets_of
 from peer.store.disk import DISK, Link
 from peer.store.layout import StoreLayout
+from peer.store.local.directory import PATHS
+from peer.store.local.places import Kind, record
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.system.user_dirs import user_cache, user_state
 
@@ -37,6 +39,10 @@ def find_store(agent: str | None) -> Path | None:
 @contextmanager
 def advertised(store: Path, socket: Path) -> Iterator[None]:
     """Let :func:`find_store` find the ``store`` of the agent at ``socket``, also afterwards."""
+    record(Kind.STORE, store)
+    record(Kind.SOCKET, socket)
+    with suppress(OSError):  # usually it is no link
+        record(Kind.PATHS, (store / PATHS).readlink())
     links = [_beside(socket), _lasting(os.fspath(socket))]
     for link in filter(None, links):
         try:
@@ -49,6 +55,14 @@ def advertised(store: Path, socket: Path) -> Iterator[None]:
     finally:
         with suppress(OSError):
             DISK.unlink(_beside(socket))
+
+
+def store_beside(socket: Path) -> Path | None:
+    """The store that the agent at ``socket`` has advertised."""
+    with suppress(OSError):
+        if (link := _beside(socket)).lstat().st_uid == os.geteuid():
+            return link.readlink()
+    return None
 
 
 def _beside(socket: Path) -> Path:

@@ -1,0 +1,68 @@
+"""Asks the trackers which versions the cluster would lose with a store."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import click
+
+from peer.agent.guard import holders_of
+from peer.store.layout import StoreLayout
+from peer.transfer.announce.copies import PEERS_ASKED
+from tracker_raft.cli.common import APP, error_text
+from tracker_raft.client import TrackerClient
+from tracker_raft.errors import NotFound, P2PError, UnknownOperation, Unsupported
+from tracker_raft.output.units import first_few
+from tracker_raft.settings import Settings
+from tracker_raft.system.this_machine import host_name
+
+CALL_S: Final = 5.0
+CHECK_S: Final = 20.0
+"""For all versions of one store."""
+
+
+def warnings_for(store: Path, cluster: Callable[[], Settings]) -> Iterator[str]:
+    """Raises nothing: if the trackers cannot tell, that is a warning too."""
+    only, needed, problem = list[str](), list[str](), ""
+    try:
+        if not (contents := sorted(StoreLayout(store).ids()[0])):
+            return
+        holders, until_s = holders_of(store), time.monotonic() + CHECK_S
+        with TrackerClient(settings=cluster()) as client:
+            counted = frozenset[bytes]()
+            for holder in holders[:1]:
+                with suppress(NotFound, UnknownOperation, Unsupported):
+                    counted = client.held_copies(holder, deadline_s=CALL_S).needed
+            for content in sorted(contents, key=lambda one: one not in counted):
+                if time.monotonic() >= until_s:
+                    problem = f"the check of {len(contents)} versions took over {CHECK_S:g} s"
+                    break
+                with suppress(NotFound):  # it is not published any more
+                    names = [one.versioned for one in client.lookup_all(content, deadline_s=CALL_S)]
+                    swarm = client.peers(content, limit=PEERS_ASKED, deadline_s=CALL_S).peers
+                    if not any(one.complete and one.peer not in holders for one in swarm):
+                        only += names
+                    elif content in counted:
+                        needed += names
+    except (P2PError, OSError, click.UsageError) as error:
+        problem = error_text(error)
+    drain = f"'{APP} drain {host_name()} --wait' while the agent runs"
+    if only:
+        yield (
+            f"this host has the only copy of {first_few(sorted(only))}. To move tagged, placed and "
+            f"pushed versions to other hosts, an operator first runs {drain}"
+        )
+    if needed:
+        yield (
+            f"the cluster counts on this host for a copy of {first_few(sorted(needed))}. To move "
+            f"these copies, an operator first runs {drain}"
+        )
+    if problem:
+        yield (
+            f"the store {store} may hold the only copy of a version. To be safe, an operator first "
+            f"runs {drain}. The trackers could not tell: {problem}"
+        )
