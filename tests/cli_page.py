@@ -10,7 +10,7 @@ import click
 from peer.cli.group import main
 from peer.cli.options import peer_options
 from tracker_raft.cli.common import json_option
-from tracker_raft.cli.selection import tracker_options, trackers_option
+from tracker_raft.cli.selection import trackers_option
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "cli.md"
 COMMAND = "python -m tests.cli_page"
@@ -18,7 +18,6 @@ MARK = f"<!-- `{COMMAND}` writes the rest from the help texts. -->\n"
 COMMON = {
     "cluster options": trackers_option,
     "serving options": peer_options,
-    "`--data-dir`": tracker_options,
     "`--json`": json_option,
 }
 """The sets of options that are described once. An option belongs to the first that has it."""

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 from waiting import LIMIT_S, wait_until
 
-from tracker_raft import Busy, LimitReached, TrackerClient, Unavailable
+from tracker_raft import Busy, LimitReached, NotFound, TrackerClient, Unavailable
 from tracker_raft.cluster import ports
+from tracker_raft.settings import Settings
 
 ASK = ("tag", "models/a", "stable")
 NOT_FOUND = "no file is named 'models/a'"
@@ -48,7 +49,7 @@ def test_invite_join_list_and_revoke(
     invited = p2p("invite", "--as", "publisher", "--for", "2h", *founded)
     line = invited.stdout
     assert line.startswith("p2p+join://127.0.0.1:") and line.count("\n") == 1
-    assert "1 joins with 'p2p-cluster join LINE' within 2h" in invited.stderr
+    assert "one machine can join as publisher within 2h, with 'p2p-cluster join" in invited.stderr
     secret = line.strip().rpartition("/")[2]
     assert secret not in invited.stderr
 
@@ -131,6 +132,33 @@ def test_a_user_is_revoked_with_all_machines_and_guests(
     assert "its join line, which 1 more could use, has ended" in done[-1]
     assert len(p2p("user", "list", *founded).stdout.splitlines()) == 1
     assert "later" not in p2p("user", "certs", *founded).stdout
+
+
+@pytest.mark.full
+def test_a_host_is_revoked_by_its_host_name(
+    founded: list[str], p2p: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: hosts that joined under one name can only be revoked together."""
+    line = p2p("invite", "--name", "gpu", "--uses", 2).stdout  # it finds the tracker by itself
+    for host in ("gpu1", "gpu2"):
+        monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / host))
+        assert "joined as gpu," in p2p("join", line).stdout
+        with TrackerClient() as client:
+            client.report_agent(f"{host}.{client.identity.principal.key[:16]}", host=host)
+            assert {one.key for one in client.agents()} == {""}  # only operators see keys
+    assert "the key of host gpu1" in p2p("revoke", "gpu1", *founded).stdout
+    assert "already revoked" in p2p("revoke", "gpu1", *founded).stderr
+    with TrackerClient() as client:
+        assert len([*client.agents()]) == 2  # the key of gpu2 still works
+
+
+@pytest.mark.full
+def test_a_tag_after_a_colon_gets_a_hint(founded: list[str], p2p: Command) -> None:
+    for words in ("tag", "m:v3", "x"), ("rollout", "m:v3"), ("placements", "m:v3"):
+        assert "m@v3" in p2p(*words, *founded).stderr
+    settings = Settings(identity=f"{founded[1]}/identity")
+    with TrackerClient(settings=settings) as client, pytest.raises(NotFound, match="as in m@x"):
+        client.lookup("m:x")
 
 
 def test_a_lost_machine_may_have_let_in_others(

@@ -52,7 +52,7 @@ def test_who_follows_a_tag_gets_what_it_means_and_nothing_else(own_machine: Path
                 client.tag("models/a", "stable", 3, expected=2)
 
             shown = run("tag", "models/a", "stable", "--expect", "1")
-            assert shown.output == "models/a@stable is v3, before v1\n"
+            assert shown.output == "models/a@stable is v3 (was v1)\n"
             assert run("tag", "models/a@stable", "next").output == "models/a@next is v3\n"
             assert "next=v3 stable=v3" in run("ls").output
             (listed,) = json.loads(run("ls", "--json").output)

@@ -7,12 +7,17 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
-from pathlib import Path
 
 import click
 
 from tracker_raft.cli.common import APP, emit_json, json_option
-from tracker_raft.cli.selection import cluster_meant, remember_cluster, tracker_options
+from tracker_raft.cli.host_keys import ID_CHARS, HostKeys
+from tracker_raft.cli.selection import (
+    cluster_meant,
+    remember_cluster,
+    same_cluster,
+    trackers_option,
+)
 from tracker_raft.cli.value_types import Duration, time_option
 from tracker_raft.client import AuthorityState, KeyState, OpenJoinLine, TrackerClient
 from tracker_raft.client.calls.access import JOIN_LINE_S
@@ -39,8 +44,8 @@ MAY = {
     AccessRole.OPERATOR: "do everything, and invite others",
     AccessRole.TRACKER: "add a tracker to the cluster",
 }
-ID_CHARS, ID_CHARS_MIN = 16, 8
-"""Digits of an id that ``certs`` shows, and that ``revoke`` needs."""
+ID_CHARS_MIN = 8
+"""Digits of an id that ``revoke`` needs."""
 
 
 @click.command(
@@ -95,7 +100,7 @@ ID_CHARS, ID_CHARS_MIN = 16, 8
     help="Whose signatures they accept; see 'trust'. Release 0.3 can use only lines with pinned. "
     "Default: your own choice.",
 )
-@tracker_options
+@trackers_option
 def invite(
     role: str,
     name: str,
@@ -103,14 +108,14 @@ def invite(
     valid_s: float,
     trust: str | None,
     trackers: str | None,
-    data_dir: Path | None,
 ) -> None:
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         line = client.join_line(role, name=name, uses=uses, valid_s=valid_s, trust=trust)
     echo(line)
-    who = name or ("1 joins" if uses == 1 else f"up to {uses} join")
+    who = f"up to {uses} machines" if uses > 1 else name or "one machine"
     how = f"{APP} node --join LINE" if role == AccessRole.TRACKER else f"{APP} join LINE"
-    echo(f"{who} with '{how}' within {duration(valid_s)}, to {MAY[AccessRole(role)]}", err=True)
+    named = f" under the name {name}" if name and uses > 1 else ""
+    echo(f"{who} can join as {role}{named} within {duration(valid_s)}, with '{how}'", err=True)
 
 
 @click.command(
@@ -206,10 +211,10 @@ def _typed_line() -> str:
       p2p-cluster certs
     """,
 )
-@tracker_options
+@trackers_option
 @json_option
-def certs(trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+def certs(trackers: str | None, as_json: bool) -> None:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         keys, lines = list(client.certificates()), client.open_join_lines()
         authorities = client.authorities()
     if as_json:
@@ -246,43 +251,51 @@ def _line_row(one: OpenJoinLine) -> tuple[str, ...]:
 
 
 @click.command(
-    short_help="Revoke a user, a certificate or a join line.",
+    short_help="Revoke a user, a host, a key or a join line.",
     help="""\
-    Revoke certificates: the trackers refuse these keys from now on, and the join lines end that
-    they used or made. By name, this means all machines of a user; by id, one of them. With the id
-    of a join line, end that one, and with --invited the keys that joined with it. 'certs' shows
-    names and ids.
+    Revoke certificates. The trackers refuse these keys from now on, and peers stop serving them
+    within 15 minutes. The join lines that the keys used or made end.
 
-    If several keys would be revoked, --force is needed. Peers stop serving them within 15 minutes.
+    \b
+    The argument is the first of these that matches:
+      a name from 'certs'     all keys of that user
+      an id from 'certs'      one key, or one join line
+      a host from 'agents'    the key of that host; a peer id works too
+
+    If the command would revoke several keys, or a key that several hosts share, it lists them and
+    needs --force. A host chooses its own name. So if several keys claim a host name, or the key is
+    an operator's, you must give the id.
 
     \b
     Examples:
       p2p-cluster revoke ann-laptop
+      p2p-cluster revoke worker-7
       p2p-cluster revoke 3f9a0c5b
       p2p-cluster revoke eve --invited
     """,
 )
-@click.argument("who", metavar="NAME|ID")
+@click.argument("who", metavar="NAME|HOST|ID")
 @click.option(
     "--invited",
     is_flag=True,
-    help="Also those who joined with a join line that the user made or used, their guests, and so "
-    "on. Trackers stay, and so do you.",
+    help="Also revoke everyone who joined with a join line that the user made or used, and "
+    "everyone whom they invited. Trackers and your own key stay valid.",
 )
-@click.option("--force", is_flag=True, help="Revoke several keys. Without this option, list them.")
-@tracker_options
-def revoke(
-    who: str, invited: bool, force: bool, trackers: str | None, data_dir: Path | None
-) -> None:
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+@click.option("--force", is_flag=True, help="Revoke several keys or hosts at once.")
+@trackers_option
+def revoke(who: str, invited: bool, force: bool, trackers: str | None) -> None:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         keys, lines = list(client.certificates()), client.open_join_lines()
+        hosts, typed = HostKeys(list(client.agents()), keys), who
+        ended = [one for one in lines if _is_start(who, one.id.hex())]
+        if not (ended or keys_of(who, keys) or (invited and invited_by(who, keys))):
+            who = hosts.key_to_revoke(who, force=force)
         others = invited_by(who, keys) if invited else []
         meant = [*keys_of(who, keys), *filter(client.may_revoke, others)]
-        ended = [one for one in lines if _is_start(who, one.id.hex())]
         if not meant and not ended:
             raise click.UsageError(
-                f"no valid certificate and no join line is {who!r}; nothing was done. "
-                f"'{APP} certs' lists them"
+                f"no valid certificate, host or join line is named {who!r}; nothing was done. "
+                f"'{APP} certs' and '{APP} agents' list them"
             )
         if len(meant) + len(ended) > 1 and not force:
             _print_access(meant, ended, {one.key: one.name for one in keys})
@@ -292,18 +305,29 @@ def revoke(
             echo("the join line has ended")
         for one in client.revoke_user(who, invited=invited) if meant else ():
             known = f"{one.role} {one.name}" if one.name else "a key that no tracker knows"
-            echo(f"revoked {known} ({one.key[:ID_CHARS]})")
+            used = f", the key of {names}" if (names := hosts.users_of(one.key)) else ""
+            echo(f"revoked {known} ({one.key[:ID_CHARS]}){used}")
         left = {one.id for one in (*client.open_join_lines(), *ended)}
         for line in [one for one in lines if one.id not in left]:
             echo(
                 f"its join line, which {line.uses} more could use, has ended; "
                 f"'{APP} invite --as {line.role}' makes another one"
             )
+        for one in hosts.keys_of(typed):
+            if not one.revoked and one not in meant:
+                again = same_cluster("revoke", one.key[:ID_CHARS])
+                echo(
+                    f"warning: host {typed} uses another key, which stays valid: {one.role} "
+                    f"{one.name}. To revoke it too, run: {again}",
+                    err=True,
+                )
         if not invited and (alike := joined_like(who, keys)):
             count = f"{len(alike)} other{'s' if len(alike) > 1 else ''}"
+            example = hosts.users_of(alike[0].key) or alike[0].name
+            again = same_cluster("revoke", who if who == typed else who[:ID_CHARS], "--invited")
             echo(
-                f"{count} joined with the same line, such as {alike[0].name}. If you do not know "
-                f"them, '{APP} revoke {who} --invited' revokes them too",
+                f"{count} joined with the same line, such as {example}. If you do not know them, "
+                f"'{again}' revokes them too",
                 err=True,
             )
         for one in others:
@@ -360,12 +384,10 @@ def authority_text(state: AuthorityState, now: datetime) -> str:
     default=ROTATE_S,
     least_s=1,
 )
-@tracker_options
+@trackers_option
 @json_option
-def rotate_ca(
-    mode: str | None, timeout_s: float, trackers: str | None, data_dir: Path | None, as_json: bool
-) -> None:
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+def rotate_ca(mode: str | None, timeout_s: float, trackers: str | None, as_json: bool) -> None:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         state = client.rotate_authorities(
             mode or RotateMode.BEGIN,
             deadline_s=timeout_s,

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from pathlib import Path
 
 import click
 
 from tracker_raft.cli.common import emit_json, json_option
-from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Duration
 from tracker_raft.client import TrackerClient
 from tracker_raft.output.printing import print_table
@@ -33,17 +32,16 @@ from tracker_raft.output.units import duration
 @click.option(
     "--since", "within_s", type=Duration(), metavar="TIME", help="Only the last 90s, 15m, 2h or 7d."
 )
-@tracker_options
+@trackers_option
 @json_option
 def audit(
     user: str,
     prefix: str,
     within_s: float | None,
     trackers: str | None,
-    data_dir: Path | None,
     as_json: bool,
 ) -> None:
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         changes = list(client.audit(user=user, prefix=prefix, within_s=within_s or 0.0))
     if as_json:
         emit_json({"changes": [*map(asdict, changes)]})

@@ -16,12 +16,13 @@ from tracker_raft.cli.selection import (
     cluster_meant,
     default_data_dir,
     last_cluster,
-    tracker_options,
+    trackers_option,
 )
 from tracker_raft.cli.target import new_cluster_option
+from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient
-from tracker_raft.errors import BadRequest, Unsupported
+from tracker_raft.errors import BadRequest, LocalError, Unsupported
 from tracker_raft.output.printing import echo
 from tracker_raft.output.units import duration
 from tracker_raft.system.readiness import report_ready
@@ -62,7 +63,7 @@ authorities_option = click.option(
     """,
 )
 @click.argument("file", type=click.Path(path_type=Path))
-@tracker_options
+@trackers_option
 @click.option("--force", is_flag=True, help="Replace FILE if it exists.")
 @time_option("--deadline", "Fail after this time.", default=DEADLINE_S)
 @time_option(
@@ -80,7 +81,6 @@ authorities_option = click.option(
 def backup(
     file: Path,
     trackers: str | None,
-    data_dir: Path | None,
     force: bool,
     deadline_s: float,
     every_s: float | None,
@@ -92,7 +92,7 @@ def backup(
     if every_s is not None and force:
         raise click.UsageError("--every replaces no file, so it takes no --force")
     show = _show_json if as_json else _show
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         if every_s is None:
             show(take_backup(client, file, overwrite=force, deadline_s=deadline_s))
         else:
@@ -172,6 +172,9 @@ def save_authorities(file: Path, data_dir: Path | None, force: bool, as_json: bo
     # Imported here: it loads all of cryptography, which most commands do not need.
     from tracker_raft.backup import authorities
 
+    has_none = data_dir is None and last_cluster() is None and not default_data_dir().exists()
+    if has_none and (found := trackers_here()):
+        raise LocalError(f"no cluster is selected. {advice(found)}")
     directory = (data_dir or last_cluster() or default_data_dir()).expanduser().absolute()
     saved = authorities.save_authorities(directory, file, overwrite=force)
     if as_json:

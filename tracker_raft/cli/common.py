@@ -4,8 +4,8 @@ Exit status: 0 done; 1 failed, with one line on stderr (``error: ...``, or JSON 
 usage error; 130 interrupted by Ctrl-C before it was done. Commands that run until Ctrl-C (``up``,
 ``node``, ``watch``, ``logs -f``, ``share``, ``follow``, ``get --seed`` once it serves) then end
 with 0, also on SIGTERM or when the terminal closes. A tracker that was removed from its cluster
-ends with 3. Only defects of the program show a traceback; ``P2P_TRACEBACK=1`` shows it for all
-errors.
+ends with 3, and so does a service of systemd whose key was revoked. Only defects of the program
+show a traceback; ``P2P_TRACEBACK=1`` shows it for all errors.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ from tracker_raft.errors import (
 from tracker_raft.output.escape import shown
 from tracker_raft.output.printing import echo, echo_json, print_traceback, set_up
 from tracker_raft.protocol.commands import BY_NAME, NAME_BYTES_MAX, check_text
+from tracker_raft.system.readiness import SOCKET_ENV
 from tracker_raft.system.streams import as_text
 from tracker_raft.system.user_dirs import APP as APP
 from tracker_raft.system.user_dirs import NO_HOME, STATE_DIR_ENV, user_state
@@ -49,8 +50,13 @@ EXIT_INTERRUPTED = 130
 
 OF_NAMES = frozenset({"get", "peers", "place", "preheat", "rm", "share", "tag", "untag"})
 """Commands that take a published name."""
+OF_PEERS = frozenset({"agent", "follow", "get", "path", "publish", "push", "share"})
+"""Commands that sign or serve files. Hosts remember the signer, and a tracker's key cannot be
+revoked, so these use a tracker's certificate only if ``--data-dir`` asks for it."""
 CLUSTER_MEANT = f"{__name__}.cluster"
 """Key of click's ``meta``: the settings of the cluster that the command has selected."""
+ARGUMENTS = f"{__name__}.arguments"
+"""Key of click's ``meta``: the command and its arguments, as they were typed."""
 
 
 class Guarded(click.Group):
@@ -85,11 +91,7 @@ class Guarded(click.Group):
     def _hint(self, error: Exception, ctx: click.Context) -> str:
         """A sentence that names a helpful command of this group; empty if there is none."""
         command = ctx.invoked_subcommand
-        if (
-            isinstance(error, Forbidden)
-            and command is not None
-            and self._selects_a_cluster(command)
-        ):
+        if isinstance(error, Forbidden) and command not in OF_PEERS and CLUSTER_MEANT in ctx.meta:
             return ". On a tracker's machine, --data-dir DIR uses the tracker's certificate"
         shows = "ls", "shows what is published"
         if isinstance(error, NoTracker | NoLeader):
@@ -101,14 +103,13 @@ class Guarded(click.Group):
             return ""
         return f". '{APP} {helpful}' {what}"
 
-    def _selects_a_cluster(self, command: str) -> bool:
-        """Whether ``command`` has the options of :func:`tracker_options`."""
-        return {"trackers", "data_dir"} <= {one.name for one in self.commands[command].params}
-
 
 def exit_status(error: Exception) -> int:
-    """The exit status for ``error``."""
-    return EXIT_REMOVED if isinstance(error, Removed) else EXIT_FAILED
+    """The exit status for ``error``. A service of systemd must not restart with a revoked key."""
+    # Other refusals have the same code, and may pass: a wrong clock causes one.
+    is_revoked = isinstance(error, Forbidden) and " was revoked" in error.message
+    is_final = isinstance(error, Removed) or (is_revoked and SOCKET_ENV in os.environ)
+    return EXIT_REMOVED if is_final else EXIT_FAILED
 
 
 def _output_gone() -> bool:

@@ -10,14 +10,16 @@ import click
 from tracker_raft.cli.common import emit_json, error_text, json_option
 from tracker_raft.cli.selection import (
     cluster_meant,
+    data_dir_given,
+    data_dir_meant,
     default_data_dir,
     elsewhere,
     last_cluster,
-    require_one_cluster,
     settings_given,
-    tracker_options,
+    trackers_option,
 )
 from tracker_raft.cli.status import reports_of
+from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.status import leader_of
 from tracker_raft.doctor.cluster import cluster_facts
@@ -52,11 +54,17 @@ from tracker_raft.output.severity import Severity
       p2p-cluster doctor --json | jq -r '.[] | select(.severity != "ok") | .found'
     """,
 )
-@tracker_options
+@trackers_option
 @json_option
-def doctor(trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
-    require_one_cluster(data_dir)
-    found = [*_check_machine(data_dir), *_check_cluster(trackers, data_dir)]
+def doctor(trackers: str | None, as_json: bool) -> None:
+    try:
+        settings_given()
+    except click.UsageError as error:
+        wrong = problem("settings", error.message, "valid settings", "Correct them")
+        found = [*_check_machine(data_dir_given()), wrong]
+    else:
+        data_dir = data_dir_meant(trackers)
+        found = [*_check_machine(data_dir), *_check_cluster(trackers, data_dir)]
     if as_json:
         emit_json([asdict(one) for one in found])
     else:
@@ -76,13 +84,9 @@ def _check_machine(data_dir: Path | None) -> list[Diagnosis]:
 
 def _check_cluster(trackers: str | None, data_dir: Path | None) -> list[Diagnosis]:
     try:
-        settings_given()
-    except click.UsageError as error:
-        return [problem("settings", error.message, "valid settings", "Correct them")]
-    try:
-        settings = cluster_meant(trackers, data_dir)
-        reports, more = reports_of(trackers, data_dir)
-        inside = data_dir is not None or not elsewhere(trackers, data_dir)
+        settings = cluster_meant(trackers)
+        reports, more = reports_of(trackers)
+        inside = data_dir is not None or not elsewhere(trackers)
         with TrackerClient(settings=settings) as client:
             facts = cluster_facts(client, reports, more.get("silent", {}), inside=inside)
             has_leader = leader_of(reports) is not None
@@ -90,11 +94,13 @@ def _check_cluster(trackers: str | None, data_dir: Path | None) -> list[Diagnosi
     except click.UsageError as error:
         if trackers is not None or data_dir is not None:
             raise
+        if here := trackers_here():
+            return [warning("cluster", "not checked", "a selected cluster", advice(here))]
         return [ok("cluster", f"not checked: {error.message}")]
     except Forbidden as error:
-        advice = "Run this on the machine of a tracker, with its --data-dir"
-        return [warning("cluster", f"not checked: {error_text(error)}", "an operator", advice)]
+        cure = "Run this on the machine of a tracker, with its --data-dir"
+        return [warning("cluster", f"not checked: {error_text(error)}", "an operator", cure)]
     except P2PError as error:
-        advice = "Start the trackers, correct --trackers, or run this as the user of the tracker"
-        return [problem("cluster", error_text(error), "a tracker that answers", advice)]
+        cure = "Start the trackers, correct --trackers, or run this as the user of the tracker"
+        return [problem("cluster", error_text(error), "a tracker that answers", cure)]
     return [*check_cluster(facts), *fleet]

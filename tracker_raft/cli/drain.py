@@ -7,8 +7,8 @@ from dataclasses import asdict
 
 import click
 
-from tracker_raft.cli.common import APP, EXIT_FAILED, emit_json, json_option
-from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
+from tracker_raft.cli.selection import cluster_meant, same_cluster, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Draining, TrackerClient
 from tracker_raft.output.printing import echo
@@ -64,7 +64,8 @@ def drain(
     elif found.is_complete or not waits:
         echo(_state(found))
         if found.agents and not found.is_complete:
-            echo(f"'{APP} drain {host} --wait' ends when it can be switched off", err=True)
+            again = same_cluster("drain", host, "--wait")
+            echo(f"to wait until the host can be switched off, run: {again}", err=True)
     if waits and not found.is_complete:
         echo(f"error: {_state(found)}", err=True)
         click.get_current_context().exit(EXIT_FAILED)

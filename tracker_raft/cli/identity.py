@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import click
 
-from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.introduction import INTRODUCTION_S
@@ -44,11 +42,9 @@ STEPS = (IdentityMode.OFFERED.value, IdentityMode.REQUIRED.value)
     default=INTRODUCTION_S,
     least_s=1,
 )
-@tracker_options
-def identity(
-    step: str, force: bool, timeout_s: float, trackers: str | None, data_dir: Path | None
-) -> None:
-    settings = cluster_meant(trackers, data_dir).but(identity=NO_IDENTITY)
+@trackers_option
+def identity(step: str, force: bool, timeout_s: float, trackers: str | None) -> None:
+    settings = cluster_meant(trackers).but(identity=NO_IDENTITY)
     with TrackerClient(settings=settings) as client:
         if step == IdentityMode.OFFERED:
             client.offer_identity(deadline_s=timeout_s, progress=echo)

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import click
 
 from tracker_raft.cli.common import emit_json, json_option, node_id
-from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo
@@ -33,13 +31,11 @@ from tracker_raft.output.printing import echo
     callback=node_id,
     help="The new leader. Default: the most up-to-date follower.",
 )
-@tracker_options
+@trackers_option
 @json_option
-def transfer_leadership(
-    to: str | None, trackers: str | None, data_dir: Path | None, as_json: bool
-) -> None:
+def transfer_leadership(to: str | None, trackers: str | None, as_json: bool) -> None:
     try:
-        with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+        with TrackerClient(settings=cluster_meant(trackers)) as client:
             leader = client.transfer_leadership(to)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None

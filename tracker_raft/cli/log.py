@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 from typing import Any
 
 import click
 
 from tracker_raft.backup.take import take_snapshot
 from tracker_raft.cli.common import emit_json, node_id
-from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.status import ask_trackers
 from tracker_raft.config import Address
@@ -47,10 +46,10 @@ PEERS_SHOWN = 3
     show_default=True,
     help="Number of operations.",
 )
-@tracker_options
+@trackers_option
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per operation.")
-def log_command(lines: int, trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+def log_command(lines: int, trackers: str | None, as_json: bool) -> None:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         entries = client.call(commands.ReadLog(lines)).body.get("entries", ())
     for row in list(_rows(entries))[-lines:]:
         if as_json:
@@ -114,10 +113,10 @@ def _short(value: Any) -> str:
     """,
 )
 @click.argument("node", required=False, metavar="[NODE]", callback=node_id)
-@tracker_options
+@trackers_option
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per tracker.")
-def snapshot(node: str | None, trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+def snapshot(node: str | None, trackers: str | None, as_json: bool) -> None:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         members, asked, silent = _responding(client)
         if node is not None and node not in asked:
             if node not in members:

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from pathlib import Path
 
 import click
 
 from tracker_raft.cli.common import emit_json, json_option, node_id
-from tracker_raft.cli.selection import cluster_meant, elsewhere, tracker_options
+from tracker_raft.cli.selection import cluster_meant, data_dir_meant, elsewhere, trackers_option
 from tracker_raft.cli.target import attach
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient
@@ -65,23 +64,23 @@ def _guard(work: Callable[[], str | None]) -> str | None:
 )
 @click.argument("node", metavar="[ID|HOST:PORT]", required=False)
 @timeout_option
-@tracker_options
+@trackers_option
 @json_option
-def add_node(
-    node: str | None, timeout_s: float, trackers: str | None, data_dir: Path | None, as_json: bool
-) -> None:
+def add_node(node: str | None, timeout_s: float, trackers: str | None, as_json: bool) -> None:
     report = _progress(as_json)
 
     def work() -> str:
-        if elsewhere(trackers, data_dir) or _is_address(node):
+        if elsewhere(trackers) or _is_address(node):
             if node is None or not _is_address(node):
                 raise BadRequest(
                     "HOST:PORT of the new node is missing: start it with 'node --join'. For a "
                     "cluster on this machine, use --data-dir"
                 )
-            with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+            with TrackerClient(settings=cluster_meant(trackers)) as client:
                 return client.add_node(node, deadline_s=timeout_s, progress=report)
-        return attach(data_dir).add_node(node, deadline_s=timeout_s, progress=report)
+        return attach(data_dir_meant(trackers)).add_node(
+            node, deadline_s=timeout_s, progress=report
+        )
 
     new = _guard(work)
     if as_json:
@@ -105,19 +104,19 @@ def add_node(
 )
 @click.argument("node", callback=node_id)
 @timeout_option
-@tracker_options
+@trackers_option
 @json_option
-def remove_node(
-    node: str, timeout_s: float, trackers: str | None, data_dir: Path | None, as_json: bool
-) -> None:
+def remove_node(node: str, timeout_s: float, trackers: str | None, as_json: bool) -> None:
     report = _progress(as_json)
 
     def work() -> None:
-        if elsewhere(trackers, data_dir):
-            with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+        if elsewhere(trackers):
+            with TrackerClient(settings=cluster_meant(trackers)) as client:
                 client.remove_node(node, deadline_s=timeout_s, progress=report)
         else:
-            attach(data_dir).remove_node(node, deadline_s=timeout_s, progress=report)
+            attach(data_dir_meant(trackers)).remove_node(
+                node, deadline_s=timeout_s, progress=report
+            )
 
     _guard(work)
     if as_json:
@@ -143,26 +142,25 @@ def remove_node(
 @click.argument("node", callback=node_id)
 @click.argument("new", metavar="[ID|HOST:PORT]", required=False)
 @timeout_option
-@tracker_options
+@trackers_option
 @json_option
 def replace_node(
     node: str,
     new: str | None,
     timeout_s: float,
     trackers: str | None,
-    data_dir: Path | None,
     as_json: bool,
 ) -> None:
     report = _progress(as_json)
 
     def work() -> str:
-        if elsewhere(trackers, data_dir) or _is_address(new):
+        if elsewhere(trackers) or _is_address(new):
             if new is None or not _is_address(new):
                 raise BadRequest("HOST:PORT of the new node is missing; see 'add-node --help'")
             Address.parse(new)
-            with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+            with TrackerClient(settings=cluster_meant(trackers)) as client:
                 return client.replace_node(node, new, deadline_s=timeout_s, progress=report)
-        cluster: Cluster = attach(data_dir)
+        cluster: Cluster = attach(data_dir_meant(trackers))
         return cluster.replace_node(node, new, deadline_s=timeout_s, progress=report)
 
     added = _guard(work)

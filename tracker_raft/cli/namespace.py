@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from pathlib import Path
 from typing import Any, TypeVar
 
 import click
 
 from tracker_raft.cli import publishers
-from tracker_raft.cli.access import ID_CHARS
 from tracker_raft.cli.common import APP, emit_json, json_option
+from tracker_raft.cli.host_keys import ID_CHARS
 from tracker_raft.cli.publishers import signed_by_option
-from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import RequestedRole, TrackerClient
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import BadRequest
@@ -65,10 +64,10 @@ namespace.add_command(publishers.key_command)
 @namespace.command(short_help="Create a namespace, and own it.")
 @namespace_argument
 @click.option("--owner", default="", metavar="USER", help="Another owner. For operators.")
-@tracker_options
-def create(name: str, owner: str, trackers: str | None, data_dir: Path | None) -> None:
+@trackers_option
+def create(name: str, owner: str, trackers: str | None) -> None:
     """Create NAMESPACE and become its owner. Only an operator can create one that has names."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         key = client.create_namespace(name, owner=owner)
     echo(f"{owner or 'you'} ({key[:ID_CHARS]}) can decide who writes names in {name!r}")
 
@@ -78,18 +77,17 @@ def create(name: str, owner: str, trackers: str | None, data_dir: Path | None) -
 @user_argument
 @role_option("What the user may do there.")
 @signed_by_option
-@tracker_options
+@trackers_option
 def grant(
     name: str,
     user: str,
     role: str,
     signed_by: Sequence[str],
     trackers: str | None,
-    data_dir: Path | None,
 ) -> None:
     """Give USER a role in NAMESPACE, in place of an earlier one. If USER is 16 or more digits of a
     key id, also sign the list of publishers, so that all hosts accept that key."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         key = client.grant(name, user, role)
         echo(f"{user} ({key[:ID_CHARS]}) is {role} of {name!r}")
         publishers.after_grant(client, name, user, key, role, signed_by)
@@ -99,12 +97,10 @@ def grant(
 @namespace_argument
 @user_argument
 @signed_by_option
-@tracker_options
-def give(
-    name: str, user: str, signed_by: Sequence[str], trackers: str | None, data_dir: Path | None
-) -> None:
+@trackers_option
+def give(name: str, user: str, signed_by: Sequence[str], trackers: str | None) -> None:
     """Make USER the owner of NAMESPACE in your place. You become a publisher there."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         listed, own = publishers.newest_list(client, name), publishers.own_key(client)
         if listed is not None and own in listed.owners:  # only an owner can sign, so do that first
             if not is_key(user):
@@ -121,10 +117,10 @@ def give(
 
 @namespace.command(short_help="End your own role.")
 @namespace_argument
-@tracker_options
-def leave(name: str, trackers: str | None, data_dir: Path | None) -> None:
+@trackers_option
+def leave(name: str, trackers: str | None) -> None:
     """End your own role in NAMESPACE. The last owner gives it to another user first."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         listed = publishers.newest_list(client, name)
         client.leave_namespace(name)
         publishers.warn_if_listed(client, name, listed)
@@ -135,16 +131,14 @@ def leave(name: str, trackers: str | None, data_dir: Path | None) -> None:
 @namespace_argument
 @role_option("What you want to do there.")
 @click.option("--message", default="", metavar="TEXT", help="A text for the owners.")
-@tracker_options
-def request(
-    name: str, role: str, message: str, trackers: str | None, data_dir: Path | None
-) -> None:
+@trackers_option
+def request(name: str, role: str, message: str, trackers: str | None) -> None:
     """Ask the owners of NAMESPACE for a role. 'namespace requests' shows their answer.
 
     A closed namespace does not tell others that it exists. So any name can be asked for, and nobody
     may answer.
     """
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         left_s = client.request_role(name, role, message=message)
         key = publishers.own_key(client)[:ID_CHARS]
     echo(
@@ -156,12 +150,12 @@ def request(
 
 @namespace.command(short_help="List requests for roles.")
 @click.argument("name", metavar="[NAMESPACE]", default="")
-@tracker_options
+@trackers_option
 @json_option
-def requests(name: str, trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
+def requests(name: str, trackers: str | None, as_json: bool) -> None:
     """List your requests for roles, and those that you can accept or refuse. With NAMESPACE, only
     those to this one."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         found = list(client.role_requests(name))
     if as_json:
         emit_json({"requests": [*map(asdict, found)]})
@@ -180,18 +174,17 @@ def _request_row(one: RequestedRole) -> tuple[str, ...]:
 @user_argument
 @role_option("Accept up to this role.")
 @signed_by_option
-@tracker_options
+@trackers_option
 def accept(
     name: str,
     user: str,
     role: str,
     signed_by: Sequence[str],
     trackers: str | None,
-    data_dir: Path | None,
 ) -> None:
     """Give USER the role in NAMESPACE that they asked for. Whoever asks to be an owner needs '--as
     owner' here. A key id as USER also signs the list of publishers, as with 'grant'."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         member = client.accept_request(name, user, role)
         echo(f"{member.name} ({member.key[:ID_CHARS]}) is {member.role} of {name!r}")
         publishers.after_grant(client, name, user, member.key, member.role, signed_by)
@@ -200,10 +193,10 @@ def accept(
 @namespace.command(short_help="Refuse a request for a role.")
 @namespace_argument
 @user_argument
-@tracker_options
-def refuse(name: str, user: str, trackers: str | None, data_dir: Path | None) -> None:
+@trackers_option
+def refuse(name: str, user: str, trackers: str | None) -> None:
     """Refuse the request of USER for a role in NAMESPACE. They cannot repeat it before it ends."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         member = client.refuse_request(name, user)
     echo(f"{member.name} ({member.key[:ID_CHARS]}) does not become {member.role} of {name!r}")
 
@@ -215,18 +208,17 @@ def refuse(name: str, user: str, trackers: str | None, data_dir: Path | None) ->
     "--void", is_flag=True, help="For a stolen key: hosts refuse all that it ever signed."
 )
 @signed_by_option
-@tracker_options
+@trackers_option
 def revoke(
     name: str,
     user: str,
     void: bool,
     signed_by: Sequence[str],
     trackers: str | None,
-    data_dir: Path | None,
 ) -> None:
     """Take the role of USER in NAMESPACE away, and their key off the list of publishers. What they
     signed so far stays valid. The last owner stays."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         key = client.ungrant(name, user)
         echo(f"{user} ({key[:ID_CHARS]}) has no role in {name!r}")
         if key == publishers.own_key(client):
@@ -237,11 +229,11 @@ def revoke(
 
 @namespace.command(short_help="List who has a role.")
 @namespace_argument
-@tracker_options
+@trackers_option
 @json_option
-def show(name: str, trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
+def show(name: str, trackers: str | None, as_json: bool) -> None:
     """List who has a role in NAMESPACE, and what its signed list of publishers says of each key."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         members = client.namespace_members(name)
         listed = publishers.states_of(publishers.newest_list(client, name))
     if as_json:
@@ -257,11 +249,11 @@ def show(name: str, trackers: str | None, data_dir: Path | None, as_json: bool) 
 
 
 @namespace.command("list", short_help="List the namespaces.")
-@tracker_options
+@trackers_option
 @json_option
-def list_command(trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
+def list_command(trackers: str | None, as_json: bool) -> None:
     """List the namespaces that somebody created, with your role."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         found = list(client.namespaces())
     if as_json:
         emit_json({"namespaces": [*map(asdict, found)]})
@@ -272,30 +264,30 @@ def list_command(trackers: str | None, data_dir: Path | None, as_json: bool) -> 
 
 @namespace.command(short_help="Hide the names from others.")
 @namespace_argument
-@tracker_options
-def close(name: str, trackers: str | None, data_dir: Path | None) -> None:
+@trackers_option
+def close(name: str, trackers: str | None) -> None:
     """Show the names in NAMESPACE only to those with a role there, and to operators."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.close_namespace(name)
     echo(f"only those with a role see names in {name!r}")
 
 
 @namespace.command("open", short_help="Show the names to all.")
 @namespace_argument
-@tracker_options
-def open_command(name: str, trackers: str | None, data_dir: Path | None) -> None:
+@trackers_option
+def open_command(name: str, trackers: str | None) -> None:
     """Show the names in NAMESPACE to all of the cluster."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.open_namespace(name)
     echo(f"all of the cluster see names in {name!r}")
 
 
 @namespace.command(short_help="End a namespace; its names stay.")
 @namespace_argument
-@tracker_options
-def dissolve(name: str, trackers: str | None, data_dir: Path | None) -> None:
+@trackers_option
+def dissolve(name: str, trackers: str | None) -> None:
     """End NAMESPACE. Its names stay, all may see them, and publishers write them. Hosts that follow
     its list of publishers go on doing so."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.dissolve_namespace(name)
     echo(f"all may see names in {name!r}, and publishers write them")

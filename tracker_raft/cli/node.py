@@ -8,6 +8,7 @@ import signal
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -24,6 +25,8 @@ from tracker_raft.cli.join import (
     require_joined,
 )
 from tracker_raft.cli.value_types import Duration, OrVariable
+from tracker_raft.cluster.single_trackers import recorded
+from tracker_raft.cluster.state import LAYOUT_NAME
 from tracker_raft.config import Address, HttpConfig, Member, NodeConfig, RaftTiming
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.identity import credentials
@@ -300,7 +303,9 @@ def _run(
         addition = SelfAddition(config, trackers, identity)
         if line is not None:
             addition.start()
-        run(config)
+        of_up = (config.data_dir.parent / LAYOUT_NAME).exists()
+        with nullcontext() if of_up else recorded(config.data_dir, str(config.client_advertised)):
+            run(config)
         if addition.refusal is not None:
             raise addition.refusal
     except P2PError as error:

@@ -10,7 +10,12 @@ from pathlib import Path
 import click
 
 from tracker_raft.cli.common import emit_json, json_option
-from tracker_raft.cli.selection import cluster_meant, is_of_one_tracker, tracker_options
+from tracker_raft.cli.selection import (
+    cluster_meant,
+    data_dir_meant,
+    is_of_one_tracker,
+    trackers_option,
+)
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.status import NodeReport, ask_trackers
 from tracker_raft.config import Address, is_loopback
@@ -42,15 +47,18 @@ REPLY_BYTES_MAX = 4096
       p2p-cluster page --data-dir n1
     """,
 )
-@tracker_options
+@trackers_option
 @json_option
-def page(trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+def page(trackers: str | None, as_json: bool) -> None:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.status()  # the client also learns all addresses
         identity = client.identity
         reports, _ = ask_trackers(client.endpoints, identity)
     is_here = all(is_loopback(Address.parse(str(one)).host) for one in client.endpoints)
-    ports = [port for _, port in http_ports(reports, is_here=is_here, own=node_in(data_dir))]
+    ports = [
+        port
+        for _, port in http_ports(reports, is_here=is_here, own=node_in(data_dir_meant(trackers)))
+    ]
     problems = []
     for port in sorted(ports, key=lambda one: is_loopback(one.host)):
         try:
@@ -74,7 +82,8 @@ def node_in(data_dir: Path | None) -> str:
     """The tracker whose data directory this is; empty if it is not that of one tracker."""
     if data_dir is None or not is_of_one_tracker(data_dir):
         return ""
-    return Credentials(data_dir / DIRECTORY).principal.name
+    own = Credentials.found(data_dir / DIRECTORY)
+    return "" if own is None else own.principal.name
 
 
 def http_ports(

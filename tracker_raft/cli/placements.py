@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import asdict, replace
@@ -11,12 +10,14 @@ from typing import Any, TypeVar
 
 import click
 
+from tracker_raft.cli.agents_wait import wait_for_agents
 from tracker_raft.cli.common import APP, check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.near_names import near_names
-from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import Duration, Parsed
+from tracker_raft.cli.selection import cluster_meant, same_cluster, trackers_option
+from tracker_raft.cli.value_types import Duration, Parsed, time_option
 from tracker_raft.client import AgentRecord, Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
+from tracker_raft.client.colon_names import reference_meant
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, first_few, size
@@ -223,11 +224,11 @@ def _place(
     end += f", {done.at_once} at a time" if done.at_once else ""
     if not done.hosts:
         echo(f"{name} is placed{end}, but no host{where} has an agent now; those to come fetch it")
-        echo(f"'{APP} agents' shows which hosts are there, and their labels", err=True)
+        echo(f"to list the hosts and their labels, run: {same_cluster('agents')}", err=True)
         return
     few = f", {done.copies} are wanted" if done.copies and done.copies > done.hosts else ""
     echo(f"{name} is placed on {_hosts(done.hosts)}{where}{end}{few}")
-    echo(f"'{APP} rollout {name}' shows how far they are", err=True)
+    echo(f"to see their progress, run: {same_cluster('rollout', name)}", err=True)
 
 
 def older_hosts(agents: Iterable[AgentRecord], on: str) -> list[str]:
@@ -264,8 +265,10 @@ def _pacing_warnings(
 def _not_yet(settings: Settings, done: Placement, missing: NotFound) -> str:
     name, at, which = done.name.partition("@")
     near = " or ".join(repr(one + at + which) for one in near_names(settings, name))
-    undo = shlex.join([APP, "unplace", done.name, *(("--on", done.on) if done.on else ())])
+    undo = same_cluster("unplace", done.name, *(("--on", done.on) if done.on else ()))
     question = f" Did you mean {near}?" if near else ""
+    if meant := reference_meant(done.name):
+        question = f" A tag or version follows '@'. Did you mean {meant}?"
     return (
         f"{missing.message}.{question} Hosts fetch {done.name} once it is pushed. If it is "
         f"mistyped, run: {undo}"
@@ -347,10 +350,24 @@ def _row(one: Placement) -> tuple[object, ...]:
       p2p-cluster agents
     """,
 )
+@click.option(
+    "--wait",
+    "wanted",
+    type=click.IntRange(1),
+    metavar="N",
+    help="First wait until N agents are running.",
+)
+@time_option("--timeout", "With --wait: fail after 90s, 15m, 2h or 7d.")
 @trackers_option
 @json_option
-def agents(trackers: str | None, as_json: bool) -> None:
+def agents(
+    wanted: int | None, timeout_s: float | None, trackers: str | None, as_json: bool
+) -> None:
+    if timeout_s is not None and wanted is None:
+        raise click.UsageError("--timeout needs --wait N")
     with TrackerClient(settings=cluster_meant(trackers)) as client:
+        if wanted is not None:
+            wait_for_agents(client.agents, wanted, timeout_s)
         found = sorted(client.agents(), key=lambda one: (one.host, one.peer))
     if as_json:
         emit_json({"agents": [*map(asdict, found)]})

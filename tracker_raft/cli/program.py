@@ -9,7 +9,7 @@ from typing import Final
 
 import click
 
-from tracker_raft.cli.common import APP, CLUSTER_MEANT, OF_NAMES, Guarded
+from tracker_raft.cli.common import APP, ARGUMENTS, CLUSTER_MEANT, OF_NAMES, Guarded
 from tracker_raft.cli.typed import Typed, check_typed
 from tracker_raft.errors import NotFound
 from tracker_raft.system.streams import as_text
@@ -20,7 +20,7 @@ class Task(StrEnum):
 
     FILES = "Share and fetch"
     NAMES = "Names and versions"
-    HOSTS = "Put names on hosts"
+    HOSTS = "Hosts and rollouts"
     LOCAL = "Trackers on this machine"
     INSPECT = "Inspect a cluster"
     MEMBERS = "Run trackers on several machines"
@@ -55,6 +55,7 @@ _NOTES: Final = {
     "tag NAME@vN TAG": "That points TAG at version N, and hosts that follow NAME@TAG fetch it. "
     f"'{APP} ls NAME --versions' lists the versions."
 }
+_OF_REFERENCES: Final = OF_NAMES - {"share"} | {"path", "rollout", "store", "unplace"}
 _TYPED: Final = f"{__name__}.typed"
 
 
@@ -118,6 +119,7 @@ class Program(Guarded):
         name = args[0]
         if name not in self.commands and not name.startswith("-") and not ctx.resilient_parsing:
             ctx.fail(f"No such command {name!r}. {self._suggestion(name.lower())}".rstrip())
+        ctx.meta[ARGUMENTS] = [*args]
         found, command, rest = super().resolve_command(ctx, args)
         if command is not None and not ctx.resilient_parsing:
             ctx.meta[_TYPED] = check_typed(ctx, command, rest)
@@ -126,6 +128,11 @@ class Program(Guarded):
     def _hint(self, error: Exception, ctx: click.Context) -> str:
         typed: Typed = ctx.meta.get(_TYPED, {})
         names = [words[0] for one, words in typed.items() if isinstance(one, click.Argument)]
+        if isinstance(error, NotFound) and ctx.invoked_subcommand in _OF_REFERENCES:
+            from tracker_raft.client.colon_names import colon_hint  # a tracker holds no client
+
+            if hint := next(filter(None, map(colon_hint, names)), ""):
+                return "" if hint in error.message else hint
         if (
             isinstance(error, NotFound)
             and ctx.invoked_subcommand in OF_NAMES - {"share"}  # whose argument is a path

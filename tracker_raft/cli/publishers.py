@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 import click
 
-from tracker_raft.cli.access import ID_CHARS
 from tracker_raft.cli.common import APP
-from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.host_keys import ID_CHARS
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import NotFound, UnknownOperation, Unsupported
@@ -56,19 +55,17 @@ signed_by_option = click.option(
     "keys stay only with --signed-by. Each host that follows it needs --signed-by with your key "
     "once.",
 )
-@tracker_options
-def sign(
-    name: str, keys: Sequence[str], trackers: str | None, data_dir: Path | None, **options: Any
-) -> None:
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+@trackers_option
+def sign(name: str, keys: Sequence[str], trackers: str | None, **options: Any) -> None:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         sign_and_show(client, name, publishers=keys, **options)
 
 
 @click.command("key", short_help="Print the id of your key.")
-@tracker_options
-def key_command(trackers: str | None, data_dir: Path | None) -> None:
+@trackers_option
+def key_command(trackers: str | None) -> None:
     """Print the id of your key on this machine, for an owner to grant. No tracker is asked."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         if client.identity is None:
             raise NotFound(f"you have no key for this cluster; '{APP} join' makes one")
         echo(own_key(client)[:ID_CHARS])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
@@ -11,14 +12,16 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from tracker_raft.cli.common import CLUSTER_MEANT, error_text, given_path
+from tracker_raft.cli.common import CLUSTER_MEANT, JSON_WANTED, OF_PEERS, error_text, given_path
+from tracker_raft.cli.trackers_here import advice, trackers_here
+from tracker_raft.cluster.single_trackers import SingleTracker, other_owner, own_trackers
 from tracker_raft.cluster.state import LAYOUT_NAME, Layout
 from tracker_raft.errors import (
     BadRequest,
     LocalError,
 )
 from tracker_raft.identity import own_clusters
-from tracker_raft.identity.credentials import DIRECTORY, Credentials
+from tracker_raft.identity.credentials import DIRECTORY, Credentials, are_in
 from tracker_raft.output.printing import echo
 from tracker_raft.settings import (
     FILE_NAME,
@@ -33,12 +36,14 @@ from tracker_raft.settings import (
 from tracker_raft.system.own_files import make_directories, write_whole
 from tracker_raft.system.user_dirs import APP, NO_HOME, user_data, user_state
 
+_FOUND = f"{__name__}.found"
+"""Key of click's ``meta``: the result of :func:`_only_tracker`."""
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 def trackers_option(function: _Function) -> _Function:
-    """Add ``--trackers``, ``--config`` and ``--identity``; pass the value of the first to
-    :func:`cluster_meant`."""
+    """Add ``--trackers``, ``--data-dir``, ``--config`` and ``--identity``. Every command that asks
+    trackers has them. It receives only the first, and passes that to :func:`cluster_meant`."""
 
     def given(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
         if value is None or value.strip():
@@ -65,6 +70,14 @@ def trackers_option(function: _Function) -> _Function:
         callback=_remember,
         help=f"Use this settings file instead of the user's {FILE_NAME}.",
     )(function)
+    function = click.option(
+        "--data-dir",
+        type=given_path,
+        metavar="DIR",
+        expose_value=False,
+        callback=_remember,
+        help="Use the cluster of the tracker whose data is in DIR, as its operator.",
+    )(function)
     return click.option(
         "--trackers",
         envvar=TRACKERS_ENV,
@@ -82,7 +95,7 @@ def _remember(ctx: click.Context, param: click.Parameter, value: Path | str | No
 
 
 def _given(name: str) -> Any:
-    """The value of ``--config`` or ``--identity``."""
+    """The value of ``--data-dir``, ``--config`` or ``--identity``."""
     context = click.get_current_context(silent=True)
     return None if context is None else context.meta.get(f"{__name__}.{name}")
 
@@ -96,32 +109,91 @@ def settings_given() -> Settings:
         raise click.UsageError(str(error)) from None
 
 
-def cluster_meant(trackers: str | None, data_dir: Path | None = None) -> Settings:
+def cluster_meant(trackers: str | None) -> Settings:
     """The settings with the trackers of the selected cluster, and the identity for it.
 
-    The first of: ``data_dir``; ``trackers``; P2P_TRACKERS; the settings file; the cluster of the
-    given identity; the cluster last started or joined here. Invalid addresses are ignored with a
-    warning. Raises :class:`click.UsageError` if there is none.
+    The first of: ``--data-dir``; ``trackers``; P2P_TRACKERS; the settings file; the cluster of the
+    given identity; the cluster last started or joined here; the only tracker that this user runs
+    here. Invalid addresses are ignored with a warning. Raises :class:`click.UsageError` if there is
+    none.
     """
-    settings = _select(trackers, data_dir)
+    settings = _select(trackers, data_dir_meant(trackers))
     if context := click.get_current_context(silent=True):
+        name = context.params.get("name") or context.params.get("prefix") or ""
+        if ":" in name and CLUSTER_MEANT not in context.meta:
+            from tracker_raft.cli.colon_warning import warn_of_colon  # a tracker holds no client
+
+            warn_of_colon(context, settings, name)
         context.meta[CLUSTER_MEANT] = settings
     return settings
 
 
+def same_cluster(*words: str) -> str:
+    """A command line to suggest, with the options that selected the cluster of this command."""
+    context = click.get_current_context()
+    typed = context.get_parameter_source("trackers") is ParameterSource.COMMANDLINE
+    options = {
+        "--trackers": context.params["trackers"] if typed else None,
+        "--data-dir": _given("data_dir"),
+        "--config": _given("config"),
+        "--identity": _given("identity"),
+    }
+    given = (str(word) for pair in options.items() if pair[1] is not None for word in pair)
+    return shlex.join([APP, *words, *given])
+
+
+def data_dir_given() -> Path | None:
+    """The value of ``--data-dir``."""
+    data_dir: Path | None = _given("data_dir")
+    return data_dir
+
+
+def data_dir_meant(trackers: str | None) -> Path | None:
+    """The value of ``--data-dir``. If nothing selects a cluster, the directory of the only tracker
+    that this user runs here. Raises :class:`click.UsageError`, and :class:`LocalError` for the
+    directory of another user."""
+    context = click.get_current_context(silent=True)
+    if context is None:
+        return None
+    data_dir = data_dir_given()
+    if data_dir is None:
+        if _FOUND not in context.meta:
+            context.meta[_FOUND] = None if trackers else _only_tracker(context)
+        data_dir = context.meta[_FOUND]
+    # Trackers from the environment are a default, which --data-dir replaces.
+    elif context.get_parameter_source("trackers") is ParameterSource.COMMANDLINE:
+        raise click.UsageError("--trackers and --data-dir both select a cluster; give only one")
+    elif not os.access(data_dir, os.R_OK | os.X_OK) and (user := other_owner(data_dir)):
+        raise LocalError(
+            f"{data_dir}: Permission denied. {advice([SingleTracker(data_dir, user=user)])}"
+        )
+    return data_dir
+
+
+def _only_tracker(context: click.Context) -> Path | None:
+    own = own_trackers()
+    if len(own) != 1 or last_cluster() is not None:
+        return None
+    settings, default, (data_dir, *_) = settings_given(), user_data(), own[0]
+    if (
+        settings.trackers
+        or settings.identity is not None
+        or settings.credentials() is not None
+        or (default is not None and (default / LAYOUT_NAME).exists())
+        or (context.command.name in OF_PEERS and are_in(data_dir / DIRECTORY))
+        or len(trackers_here()) > 1
+    ):
+        return None
+    if JSON_WANTED not in context.meta:  # there, stderr has only the error
+        echo(f"using the tracker that runs here, in {data_dir}", err=True)
+    return data_dir
+
+
 def _select(trackers: str | None, data_dir: Path | None) -> Settings:
     if data_dir is not None:
-        require_one_cluster(data_dir)
-        directory = data_dir.expanduser().absolute()
-        found = _cluster_in(directory)
+        found = _cluster_in(data_dir.expanduser().absolute())
         if found is None:
-            from tracker_raft.raft.log.head import NAME  # rarely needed, and it takes long
-
-            if (directory / NAME).exists():
-                raise click.UsageError(
-                    f"the tracker in {data_dir} has no identity: name its address with --trackers"
-                )
-            raise click.UsageError(f"no cluster in {data_dir}: it has no {LAYOUT_NAME}")
+            raise click.UsageError(why_no_cluster(data_dir))
         return found
     settings = settings_given()
     environment = os.environ.get(TRACKERS_ENV)
@@ -139,17 +211,53 @@ def _select(trackers: str | None, data_dir: Path | None) -> Settings:
         f"set --trackers HOST:PORT,... or {TRACKERS_ENV}, join a cluster with '{APP} join LINE', "
         f"or start one on this machine: {APP} up 3"
     )
-    context = click.get_current_context(silent=True)
-    if context is not None and "data_dir" in context.params:
-        hint += ". If a tracker runs here, name its directory with --data-dir"
+    if (context := click.get_current_context(silent=True)) and context.command.name not in OF_PEERS:
+        hint += ". If another user runs a tracker here, name its directory with --data-dir"
     if place is None:
-        raise click.UsageError(f"no trackers are known; {hint}")
+        raise click.UsageError(f"no trackers are known{cure(hint)}")
     found = _cluster_in(place)
     if found is None:
         raise click.UsageError(
-            f"no trackers are known: the cluster last started, in {place}, is gone; {hint}"
+            f"no trackers are known: the cluster last started, in {place}, is gone{cure(hint)}"
         )
     return found
+
+
+def cure(otherwise: str) -> str:
+    """The end of a message that no cluster is selected: how to use a tracker of this machine, or
+    ``otherwise`` if it has none."""
+    found, context = trackers_here(), click.get_current_context(silent=True)
+    if not found:
+        return f"; {otherwise}"
+    if context is None or context.command.name not in OF_PEERS:
+        return f". {advice(found)}"
+    role = "publisher" if context.command.name in ("publish", "push", "share") else "reader"
+    return (
+        f". Join the cluster first, with '{APP} join LINE' and a line from 'invite'. "
+        f"{advice(found, 'invite', '--as', role)}"
+    )
+
+
+def why_no_cluster(data_dir: Path) -> str:
+    """The message for a ``--data-dir`` that selects nothing."""
+    from tracker_raft.raft.log.head import NAME  # rarely needed, and it takes long
+
+    if (data_dir.expanduser() / NAME).exists():
+        return f"the tracker in {data_dir} has no identity: name its address with --trackers"
+    context = click.get_current_context(silent=True)
+    has_store = context is not None and "store" in context.params
+    places = " or ".join(str(one.data_dir) for one in trackers_here())
+    return (
+        f"no cluster in {data_dir}: --data-dir takes the directory of '{APP} node' or '{APP} up'"
+        + (f". Did you mean {places}?" if places else "")
+        + (". --store sets the directory of the store" if has_store and not places else "")
+    )
+
+
+def _address_of(data_dir: Path) -> str:
+    """The address of the tracker that this user runs in ``data_dir``; empty if there is none."""
+    meant = data_dir.expanduser().resolve()
+    return next((one.address for one in own_trackers() if one.data_dir.resolve() == meant), "")
 
 
 def _cluster_in(data_dir: Path) -> Settings | None:
@@ -161,6 +269,8 @@ def _cluster_in(data_dir: Path) -> Settings | None:
         trackers = layout.endpoints
     elif own := Credentials.found(data_dir / DIRECTORY):
         trackers = [*map(str, own.trackers())]
+    elif address := _address_of(data_dir):
+        trackers = [address]
     else:
         return None
     identity = _given("identity") or (NO_IDENTITY if own is None else str(own.directory))
@@ -222,37 +332,17 @@ def last_cluster() -> Path | None:
     return Path(data_dir) if isinstance(data_dir, str) else None
 
 
-def tracker_options(function: _Function) -> _Function:
-    """Add ``--trackers`` and ``--data-dir``; pass their values to :func:`cluster_meant`."""
-    function = click.option(
-        "--data-dir",
-        type=given_path,
-        metavar="DIR",
-        help="Data directory of a cluster on this machine, instead of --trackers.",
-    )(function)
-    return trackers_option(function)
-
-
-def require_one_cluster(data_dir: Path | None) -> None:
-    """Raises :class:`click.UsageError` if both ``--trackers`` and ``--data-dir`` were given."""
-    # Trackers from the environment are a default, which --data-dir replaces.
-    source = click.get_current_context().get_parameter_source("trackers")
-    if data_dir is not None and source is ParameterSource.COMMANDLINE:
-        raise click.UsageError("--trackers and --data-dir both select a cluster; give only one")
-
-
 def is_of_one_tracker(data_dir: Path) -> bool:
-    """Whether ``data_dir`` is that of a tracker of ``node``, with its certificate."""
-    return Layout.load(data_dir) is None and Credentials.found(data_dir / DIRECTORY) is not None
+    """Whether ``data_dir`` is that of a tracker of ``node`` that has a certificate, or runs."""
+    if Layout.load(data_dir) is not None:
+        return False
+    return Credentials.found(data_dir / DIRECTORY) is not None or bool(_address_of(data_dir))
 
 
-def elsewhere(trackers: str | None, data_dir: Path | None) -> bool:
+def elsewhere(trackers: str | None) -> bool:
     """Whether to ask the cluster's trackers, because it is not one of ``up`` on this machine. It is
     selected by addresses, an identity, or the directory of one tracker."""
-    source = click.get_current_context().get_parameter_source("trackers")
-    if source is ParameterSource.COMMANDLINE:
-        return True
-    if data_dir is not None:
+    if (data_dir := data_dir_meant(trackers)) is not None:
         return is_of_one_tracker(data_dir)
     settings = settings_given()
     return bool(trackers or settings.trackers or _joined_cluster(settings))

@@ -16,11 +16,12 @@ from tracker_raft.cli.common import APP, emit_json, json_option
 from tracker_raft.cli.page import http_ports, node_in
 from tracker_raft.cli.selection import (
     cluster_meant,
+    data_dir_meant,
     elsewhere,
-    require_one_cluster,
-    tracker_options,
+    trackers_option,
 )
 from tracker_raft.cli.target import attach
+from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.authorities import authority_state
 from tracker_raft.client.transport.deadline import Deadline
@@ -69,38 +70,36 @@ AGAIN_S = 0.02
       p2p-cluster status --data-dir n1
     """,
 )
-@tracker_options
+@trackers_option
 @json_option
-def status(trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
-    require_one_cluster(data_dir)
+def status(trackers: str | None, as_json: bool) -> None:
+    data_dir = data_dir_meant(trackers)
     settled = Deadline(SETTLE_S)
-    reports, silences = reports_of(trackers, data_dir)
+    reports, silences = reports_of(trackers)
     while _elects(reports) and not settled.over:
         time.sleep(AGAIN_S)
-        reports, silences = reports_of(trackers, data_dir)
+        reports, silences = reports_of(trackers)
     if as_json:
         emit_json({**cluster_status.to_json(reports), **silences})
     else:
         _show(reports, silences.get("silent", {}))
-        if page := live_page(
-            reports, is_here=not elsewhere(trackers, data_dir), own=node_in(data_dir)
-        ):
+        if page := live_page(reports, is_here=not elsewhere(trackers), own=node_in(data_dir)):
             echo(page)
-        if not elsewhere(trackers, data_dir) and not any(report.pid for report in reports):
+        if not elsewhere(trackers) and not any(report.pid for report in reports):
             echo(starts_again(attach(data_dir).data_dir, len(reports)))
+            if data_dir is None and (found := trackers_here()):
+                echo(advice(found))
     if leader_of(reports) is None:
         raise NoLeader(f"no leader is known; {'; '.join(map(str, reports))}")
     if cluster_status.degraded(reports):
         raise SystemExit(EXIT_DEGRADED)
 
 
-def reports_of(
-    trackers: str | None, data_dir: Path | None
-) -> tuple[list[NodeReport], dict[str, dict[str, str]]]:
+def reports_of(trackers: str | None) -> tuple[list[NodeReport], dict[str, dict[str, str]]]:
     """The reports of all members, and the reasons of addresses that do not answer."""
-    if not elsewhere(trackers, data_dir):
-        return cluster_status.judged(attach(data_dir).reports()), {}
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    if not elsewhere(trackers):
+        return cluster_status.judged(attach(data_dir_meant(trackers)).reports()), {}
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.status(deadline_s=LOOK_S)  # the client also learns all addresses
         reports, silent = cluster_status.ask_trackers(client.endpoints, client.identity)
     reports = cluster_status.judged(cluster_status.with_all_members(reports, silent))

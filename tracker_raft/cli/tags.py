@@ -7,6 +7,7 @@ import click
 from tracker_raft.cli.common import check_no_path, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.colon_names import colon_hint
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import VERSION_MAX, Untag, check_tag, split_reference
@@ -60,7 +61,7 @@ def tag(
     if as_json:
         emit_json({**done.file.to_wire(), "tag": tag, "before": done.before})
         return
-    before = f", before v{done.before}" if done.before and done.changed else ""
+    before = f" (was v{done.before})" if done.before and done.changed else ""
     echo(f"{name}@{tag} is v{done.file.version}{before}")
 
 
@@ -81,7 +82,7 @@ def untag(reference: str, trackers: str | None, as_json: bool) -> None:
     try:
         name, divided, tag_name = as_text(reference).rpartition("@")
         if not divided:
-            raise BadRequest(f"{reference!r} has no tag, expected NAME@TAG")
+            raise BadRequest(f"{reference!r} has no tag, expected NAME@TAG{colon_hint(reference)}")
         Untag(name, tag_name)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None

@@ -9,7 +9,8 @@ from typing import Any, TypeVar
 import click
 
 from tracker_raft.cli.common import APP, given_path
-from tracker_raft.cli.selection import is_of_one_tracker, last_cluster
+from tracker_raft.cli.selection import cure, is_of_one_tracker, last_cluster, why_no_cluster
+from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.state import Layout
 from tracker_raft.errors import BadRequest, LocalError, NotFound
@@ -38,24 +39,37 @@ def attach(data_dir: Path | None) -> Cluster:
     """The selected cluster. Raises :class:`click.UsageError` if there is none."""
     directory = data_dir or last_cluster()
     if data_dir is not None and is_of_one_tracker(data_dir):
-        raise click.UsageError(
-            f"{data_dir} is the directory of a tracker of '{APP} node'; nothing was done. This "
-            f"command is for clusters of '{APP} up'. SIGTERM stops that tracker"
-        )
+        raise _not_of_up(data_dir)
     hint = f"start one with '{APP} up 3'"
-    if "trackers" in click.get_current_context().params:
+    asks_trackers = "trackers" in click.get_current_context().params
+    if asks_trackers:
         hint += f", join one with '{APP} join LINE'"
     if directory is None:
         directory = user_data()
         if directory is None or Layout.load(directory) is None:
-            raise click.UsageError(
-                f"no cluster was started on this machine yet: {hint}, or select its directory with "
-                f"--data-dir"
-            )
+            if not (found := trackers_here()):
+                raise click.UsageError(
+                    f"no cluster was started on this machine yet: {hint}, or select its directory "
+                    f"with --data-dir"
+                )
+            if asks_trackers:
+                raise click.UsageError(f"no cluster is selected. {advice(found)}")
+            raise _not_of_up(found[0].data_dir)
     try:
         return Cluster.attach(directory)
     except NotFound as error:
-        raise click.UsageError(f"{error}; {hint}") from None
+        if asks_trackers and data_dir is not None:
+            raise click.UsageError(why_no_cluster(data_dir)) from None
+        ending = cure(hint) if asks_trackers else f"; {hint}"
+        raise click.UsageError(f"{error}{ending}") from None
+
+
+def _not_of_up(data_dir: Path) -> click.UsageError:
+    return click.UsageError(
+        f"{data_dir} is the directory of a tracker of '{APP} node'; nothing was done. This command "
+        f"is for clusters of '{APP} up'. SIGTERM stops that tracker, and it logs to its stderr; "
+        f"under systemd, use systemctl and journalctl"
+    )
 
 
 def pick(cluster: Cluster, node: str) -> str:

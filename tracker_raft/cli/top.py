@@ -7,13 +7,12 @@ import textwrap
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import click
 
 from tracker_raft.cli.common import emit_json, json_option
-from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import Unavailable
 from tracker_raft.monitoring.fleet import failure_text, title
@@ -53,14 +52,14 @@ Stats = Mapping[str, Any]
     """,
 )
 @click.option("--once", is_flag=True, help="Print the screen once and exit.")
-@tracker_options
+@trackers_option
 @json_option
-def top(trackers: str | None, data_dir: Path | None, once: bool, as_json: bool) -> None:
+def top(trackers: str | None, once: bool, as_json: bool) -> None:
     if as_json and not once:
         raise click.UsageError("--json needs --once")
     if not once and not sys.stdout.isatty():
         raise click.UsageError("stdout is not a terminal: add --once")
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         if as_json:
             emit_json(client.stats())
         elif once:

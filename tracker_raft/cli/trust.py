@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
-from pathlib import Path
 
 import click
 
 from tracker_raft.cli.common import APP
-from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN, admitting
 from tracker_raft.client.trust.known_signers import KnownSigners
@@ -52,15 +51,13 @@ MEANS = {
 )
 @click.argument("whom", metavar="[pinned|cluster|KEY...]", nargs=-1)
 @click.option("--namespace", metavar="NAMESPACE", help="Where KEY may sign.")
-@tracker_options
-def trust(
-    whom: Sequence[str], namespace: str | None, trackers: str | None, data_dir: Path | None
-) -> None:
+@trackers_option
+def trust(whom: Sequence[str], namespace: str | None, trackers: str | None) -> None:
     try:
         choice = _choice(whom, namespace)
     except BadRequest as error:
         raise click.UsageError(f"{error.message}; nothing was changed") from None
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         own = client.identity
     if own is None:
         raise NotFound(

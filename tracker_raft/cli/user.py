@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import asdict
-from pathlib import Path
 
 import click
 
-from tracker_raft.cli.access import ID_CHARS, certs, revoke
+from tracker_raft.cli.access import certs, revoke
 from tracker_raft.cli.common import emit_json, json_option
-from tracker_raft.cli.selection import cluster_meant, tracker_options
+from tracker_raft.cli.host_keys import ID_CHARS
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Quota, QuotaUse, TrackerClient, UserState
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.client.calls.users import keys_of
@@ -73,13 +73,13 @@ user.add_command(revoke)
 
 
 @user.command("list", short_help="List the users.")
-@tracker_options
+@trackers_option
 @json_option
-def list_command(trackers: str | None, data_dir: Path | None, as_json: bool) -> None:
+def list_command(trackers: str | None, as_json: bool) -> None:
     """List the users with their roles, the number of their machines, when the newest of their
     certificates was issued, and what they published. A machine in use renews its certificate every
     few days."""
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         found = client.users()
     if as_json:
         emit_json({"users": [*map(asdict, found)]})
@@ -107,7 +107,7 @@ def _row(one: UserState) -> tuple[object, ...]:
 @click.option(
     "--requests", "requests_s", type=Limit(), metavar="N", help="Requests per second, per tracker."
 )
-@tracker_options
+@trackers_option
 @json_option
 def quota(
     who: str,
@@ -117,7 +117,6 @@ def quota(
     sessions: int | None,
     requests_s: int | None,
     trackers: str | None,
-    data_dir: Path | None,
     as_json: bool,
 ) -> None:
     """Show what a user uses, and may use; without NAME, you. With options, set it for each machine
@@ -132,7 +131,7 @@ def quota(
         limits = {"names": names, "size": size, "sessions": sessions, "requests_s": requests_s}
         return client.set_quota(key or OMITTED, **limits)
 
-    with TrackerClient(settings=cluster_meant(trackers, data_dir)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client:
         keys = [one.key for one in keys_of(who, list(client.certificates()))] if who else [""]
         if not keys:
             raise click.UsageError(f"no valid certificate is {who!r}; nothing was changed")

@@ -91,6 +91,8 @@ class AgentRecord:
     seen_s: float
     """How long ago its last heartbeat was."""
     draining: bool = False
+    key: str = ""
+    """The id of its key, as in :attr:`KeyState.key`. Only operators see it."""
 
 
 @dataclass(frozen=True, slots=True)

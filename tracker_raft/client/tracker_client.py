@@ -66,6 +66,7 @@ from tracker_raft.client.calls.turns import TurnCalls
 from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.waiting import WaitingCalls
 from tracker_raft.client.calls.watch import Watch
+from tracker_raft.client.colon_names import colon_hint
 from tracker_raft.client.results import Page, PeerPage
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
@@ -174,7 +175,12 @@ class TrackerClient(
         that content. Raises :class:`NotFound`.
         """
         operation = lookup_of(name_or_content)
-        reply = self.call(operation, level=level, deadline_s=deadline_s)
+        try:
+            reply = self.call(operation, level=level, deadline_s=deadline_s)
+        except NotFound as error:
+            error.message += colon_hint(name_or_content)
+            error.args = (error.message,)
+            raise
         files = read_reply(operation, reply, files_of)
         if not files:
             raise NotFound(f"no file {name_or_content!r}")

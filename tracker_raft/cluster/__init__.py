@@ -8,6 +8,7 @@ In the order to read it:
 * :mod:`identities`: certificates for the nodes of a cluster with identity
 * :mod:`process`: starts, finds and signals processes; :mod:`state`: files on disk; :mod:`ports`
 * :mod:`command_process`: any other command that ends with this process
+* :mod:`single_trackers`: finds the trackers that ``node`` runs on this machine
 * :mod:`status`: asks the nodes for their status, and summarises it
 """
 

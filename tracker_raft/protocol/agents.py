@@ -202,7 +202,8 @@ class ReadAgents(Operation):
     """The agents in the order of their peer ids, also those that went within the last hour.
 
     Reply: ``{"agents": [{"peer", "host", "labels", "store_bytes", "store_limit_bytes", "state",
-    "seen_ms"}...], "more": bool}``. ``state`` is ``live`` or ``gone``.
+    "seen_ms"}...], "more": bool}``. ``state`` is ``live`` or ``gone``. Operators also get
+    ``key``, the id of the agent's key.
     """
 
     after: str = ""

@@ -240,6 +240,7 @@ def _agent(row: dict[str, Any]) -> AgentRecord:
         AgentState(row["state"]),
         count_of(row, "seen_ms") / 1000,
         row.get("draining") is True,
+        str(row.get("key", "")),
     )
 
 

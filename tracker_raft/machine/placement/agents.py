@@ -327,7 +327,7 @@ def _tally(counts: dict[str, int], key: str, change: int) -> None:
         del counts[key]
 
 
-def shown(agent: AgentRow, now_ms: int, *, is_draining: bool) -> dict[str, Any]:
+def shown(agent: AgentRow, now_ms: int, *, is_draining: bool, with_key: bool) -> dict[str, Any]:
     """As in the reply to ``agents``."""
     about = agent.about
     return {
@@ -339,6 +339,7 @@ def shown(agent: AgentRow, now_ms: int, *, is_draining: bool) -> dict[str, Any]:
         "state": (AgentState.GONE if agent.gone else AgentState.LIVE).value,
         "seen_ms": agent.seen_ms(now_ms),
         **({"draining": True} if is_draining else {}),
+        **({"key": about.actor.key} if with_key and about.actor is not None else {}),
     }
 
 

@@ -494,11 +494,15 @@ class PlacementTable(TimedPart):
                 rows[-1]["pending"] = True
         return {"placements": rows, "more": len(found) > len(rows)}
 
-    def agents_after(self, peer: str, limit: int, now_ms: int) -> dict[str, Any]:
+    def agents_after(
+        self, peer: str, limit: int, now_ms: int, *, with_keys: bool = False
+    ) -> dict[str, Any]:
         """The reply to ``agents``."""
         found = [*islice(self._agents.after(peer), limit + 1)]
         rows = [
-            agents.shown(agent, now_ms, is_draining=self._agents.is_draining(agent))
+            agents.shown(
+                agent, now_ms, is_draining=self._agents.is_draining(agent), with_key=with_keys
+            )
             for agent in found[:limit]
         ]
         return {"agents": rows, "more": len(found) > limit}

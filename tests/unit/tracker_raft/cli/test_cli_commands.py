@@ -36,7 +36,7 @@ def test_what_a_stopped_watch_says_goes_on_with_the_same_names(prefix: str) -> N
             ("transfer-leadership", "--trackers", "127.0.0.1:1", "--data-dir", "nowhere"),
             "--trackers and --data-dir both select a cluster",
         ),
-        (("transfer-leadership", "--data-dir", "nowhere"), "it has no cluster.json"),
+        (("transfer-leadership", "--data-dir", "nowhere"), "no cluster in nowhere"),
         (("up", "1", "--data-dir", ""), "'--data-dir': it is empty; the current directory is '.'"),
         (("status", "--data-dir", ""), "'--data-dir': it is empty"),
         (("node", "--data-dir", ""), "'--data-dir'"),

@@ -231,21 +231,25 @@ def test_the_default_is_the_cluster_last_started_or_joined(
     assert resolve_trackers(None) == ["10.0.0.2:7000"]
 
 
+def selected_by(data_dir: Path) -> Settings:
+    command = click.command()(trackers_option(lambda trackers: cluster_meant(trackers)))
+    return command.main(["--data-dir", str(data_dir)], standalone_mode=False)
+
+
 def test_a_data_directory_comes_with_a_certificate(tmp_path: Path) -> None:
     """Broken: on a tracker's own host, nobody can invite the first user."""
     own = joined(tmp_path / "a", "10.0.0.1:7000")
     (tmp_path / "n1").mkdir()
     own = own.rename(tmp_path / "n1/identity")
     meant = Settings(("10.0.0.1:7000",), identity=str(own))
-    with click.Context(click.Command("invite")):
-        assert cluster_meant(None, tmp_path / "n1") == meant
-        up(tmp_path / "c", 8000)
-        Issuer.create().admit(tmp_path / "c/n1/identity", "n1")
-        found = cluster_meant(None, tmp_path / "c")
-        assert found == Settings(("127.0.0.1:8000",), identity=str(tmp_path / "c/identity"))
-        assert Credentials(tmp_path / "c/identity").principal.role is AccessRole.OPERATOR
-        with pytest.raises(click.UsageError, match="no cluster in"):
-            cluster_meant(None, tmp_path)
+    assert selected_by(tmp_path / "n1") == meant
+    up(tmp_path / "c", 8000)
+    Issuer.create().admit(tmp_path / "c/n1/identity", "n1")
+    found = selected_by(tmp_path / "c")
+    assert found == Settings(("127.0.0.1:8000",), identity=str(tmp_path / "c/identity"))
+    assert Credentials(tmp_path / "c/identity").principal.role is AccessRole.OPERATOR
+    with pytest.raises(click.UsageError, match="no cluster in"):
+        selected_by(tmp_path)
 
 
 def test_the_given_identity_is_used_for_a_cluster_on_this_machine(tmp_path: Path) -> None:
@@ -254,12 +258,13 @@ def test_the_given_identity_is_used_for_a_cluster_on_this_machine(tmp_path: Path
     @click.command()
     @trackers_option
     def show(trackers: str | None) -> None:
-        click.echo(cluster_meant(trackers, tmp_path / "n1").identity)
+        click.echo(cluster_meant(trackers).identity)
 
     (tmp_path / "n1").mkdir()
     joined(tmp_path / "a", "10.0.0.1:7000").rename(tmp_path / "n1/identity")
-    assert CliRunner().invoke(show, []).output == f"{tmp_path / 'n1/identity'}\n"
-    assert CliRunner().invoke(show, ["--identity", "none"]).output == "none\n"
+    here = ["--data-dir", str(tmp_path / "n1")]
+    assert CliRunner().invoke(show, here).output == f"{tmp_path / 'n1/identity'}\n"
+    assert CliRunner().invoke(show, [*here, "--identity", "none"]).output == "none\n"
 
 
 def test_the_option_reads_the_environment_too(monkeypatch: pytest.MonkeyPatch) -> None:

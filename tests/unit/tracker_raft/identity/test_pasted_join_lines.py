@@ -18,7 +18,7 @@ PASTED = [
     *(f"{left}{LINE}{right}" for left, right in ("''", '""', "``", "<>", "\u201c\u201d")),
     f"\ufeff\r\n\r\n  {LINE}\r\n",
     f"```\n{LINE}\n```\n",
-    f"{LINE}\n1 joins with 'p2p-cluster join LINE' within 15m\n",
+    f"{LINE}\none machine can join as reader within 15m, with 'p2p-cluster join LINE'\n",
     f"{LINE[:50]}\\\n  {LINE[50:]}",
     f"{LINE[:50]} {LINE[50:]}",
 ]

@@ -1,0 +1,27 @@
+"""``NAME:TAG``, as container tools write it, where ``NAME@TAG`` is meant. Pure.
+
+A name may contain a colon, so this only gives hints.
+"""
+
+from __future__ import annotations
+
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.commands import split_reference
+
+
+def reference_meant(text: object) -> str | None:
+    """``a@stable`` for ``a:stable``, ``a@v3`` for ``a:v3``; None for text of another form."""
+    if not isinstance(text, str) or "@" in text or "://" in text:
+        return None
+    name, _, which = text.rpartition(":")
+    try:
+        split_reference(f"{name}@{which}")
+    except BadRequest:
+        return None
+    return f"{name}@{which}"
+
+
+def colon_hint(text: object) -> str:
+    """A sentence to append to an error about the name ``text``; empty if there is no hint."""
+    meant = reference_meant(text)
+    return "" if meant is None else f". A tag or version follows '@', not ':', as in {meant}"
