@@ -68,7 +68,7 @@ def writes(folder: Path, scale: Scale) -> Iterator[Figure]:
     found = _Outcome(folder, "publish", *shapes, "--runs", scale.rounds)
     both = publish.SECURE, publish.ETCD
     ours, theirs = (found.values(f"{one}, 1 client at the leader", "p50_ms") for one in both)
-    yield Figure("a lone durable write", "etcd, unencrypted", "ms", ours, theirs)
+    yield Figure("one durable write on an idle cluster", "etcd, unencrypted", "ms", ours, theirs)
     ours, theirs = (
         [10_000 / rate for rate in found.values(f"{one}, 256 clients", "per_s")] for one in both
     )
