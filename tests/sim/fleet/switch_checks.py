@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from peer.agent.heartbeat import LEASE_S
 from tests.sim.fleet.checks import Checks
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.versions import read_tree
@@ -31,6 +32,8 @@ class Seen:
     link: bytes | None = None
     good: list[bytes] = field(default_factory=list)
     """What it may return to: its last success, and earlier ones until it reports that it has it."""
+    former: list[bytes] = field(default_factory=list)
+    """The same from before its link was removed. A journal that was not cleared still has it."""
     grant: Grant | None = None
     """The one that its present agent has got, and not used up."""
     has_lapsed: bool = False
@@ -57,7 +60,7 @@ class SwitchChecks(Checks):
         self._seen = defaultdict(Seen)
         self._rollout = defaultdict(int)
         """By name: it grows with each move of the tag, retry and removal."""
-        self._halted, self._leases_at = set(), 0
+        self._halted, self._unplaced, self._leases_at = set(), set(), 0
         self.reached = set()
         """The rare situations that have occurred."""
 
@@ -77,6 +80,7 @@ class SwitchChecks(Checks):
 
     def forget(self, name):
         self.begin_rollout(name)
+        self._unplaced.add(name)
         for host in self._fleet.hosts.values():
             seen = self._seen[host, name]
             seen.has_lapsed, seen.was_unplaced, seen.owes_return = True, True, False
@@ -133,6 +137,7 @@ class SwitchChecks(Checks):
                 continue
             self._fleet.note(host, "links", name, "to", self._title(content))
             if content is None:
+                seen.former += seen.good
                 seen.good, seen.owes_return = [], False
             else:
                 self._check_begin(host, name, content, Promise.WAITS)
@@ -159,7 +164,7 @@ class SwitchChecks(Checks):
         """A link moves, or a command starts."""
         seen, said = self._seen[host, name], f"{host} switches to {self._title(content)}"
         is_granted = seen.grant is not None and seen.grant.content == content
-        if content in seen.good and not is_granted:
+        if content in seen.good + seen.former and not is_granted:
             return  # it returns
         is_repeat = self._has_failed(seen, name, content)
         require(not is_repeat, Promise.RETURNS, f"{said} again, and nobody has retried it")
@@ -203,7 +208,7 @@ class SwitchChecks(Checks):
 
     def before_run(self, host, run):
         name, fleet = run.switch.name, self._fleet
-        said, seen = f"{host} loads {name} = v{run.switch.version}, and", self._seen[host, name]
+        said = f"{host} loads {name} = v{run.switch.version}, and"
         version = fleet.versions[f"{name.partition('@')[0]}@v{run.switch.version}"]
         is_whole = read_tree(run.switch.path) == version.files
         require(is_whole, Promise.RUNS, f"{said} its path holds something else")
@@ -242,11 +247,11 @@ class SwitchChecks(Checks):
 
     def _check_row(self, host, name, content, row):
         seen, title = self._seen[host, name], self._title(content)
-        if row.state == "has":
+        if row.state == "has" and not self._is_behind(host, name):
             if host.server is not None:
                 is_served = host.server.serves.get(name) == content
                 require(is_served, Promise.SERVES, f"{host} has {title}, and does not run it")
-            seen.good = [content]
+            seen.good, seen.former = [content], []
         if row.switch in ("returning", "failed") and row.state == "failed":
             require(seen.failed, Promise.BLAMES, f"no command has failed on {host}: {row.message}")
         if seen.good and not seen.was_unplaced:
@@ -254,8 +259,17 @@ class SwitchChecks(Checks):
             require(is_kept, Promise.RETURNS, f"{host} has evicted {self._title(seen.good[-1])}")
 
     def _check_still_has_one(self, host, reference):
-        if not self._seen[host, reference].was_unplaced:  # it may learn that late
+        if not self._is_behind(host, reference):
             super()._check_still_has_one(host, reference)
+
+    def _check_has(self, host, reference, record):
+        if not self._is_behind(host, reference):
+            super()._check_has(host, reference, record)
+
+    def _is_behind(self, host, name):
+        """The name was unplaced and placed again, and the host has learnt or reported that late."""
+        has_faults = self._fleet.now_s() - host.calm_since_s < LEASE_S
+        return name in self._unplaced and host.linked(name) is None and has_faults
 
     def _may_take_long(self, found):
         """It waits for a turn or a command. :meth:`lacking` demands its end."""
