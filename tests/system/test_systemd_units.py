@@ -1,7 +1,9 @@
-"""The units in deploy/systemd, and what docs/deploy.md says to do with them."""
+"""The units in deploy/systemd, and what docs/fleet.md says to do with them."""
 
 from __future__ import annotations
 
+import fcntl
+import os
 import re
 import shutil
 import subprocess
@@ -10,13 +12,16 @@ from pathlib import Path
 
 import pytest
 
+from peer.agent.client import location
+from peer.agent.ownership import listening
 from tracker_raft.cli import node
+from tracker_raft.cli.common import APP, EXIT_REMOVED
 from tracker_raft.config import Address
 from tracker_raft.identity.join_line import JoinLine
 
 ROOT = Path(__file__).parents[2]
 UNITS = sorted((ROOT / "deploy" / "systemd").iterdir())
-PAGE = (ROOT / "docs" / "deploy.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs" / "fleet.md").read_text(encoding="utf-8")
 EXPOSURE_MAX = 2.0
 """Of 10; ``systemd-analyze security`` calls less than 4 ok."""
 
@@ -61,11 +66,58 @@ def test_no_unit_of_a_person_removes_shared_memory() -> None:
     assert texts and not any(re.search(r"^(RemoveIPC|DynamicUser)=", text, re.M) for text in texts)
 
 
+def settings_of(unit: Path) -> dict[str, list[str]]:
+    found: dict[str, list[str]] = {}
+    for key, value in re.findall(r"^(\w+)=(.*)$", unit.read_text(), re.M):
+        found.setdefault(key, []).extend(value.split())
+    return found
+
+
+@pytest.mark.parametrize("unit", UNITS, ids=lambda unit: unit.name)
+def test_a_service_that_the_cluster_has_excluded_stays_down(unit: Path) -> None:
+    """Broken: a removed tracker or a revoked host restarts for ever."""
+    found = settings_of(unit)
+    assert found["RestartPreventExitStatus"] == [str(EXIT_REMOVED)]
+    # Either one sets NOTIFY_SOCKET, without which a revocation has the status of any failure.
+    assert found["Type"] == ["notify"] or found["NotifyAccess"] == ["main"]
+
+
+@pytest.mark.parametrize("name", ["p2p-agent.service", "p2p-agent@.service"])
+def test_an_agent_takes_options_from_its_file_and_can_be_found(name: str) -> None:
+    """Broken: labels need 'systemctl edit', or the socket is in a /tmp that only the agent sees."""
+    found = settings_of(ROOT / "deploy" / "systemd" / name)
+    # Last, so that they override the unit's. With braces systemd would pass them as one word.
+    assert found["ExecStart"][-1] == "$P2P_AGENT_OPTIONS"
+    assert "PrivateTmp" not in found or found["RuntimeDirectory"] == [APP]
+
+
+def test_backups_wait_for_their_tracker_and_their_disk() -> None:
+    """Broken: the first backup after a boot fails, or lands below the mount point."""
+    found = settings_of(ROOT / "deploy" / "systemd" / "p2p-backup.service")
+    assert "p2p-tracker.service" in found["After"]
+    assert found["RequiresMountsFor"] == found["ReadWritePaths"]
+
+
+def test_a_running_agent_keeps_its_socket_when_tmp_is_cleaned(
+    tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: systemd-tmpfiles, which skips only what it cannot lock, deletes an old socket."""
+    directory = tmp_path_factory.mktemp("run")
+    monkeypatch.setattr(location, "user_runtime", lambda: (directory,))
+    cleaner = os.open(directory, os.O_RDONLY)
+    try:
+        with listening(None), pytest.raises(BlockingIOError):
+            fcntl.flock(cleaner, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(cleaner, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    finally:
+        os.close(cleaner)
+
+
 def test_the_documented_environment_is_that_of_a_tracker(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: the tracker ends at once, with a complaint about what the page told to write."""
-    typed = next(line for line in PAGE.splitlines() if line.startswith("    host2$ (umask"))
+    typed = next(line for line in PAGE.splitlines() if line.startswith("    tracker2$ (umask"))
     written = dict(re.findall(r"(P2P_NODE_\w+)=([^\\]+)", typed))
     assert written.pop("P2P_NODE_JOIN") == "LINE"
     line = JoinLine((Address("10.0.0.1", 7000),), bytes(32), bytes(20))

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import platformdirs
 
 APP = "p2p-cluster"
+RUN = Path("/run")
 STATE_DIR_ENV = "P2P_STATE_DIR"
 NO_HOME = "this user has no home directory (HOME is not set, and passwd has no entry)"
 
@@ -42,13 +44,22 @@ def user_runtime() -> tuple[Path, ...]:
     """Places for sockets of this user on this machine, the preferred one first. May not exist.
 
     Not platformdirs: it prefers another one in a login session than in a service, and both must
-    meet. Programs look in all of them.
+    meet. Programs look in all of them. ``/run/p2p-cluster`` counts for its owner: systemd creates
+    it for the agent of a fleet host, whose ``/tmp`` is private.
     """
     user = os.getuid()
     named = os.environ.get("XDG_RUNTIME_DIR", "")
-    places = (named, f"/run/user/{user}")
-    found = dict.fromkeys(Path(place, APP) for place in places if place and Path(place).is_dir())
-    return *found, Path(f"/tmp/{APP}-{user}")
+    places = (named, f"{RUN}/user/{user}")
+    found = [Path(place, APP) for place in places if place and _may_enter(place)]
+    with suppress(OSError):
+        if (RUN / APP).lstat().st_uid == user:
+            found.append(RUN / APP)
+    return *dict.fromkeys(found), Path(f"/tmp/{APP}-{user}")
+
+
+def _may_enter(directory: str) -> bool:
+    """False also if a sandbox hides it, or if ``su`` has kept the directory of another user."""
+    return os.access(f"{directory}/.", os.X_OK)
 
 
 def _place(find: Callable[[str], Path]) -> Path | None:
