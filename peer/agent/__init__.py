@@ -24,7 +24,7 @@ In the order to read it:
   :mod:`drafts` takes the result into the store
 * :mod:`agent`: the core on a real host, with the :mod:`transfers` of a peer
 * :mod:`watchdog`: ends an agent that has lost its store, socket or threads
-* :mod:`ownership`: one agent for each store, and one socket
+* :mod:`ownership`: one agent for each store, and one socket; :mod:`process` finds and stops it
 
 Programs reach it through :mod:`peer.gateways`, and find it by :mod:`peer.agent.client`.
 """

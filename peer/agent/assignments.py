@@ -94,7 +94,7 @@ class AssignmentWatch:
             self._heartbeat.lost()
             return None
         except P2PError as error:
-            _log.info("cannot ask what is placed here: %s", error)
+            _log.info("cannot ask the trackers for the placements: %s", error)
             return RETRY_S
         before, self._seen = self._seen, None
         if not self._heartbeat.is_own(found.run):
@@ -118,7 +118,7 @@ class AssignmentWatch:
             except Unavailable:
                 return RETRY_S
             except P2PError as error:  # as a rule, its push has failed
-                _log.info("%s was staged here, and is not remembered: %s", name, error)
+                _log.info("cannot record the staged version %s: %s", name, error)
             self._staged.discard(name)
         return STAGED_POLL_S if self._staged else None
 
@@ -165,7 +165,7 @@ class AssignmentWatch:
         except Exception as error:  # noqa: BLE001  # the other names go on
             why = error if isinstance(error, P2PError) else BOUNDARY.met("verifying a name", error)
             if before is None or not before.duty.refusal:  # this is asked repeatedly
-                _log.warning("%s is placed here, and not fetched: %s", name, why)
+                _log.warning("%s is placed here, but cannot be fetched: %s", name, why)
             duty = duty._replace(refusal=str(why))
         else:
             if is_staged(record):

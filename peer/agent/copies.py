@@ -31,7 +31,7 @@ GAP_S: Final = 0.05
 """Until a change is reported, so that several share a report."""
 UNLISTED_S: Final = 30.0
 """A content that its swarm does not list for so long has failed."""
-UNLISTED: Final = "it is here, and the trackers do not list this host in its swarm"
+UNLISTED: Final = "the files are here, but the trackers do not list this host as a seeder"
 TOO_MANY: Final = "the trackers count no more copies of this agent; remove some with 'store gc'"
 
 _log = logging.getLogger(__name__)
@@ -110,7 +110,7 @@ class CopyReports:
         except NotFound:  # the heartbeat registers it again
             return RETRY_S
         except P2PError as error:
-            _log.info("the trackers do not know what is here: %s", error)
+            _log.info("cannot report the stored copies: %s", error)
             return RETRY_S
 
     def _report(self, now_s: float) -> bool:

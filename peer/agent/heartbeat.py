@@ -171,7 +171,7 @@ class Heartbeat:
             _log.log(level, "nothing can be placed on this host: %s", error)
             return LEASE_S / REPORTS_PER_LEASE
         else:
-            _log.log(level, "the trackers do not know of this agent, which tries again: %s", error)
+            _log.log(level, "cannot register with the trackers; retrying: %s", error)
         return RETRY_S
 
     def _report(self, reports: Sequence[AgentReport], now_s: float) -> Sequence[AgentReport]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 import secrets
+import shlex
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -49,8 +50,9 @@ def owned(store: Path) -> Iterator[str]:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise LocalError(
-                f"another agent has the store {store}; nothing was started. Stop it first, or name "
-                f"another directory with --store"
+                f"another agent has the store {store}; nothing was started. Name another "
+                f"directory with --store, or stop that agent: p2p-cluster agent --stop --store "
+                f"{shlex.quote(str(store))}"
             ) from None
         with explained(f"keep the peer id in {place}"):
             peer = _peer_id(place)
@@ -86,12 +88,15 @@ def listening(named: str | None) -> Iterator[tuple[Path, socket.socket]]:
     """Listen where the programs of this user look for their agent. ``named``: the setting
     ``agent``. Raises :class:`LocalError`, also if another agent is there."""
     if named == NO_AGENT:
-        raise LocalError("the setting 'agent' is 'none', so no program would find this agent")
+        raise LocalError(
+            "the setting 'agent' is 'none', so no program would find this agent; unset P2P_AGENT, "
+            "or remove 'agent' from p2p.toml"
+        )
     place = sockets_of(named)[0]
     if (size := len(os.fsencode(place))) > SOCKET_PATH_BYTES_MAX - len(".new"):
         raise LocalError(
-            f"the path {place} has {size} bytes, a socket may have {SOCKET_PATH_BYTES_MAX - 4}; "
-            f"nothing was started. P2P_AGENT names another one"
+            f"the path {place} has {size} bytes, but a socket's path may have only "
+            f"{SOCKET_PATH_BYTES_MAX - 4}; nothing was started. Set P2P_AGENT to a shorter path"
         )
     with ExitStack() as ends:
         try:
@@ -121,8 +126,8 @@ def _require_private(directory: Path) -> None:
         require_own_directory(directory)
     except LocalError:
         raise LocalError(
-            f"other users may write into {directory}, so no agent can be found there; nothing was "
-            f"started. P2P_AGENT names another socket, for this agent and for those who use it"
+            f"other users may write into {directory}, so a socket there is not safe; nothing was "
+            f"started. Set P2P_AGENT to another socket, for this agent and for its programs"
         ) from None
 
 
@@ -142,8 +147,8 @@ def _require_free(place: Path) -> None:
     except (FileNotFoundError, ConnectionRefusedError):
         return
     raise LocalError(
-        f"another agent of this user answers at {place}; nothing was started. P2P_AGENT names "
-        f"another socket, for this agent and for those who use it"
+        f"another agent of this user answers at {place}; nothing was started. Stop it with "
+        f"'p2p-cluster agent --stop', or set P2P_AGENT to another socket for a second agent"
     )
 
 
@@ -153,7 +158,7 @@ def _listen(listener: socket.socket, place: Path) -> None:
     for taken in (place, beside):
         if os.path.lexists(taken) and not taken.is_socket():
             raise LocalError(
-                f"{taken} exists and is no socket; nothing was started. P2P_AGENT names another one"
+                f"{taken} exists and is not a socket; nothing was started. Set P2P_AGENT elsewhere"
             )
     beside.unlink(missing_ok=True)
     listener.setblocking(False)

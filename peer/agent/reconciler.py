@@ -54,7 +54,7 @@ LOOK_S: Final = 2.0
 PROGRESS_S: Final = 1.0
 """Between two looks at running tasks."""
 NO_MIRROR: Final = "this agent has no mirror; start it with --hf"
-NO_SOURCE: Final = "no peer has it, and other contents are waiting; it is tried again"
+NO_SOURCE: Final = "no peer serves this version; the agent fetches others first and retries"
 
 _log = logging.getLogger(__name__)
 
@@ -141,7 +141,7 @@ class Reconciler:
         self._look_at_room(now_s)
         parts.switches.step(assigned, self._versions(duties, snapshot), now_s)
         decided = plan(self._observe(assigned, snapshot, now_s))
-        with self._trying("protect what is placed here"):
+        with self._trying("protect the placed versions"):
             self._protect(assigned, snapshot)
         # Without a pause, a task that does not help would be repeated for ever.
         decided.begin = [task for task in decided.begin if task not in succeeded]
@@ -187,7 +187,7 @@ class Reconciler:
             # Only a running fetch serves the good pieces, which another damaged copy may need.
             failure = replace(failure, retry_at_s=now_s + SILENT_AFTER_S)
         if task.content in self._repairs:
-            with self._trying("look up a damaged content"):
+            with self._trying("look up a damaged version"):
                 self._scope.spawn("agent-lookup", partial(self._look_up, task.content))
         self._failures[task] = failure
 
@@ -287,7 +287,7 @@ class Reconciler:
         keep |= switches.contents()  # after the links: an entry is written before its link moves
         for origins in self._origins():
             keep |= origins.contents()
-        if keep != self._protected or "protect what is placed here" in self._problems:
+        if keep != self._protected or "protect the placed versions" in self._problems:
             self._protected = keep
             self._parts.store.place(keep)
 
@@ -327,7 +327,7 @@ class Reconciler:
 
     def _sync(self, content: bytes) -> None:
         if not self._parts.store.make_durable(content):
-            raise LocalError("it has left the store, or lacks a file")
+            raise LocalError("the version has left the store, or lacks a file")
 
     def _switch(self, reference: str, record: FileRecord) -> None:
         store, paths = self._parts.store, self._parts.paths

@@ -106,7 +106,7 @@ class StoreServing:
                     self._due.update(dict.fromkeys(sorted(differing.difference(self._failed))))
                 self._revision = snapshot.revision
         except P2PError as error:  # the reconciler reports it
-            _log.info("cannot see what there is to serve: %s", error)
+            _log.info("cannot list the stored versions: %s", error)
         with self._changed:
             if now_s >= self._retry_at_s:
                 self._retry_at_s, self._is_paused = now_s + LOOK_S, False
@@ -152,7 +152,7 @@ class StoreServing:
             _log.info("content %s is not served yet: %s", content.hex()[:16], error)
             why, self._is_paused = "", True
         except P2PError as error:
-            why = f"it is here, and cannot be served: {error}"
+            why = f"the files are here, but cannot be served: {error}"
         except Exception as error:  # noqa: BLE001  # the others are still served
             why = str(BOUNDARY.met("serving the store", error))
         with self._changed:

@@ -273,7 +273,7 @@ class SwitchSteps:
             )
         except P2PError as error:
             self.has_turns = not isinstance(error, (Unsupported, UnknownOperation))
-            _log.info("the trackers do not know how %s switches: %s", reference, error)
+            _log.info("cannot report the switch of %s to the trackers: %s", reference, error)
             return None
         self.has_turns = True
         return turn

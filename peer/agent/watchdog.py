@@ -38,7 +38,7 @@ class Watchdog:
             except OSError as error:
                 why = error.strerror or str(error)
             if why:
-                raise LocalError(f"the agent has lost {place} ({why}), and ends; start it again")
+                raise LocalError(f"the agent has lost {place} ({why}) and exits; start it again")
         if lost := self._scope.lost():
             raise LocalError(f"the agent has lost its thread {lost[0]!r}; start it again")
 

@@ -2,8 +2,8 @@
 
 * :mod:`group`: lists all commands. :mod:`names`: ``ls``, ``peers`` and ``rm``.
 * :mod:`transfer`: ``share``, ``get`` and ``downloads``. :mod:`follow`. :mod:`agent`.
-  :mod:`demo`.
+  :mod:`background`: ``agent --detach`` and ``--stop``. :mod:`uninstalling`. :mod:`demo`.
 * :mod:`options`, :mod:`checks`: common options and checks of arguments.
-* :mod:`display`: progress. :mod:`status_files`: running downloads. :mod:`served`: waits while
-  contents are served.
+* :mod:`display`, :mod:`bar`: progress. :mod:`status_files`: running downloads.
+  :mod:`served`: waits while files are served.
 """

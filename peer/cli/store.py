@@ -43,12 +43,12 @@ STAYING_SHOWN_MAX = 5
 REASONS = {
     Stays.PINNED: "pinned; see 'store unpin'",
     Stays.PLACED: "placed on this host; see 'unplace'",
-    Stays.IN_USE: "being fetched or read",
-    Stays.NEEDED: "needed by the cluster; see 'drain'",
-    Stays.UNASKED: "the trackers could not be asked; 'store rm' asks nobody",
+    Stays.IN_USE: "being fetched or read; try again later",
+    Stays.NEEDED: "needed by the cluster; 'drain' moves such copies to other hosts",
+    Stays.UNASKED: "the trackers did not answer; 'store rm' removes a version without them",
     Stays.DAMAGED: "damaged, and kept for the repair",
-    Stays.SHARED: "no files but those of contents that stay",
-    Stays.FITS: "no need to go; a lower --limit removes more",
+    Stays.SHARED: "all files are shared with other versions that stay",
+    Stays.FITS: "the store has room; a lower --limit removes more",
 }
 
 _Choice = Callable[[str, Sequence[StoredContent]], Sequence[StoredContent]]
@@ -98,21 +98,23 @@ class _Versions:
 
 
 store_of_host_option = store_option(
-    "that of this user's agent, which may have ended, else 'store' in the user's cache directory"
+    "the store of the agent that ran last, else 'store' in the user's cache directory"
 )
 contents_argument = click.argument("contents", metavar="NAME|ID...", nargs=-1, required=True)
 
 
 @click.group(
-    short_help="Show, pin and verify what this host keeps.",
+    short_help="List, pin, remove and verify stored versions.",
     help="""\
-    Show and change the store of this host, which 'p2p-cluster agent' fills. The agent may run or
-    not.
+    Show and change the store of this host, which 'p2p-cluster agent' fills. These commands work
+    with or without a running agent.
 
-    A content is named by NAME, NAME@TAG, NAME@vN, or the first 8 or more digits of its id. A tag
-    means the content that 'ls' shows it for. If a name had several versions, 'pin' takes the one
-    that this host verified last, 'unpin' and 'verify' take all, and 'rm' needs a tag, a version or
-    an id. No tracker is asked.
+    Select a version by NAME, NAME@TAG, NAME@vN, or the first 8 or more digits of its content id. A
+    tag means the version that 'store ls' shows for it. If the store has several versions of NAME,
+    'pin' takes the one that this host verified last, 'unpin' and 'verify' take all, and 'rm' needs
+    a tag, a version or an id.
+
+    'rm -rf' fails on a store, because its paths are read-only. 'p2p-cluster uninstall' removes it.
 
     \b
     Examples:
@@ -125,11 +127,11 @@ contents_argument = click.argument("contents", metavar="NAME|ID...", nargs=-1, r
 def store() -> None: ...
 
 
-@store.command(short_help="List the stored contents.")
+@store.command(short_help="List the stored versions.")
 @store_of_host_option
 @json_option
 def ls(store: Path | None, as_json: bool) -> None:
-    """List the stored contents, the one that was used last first."""
+    """List the stored versions, most recently used first."""
     opened = _open(store)
     stored, unfinished = opened.contents(), opened.unfinished()
     known, damaged = _Versions(opened), opened.snapshot().damaged
@@ -171,35 +173,36 @@ def _row(one: StoredContent, known: _Versions, now_s: float, state: str) -> tupl
     )
 
 
-@store.command(short_help="Keep contents until they are unpinned.")
+@store.command(short_help="Protect versions from eviction.")
 @contents_argument
 @store_of_host_option
 @json_option
 def pin(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
-    """Never remove these contents to make room for others, until 'unpin'. Of several versions that
-    NAME had, the present one is pinned."""
+    """Keep these versions until 'unpin', even if the store needs the room. If the store has
+    several versions of NAME, this pins the current one."""
     _each(contents, store, as_json, ContentStore.pin, "pinned", _present)
 
 
-@store.command(short_help="Let contents go when their space is needed.")
+@store.command(short_help="Allow the eviction of pinned versions.")
 @contents_argument
 @store_of_host_option
 @json_option
 def unpin(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
-    """Undo 'pin'. The contents stay until their space is needed."""
+    """Undo 'pin'. The versions stay until the store needs their space."""
     opened = _each(contents, store, as_json, ContentStore.unpin, "unpinned", _all)
     for one in (one for one in opened.contents() if one.pinned):
         for text in sorted(set(one.names).intersection(contents)):
             short = one.content.hex()[:ID_CHARS]
-            echo(f"{short}, which was {text} before, stays pinned; unpin it by this id", err=True)
+            echo(f"an older version of {text} stays pinned; run 'store unpin {short}'", err=True)
 
 
-@store.command(short_help="Remove contents.")
+@store.command(short_help="Remove versions from the store.")
 @contents_argument
 @store_of_host_option
 @json_option
 def rm(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
-    """Remove these contents, unless they are in use. Files that others have too stay."""
+    """Remove these versions, unless they are in use. Files that other versions share stay. This
+    does not ask the trackers, so it can remove the cluster's last copy."""
     _each(contents, store, as_json, ContentStore.remove, "removed", _only)
 
 
@@ -219,17 +222,20 @@ def _gc_limit(value: str) -> int:
     "--limit",
     type=Parsed("size", _gc_limit),
     metavar="SIZE",
-    help="Also remove what was used longest ago, until the rest has at most SIZE: 100G. "
-    "A number below a million needs its unit; 1 or 1B removes all that may go.",
+    help="Also evict the least recently used versions until the store holds at most SIZE: 100G. "
+    "A number below a million needs a unit; 1 or 1B evicts as much as possible.",
 )
 @store_of_host_option
 @trackers_option
 @json_option
 def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: bool) -> None:
-    """Remove the remains of fetches that nobody continues. Nothing that is pinned, placed on this
-    host or in use. With --limit the trackers are asked: copies that the cluster needs stay, such as
-    the last one of a tagged version. Without trackers all copies stay; 'store rm' asks nobody.
-    It says why each content stays. Exit status 1: more than SIZE must stay."""
+    """Remove the remains of abandoned fetches, and with --limit also evict versions.
+
+    Versions that are pinned, placed on this host or in use always stay. So do the copies that the
+    cluster needs, such as the last copy of a tagged version. If the trackers do not answer, all
+    copies stay. The command says why each version stays. It exits with 1 if more than SIZE must
+    stay.
+    """
     # Imported here: it loads what the other commands of the store do not need.
     from peer.agent.guard import TrackerGuard, holders_of
 
@@ -243,7 +249,7 @@ def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: boo
         reasons = {content.hex(): why.value for content, why in staying.items()}
         emit_json({"freed_bytes": freed, "used_bytes": opened.used_bytes(), "staying": reasons})
     else:
-        echo(f"freed {size(freed)}; {size(opened.used_bytes())} are in {opened.directory}")
+        echo(f"freed {size(freed)}; {size(opened.used_bytes())} remain in {opened.directory}")
         _show_staying(opened, staying)
     if excess is not None:
         raise excess
@@ -254,7 +260,7 @@ def _show_staying(opened: ContentStore, staying: Mapping[bytes, Stays]) -> None:
     listed = sorted([*opened.contents(), *opened.unfinished()], key=lambda one: -one.size)
     for why, reason in REASONS.items():
         if these := [one for one in listed if staying.get(one.content) is why]:
-            stay = "1 content stays" if len(these) == 1 else f"{len(these)} contents stay"
+            stay = "1 version stays" if len(these) == 1 else f"{len(these)} versions stay"
             echo(f"{stay}: {reason}")
             for one in these[:STAYING_SHOWN_MAX]:
                 echo(f"  {one.content.hex()[:ID_CHARS]}  {size(one.size)}  {known.shown(one)}")
@@ -262,21 +268,23 @@ def _show_staying(opened: ContentStore, staying: Mapping[bytes, Stays]) -> None:
                 echo(f"  and {len(these) - STAYING_SHOWN_MAX} more")
 
 
-@store.command(short_help="Hash stored contents again.")
+@store.command(short_help="Check stored files against their hashes.")
 @click.argument("contents", metavar="[NAME|ID...]", nargs=-1)
 @store_of_host_option
 @json_option
 def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
-    """Hash all files of these contents, or of the whole store, and set damaged ones aside. The
-    next fetch gets only the wrong pieces; the agent does so by itself. Files that were replaced,
-    removed or added in a path are mended. Exit status 1: there was damage."""
+    """Hash all files of these versions, or of the whole store, and set damaged files aside.
+
+    The agent, or the next fetch, then downloads only the wrong pieces. The command also restores
+    paths in which files were replaced, removed or added. It exits with 1 if it found damage.
+    """
     opened = _open(store)
     chosen = opened.contents()
     if contents:
         chosen = _chosen(chosen, _Versions(opened), contents, _all)
     else:
         for waiting in sorted(opened.snapshot().damaged):
-            echo(f"{waiting.hex()[:ID_CHARS]}: was damaged before, and awaits its repair", err=True)
+            echo(f"{waiting.hex()[:ID_CHARS]} is damaged and awaits its repair", err=True)
     done, total = 0, sum(one.size for one in chosen)
     damaged, mended = dict[str, list[str]](), dict[str, list[str]]()
     paths, failures = VersionPaths(opened), list[str]()
@@ -305,20 +313,27 @@ def verify(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None
             echo(f"{content[:ID_CHARS]}: {path or 'its file'} was damaged and set aside", err=True)
     for content, lines in mended.items():
         for line in lines:
-            echo(f"{content[:ID_CHARS]}: in its path, {line}; that was mended", err=True)
+            echo(f"{content[:ID_CHARS]}: in its path, {line}; the path was repaired", err=True)
     for line in failures:
         echo(line, err=True)
     if damaged:
         raise Damaged(
-            f"damaged: {len(damaged)} of {len(chosen)}; the next fetch gets what is missing"
+            f"damaged versions: {len(damaged)} of {len(chosen)}. The agent or the next 'get' "
+            f"fetches the wrong pieces again"
         )
     if failures:
-        raise LocalError(f"not verified or not mended: {len(failures)} of {len(chosen)}")
+        raise LocalError(
+            f"could not verify or repair {len(failures)} of {len(chosen)} versions; correct the "
+            f"causes above and verify again"
+        )
     if mended:
-        raise Damaged(f"paths that differed: {len(mended)} of {len(chosen)}; they were mended")
+        raise Damaged(
+            f"changed paths: {len(mended)} of {len(chosen)}. They are repaired now; check which "
+            f"program writes to them"
+        )
     if not as_json:
         plural = "" if len(chosen) == 1 else "s"
-        echo(f"{len(chosen)} content{plural}, {size(total)}: all as published")
+        echo(f"{len(chosen)} version{plural}, {size(total)}: all files are intact")
 
 
 def _open(store: Path | None) -> ContentStore:
@@ -374,7 +389,7 @@ def _present(text: str, found: Sequence[StoredContent]) -> Sequence[StoredConten
 def _only(text: str, found: Sequence[StoredContent]) -> Sequence[StoredContent]:
     if len(found) > 1:
         ids = ", ".join(one.content.hex()[:ID_CHARS] for one in found)
-        raise BadRequest(f"{text!a} is {len(found)} contents: name one of {ids}")
+        raise BadRequest(f"{text!a} matches {len(found)} stored versions; name one of {ids}")
     return found
 
 
@@ -393,6 +408,6 @@ def _chosen(
         else:
             found = []
         if not found:
-            raise NotFound(f"{text!a} is not in the store; nothing was done")
+            raise NotFound(f"{text!a} is not in the store; nothing was done. See 'store ls'")
         chosen.update((one.content, one) for one in found)
     return list(chosen.values())

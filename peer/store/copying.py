@@ -91,7 +91,7 @@ def copy_out(
                 check_at_the_end(destination, tree=tree)
             partial.publish()
             if give_name(whole, destination, update=update) and not remove(whole):
-                _log.warning("the replaced content, %s, cannot be removed", whole)
+                _log.warning("cannot remove the replaced files in %s", whole)
             if whole != part:
                 partial.remove()
         except BaseException:
@@ -152,7 +152,7 @@ class _Copier:
             os.lstat(directory)
         for target, state in self._created:
             if _state(os.lstat(target)) != state:
-                raise LocalError(f"{target} changed during the copy; the destination is as it was")
+                raise LocalError(f"{target} changed during the copy; the destination is unchanged")
 
     def _cloned(self, reading: int, writing: int) -> bool:
         """Whether the new file shares the blocks of the other one."""
@@ -168,7 +168,7 @@ class _Copier:
             if free < needed:
                 raise LocalError(
                     f"{needed} bytes are to be copied, {free} are free in {self._directory}; the "
-                    f"destination is as it was"
+                    f"destination is unchanged"
                 ) from None
             return False
         return True
@@ -214,7 +214,7 @@ def _linked(source: str, target: str) -> bool:
         if error.errno == errno.EXDEV:
             raise LocalError(
                 f"{target} is on another file system than {source}, so it cannot be a hard link; "
-                f"without links, it is copied. The destination is as it was"
+                f"omit --link to copy it. The destination is unchanged"
             ) from None
         raise
     return True

@@ -114,7 +114,9 @@ class Integrity:
         try:
             entry.set_reached(piece)
         except OSError as error:
-            _log.warning("the next verification of %s begins anew: %s", entry.path, error)
+            _log.warning(
+                "the next verification of %s starts from the beginning: %s", entry.path, error
+            )
 
     def _record_verified(self, entry: ContentDirectory) -> None:
         try:
@@ -144,7 +146,9 @@ class Integrity:
                     restore(source, file, self._disk)
                 except OSError as error:
                     self._inventory.vouch(key, source)
-                    _log.info("%s is intact, but keeps another time: %s", source.path, error)
+                    _log.info(
+                        "%s is intact, but its time stamp cannot be reset: %s", source.path, error
+                    )
         if damaged:
             self._changes.take_out(damaged)
         return not damaged

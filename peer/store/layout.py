@@ -260,7 +260,7 @@ class StoreLayout:
             )
         return (
             f"{self.top / 'format'} has {found[:40]!a}, not the number of a format; nothing was "
-            f"changed. The file is damaged, or the directory is no store"
+            f"changed. The file is damaged, or the directory is not a store"
         )
 
     def exists(self) -> bool:

@@ -247,11 +247,11 @@ class Room:
         if not new.by_key:
             return LocalError(
                 f"{shown(kept)} in the store {place} {keeps}, which is more than {shown(limit)}; "
-                f"all that may go was removed{why}"
+                f"everything else was removed{why}"
             )
         return LocalError(
-            f"no room for {shown(new.size)}: of the {shown(limit)} that the store can have, "
-            f"{shown(kept)} {keeps}. It is in {place}{why}"
+            f"no room for {shown(new.size)}: of the {shown(limit)} that the store may use, "
+            f"{shown(kept)} {keeps}. The store is in {place}{why}"
         )
 
     def available_bytes(self, limit_bytes: int | None) -> int:

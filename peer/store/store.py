@@ -320,7 +320,9 @@ class ContentStore:
         """Raises :class:`NotFound`, and :class:`LocalError` if the content is in use."""
         with self._changes.of():
             if not self._changes.remove([self._entry(content)]):
-                raise LocalError(f"content {content.hex()} is in use; it was not removed")
+                raise LocalError(
+                    f"content {content.hex()} is in use and was not removed; try later"
+                )
 
     def collect(self, limit_bytes: int | None = None) -> Collected:
         """Remove the remains of fetches, files that belong to nothing, and what was used longest

@@ -81,7 +81,7 @@ class Upkeep:
             try:
                 self._store.make_durable(self._unsynced.pop())
             except P2PError as error:
-                _log.warning("a content was not synced: %s", error)
+                _log.warning("a version was not synced: %s", error)
             if self._unsynced:
                 return 0.0
         if self._pass is not None:
@@ -118,7 +118,7 @@ class Upkeep:
         ended.counts.close()
         if ended.damaged:
             _log.warning(
-                "content %s has %d damaged files, which are to be repaired: %s",
+                "content %s has %d damaged files, which the agent will repair: %s",
                 ended.content.hex()[:16],
                 len(ended.damaged),
                 ", ".join(ended.damaged[:PATHS_SHOWN_MAX]),

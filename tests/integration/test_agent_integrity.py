@@ -219,7 +219,7 @@ def test_conditions_keep_versions_apart(host, tmp_path):
 def test_a_file_in_the_way_of_the_socket_is_not_removed(name):
     with socket_directory() as directory:
         (directory / name).write_text("precious")
-        with pytest.raises(LocalError, match="is no socket"), listening(str(directory / "s")):
+        with pytest.raises(LocalError, match="is not a socket"), listening(str(directory / "s")):
             pass
         assert (directory / name).read_text() == "precious"
 

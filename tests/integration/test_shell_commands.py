@@ -157,7 +157,7 @@ def test_one_command_runs_once_at_a_time_and_holds_up_no_other(host):
     appears("busy")
     second = host.start(command, Switch("other", 1, Path("v1"), None))
     wait_until(
-        lambda: "other v1 command: waits until its other run has ended" in host.log, "the wait"
+        lambda: "other v1 command: waiting for another run of this command" in host.log, "the wait"
     )
     assert host.run("touch go") is None
     assert (first.result(), second.result()) == (None, None)

@@ -23,7 +23,13 @@ from tracker_raft.errors import LocalError
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import size
 from tracker_raft.system.own_files import require_own_directory
-from tracker_raft.system.user_dirs import user_cache, user_config, user_data, user_state
+from tracker_raft.system.user_dirs import (
+    user_cache,
+    user_config,
+    user_data,
+    user_runtime,
+    user_state,
+)
 
 if TYPE_CHECKING:
     from peer.cli.uninstalling.remains import Remain
@@ -109,7 +115,7 @@ def uninstall(
     left = {} if dry_run else _remove(found, lambda: survey(agent, stores, [*found.clusters]))
     staying = [*found.remains, *remains.named_by_user(identity)]
     staying += [] if dry_run or left else _foreign(found)
-    staying += remains.of_machine(found.clusters)
+    staying += remains.of_machine()
     if as_json:
         result["removed"] = not (dry_run or left)
         result["failed"] = [{"path": path, "reason": why} for path, why in left.items()]
@@ -178,7 +184,7 @@ def _remove(found: Survey, look_again: Callable[[], Survey]) -> dict[Path, str]:
         left |= item.remove()
     for item in () if left else now.records:
         left |= item.remove()
-    for place in _user_directories():
+    for place in (*_user_directories(), *user_runtime()):
         with suppress(OSError):
             place.rmdir()
     return left

@@ -12,7 +12,7 @@ from peer.cli.uninstalling.items import Item, Shape, entries, is_directory
 from peer.content.manifest import parents_of
 from peer.files.removal import directories_below, files_below
 from peer.store.disk import DISK
-from peer.store.layout import FORMAT, STORED_NS
+from peer.store.layout import STORED_NS
 from peer.store.local.directory import OWNER, PATHS
 from peer.store.local.links import VERSIONS, Links
 from peer.store.local.trees import inside
@@ -20,20 +20,23 @@ from tracker_raft.cluster.state import Layout
 
 _ID: Final = "[0-9a-f]{64}"
 _UNFINISHED: Final = r"\.@new\..*/?"
-_BY_ID: Final[Shape] = {f"{_ID}.*": None, _UNFINISHED: None}
+_BY_ID: Final[Shape] = {f"{_ID}/?": None, _UNFINISHED: None}
+_BY_ID_FIRST: Final[Shape] = {f"{_ID}.*": None, _UNFINISHED: None}
 _WHOLE: Final = r"\.({})\.[0-9a-f]{{8}}\.new"
 """What an interrupted :func:`~tracker_raft.system.own_files.write_whole` leaves."""
 
+_VERSIONS: Final[Shape] = {f".*{_ID}.*": None, _UNFINISHED: None}
 _STORED: Final[Shape] = {
-    "(contents|incoming|removed|damaged|bindings|switches|switch-locks)/": _BY_ID,
+    "(contents|incoming|removed|damaged|switches)/": _BY_ID,
+    "(bindings|switch-locks)/": _BY_ID_FIRST,
     "files/": {"[0-9a-f]{2}/": _BY_ID},
     _UNFINISHED: None,
 }
 _STORE_FILES: Final[Shape] = {"lock|placed|holder|agent": None, "format": None}
 _HUB: Final[Shape] = {
     "hub/": {
-        "(answers|sent)/": _BY_ID,
-        "private/": {**_STORED, "paths/": {"@versions/": _BY_ID}, **_STORE_FILES},
+        "(answers|sent)/": _BY_ID_FIRST,
+        "private/": {**_STORED, "paths/": {f"{VERSIONS}/": _VERSIONS}, **_STORE_FILES},
     }
 }
 IDENTITY: Final[Shape] = {
@@ -52,6 +55,7 @@ LOGS: Final[Shape] = {"logs/": {r"agent(-[0-9a-f]{8})?\.log(\.1)?": None}}
 RENEWED: Final[Shape] = {"renewed/": {r"[0-9a-f]{16,}/": None}}
 BINDINGS: Final[Shape] = {"bindings/": {"[0-9a-f]{32}-.*": None, _UNFINISHED: None}}
 ADDRESS: Final = r".+:\d+|\.[0-9a-f]{8}\.new"
+TRACKER_RECORDS: Final[Shape] = {"trackers/": {r"[0-9a-f]{16}\.(json|new)": None}}
 STATE: Final[Shape] = {
     **RENEWED,
     **BINDINGS,
@@ -78,8 +82,10 @@ def shaped(kind: str, directory: Path, shape: Shape) -> Item:
 
 def is_store(directory: Path) -> bool:
     """Whether it is a store, and not only the remains of one."""
-    parts = [is_directory(directory / name) for name in ("contents", "files")]
-    return all(parts) or (store_format(directory) == FORMAT and (directory / "agent").is_file())
+    parts = [is_directory(directory / one) for one in ("contents", "files", "incoming", "removed")]
+    if store_format(directory) is None:  # release 0.2.0 wrote none
+        return all(parts)
+    return any(parts) or (directory / "lock").is_file() or (directory / "agent").is_file()
 
 
 def store_format(directory: Path) -> int | None:
@@ -125,7 +131,7 @@ def _collect_paths(item: Item, top: Path) -> None:
         found += [one[:-1] for one in found if one.endswith("@") and links.get(one[:-1])]
     item.trees += [Path(inside(top, link)) for link in found]
     item.shells += [Path(inside(top, one)) for one in sorted(parents_of(found), reverse=True)]
-    item.collect(top, {f"{VERSIONS}/": _BY_ID, _UNFINISHED: None, re.escape(OWNER): None})
+    item.collect(top, {f"{VERSIONS}/": _VERSIONS, _UNFINISHED: None, re.escape(OWNER): None})
     item.shells.append(top)
 
 

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Collection, Iterator
-from contextlib import suppress
-from itertools import pairwise
+from collections.abc import Iterator
 from pathlib import Path
 from shlex import quote
 from typing import Final
-
-import psutil
 
 from peer.cli.uninstalling.items import entries
 from tracker_raft.settings import CONFIG_ENV, NO_IDENTITY, joined_identity
@@ -20,7 +16,12 @@ from tracker_raft.system.user_dirs import user_config
 
 DISTRIBUTION: Final = "tracker-raft"
 UNITS: Final = Path("/etc/systemd/system")
-SERVICE_DATA: Final = ("/var/lib/p2p-tracker", "/var/lib/p2p-peer", "/var/backups/p2p-cluster")
+SERVICE_DATA: Final = (
+    "/var/lib/p2p-tracker",
+    "/var/lib/p2p-peer",
+    "/var/lib/p2p-agent",
+    "/var/backups/p2p-cluster",
+)
 """The directories of the units in ``deploy/systemd``."""
 
 
@@ -30,9 +31,8 @@ class Remain:
     command: str
 
 
-def of_machine(clusters: Collection[Path]) -> Iterator[Remain]:
-    """``clusters``: the data directories of ``up``, whose trackers do not remain."""
-    yield from _nodes(clusters)
+def of_machine() -> Iterator[Remain]:
+    """What an administrator has installed."""
     config = user_config()
     places = {UNITS: ("sudo ", "")}
     if config is not None:
@@ -46,34 +46,17 @@ def of_machine(clusters: Collection[Path]) -> Iterator[Remain]:
                 yield Remain(f"the systemd unit {one.name}", f"{steps}; {sudo}rm {quote(one.path)}")
     for place in filter(os.path.lexists, SERVICE_DATA):
         yield Remain(f"{place}, the data of a system service", f"sudo rm -r {place}")
+    for file in sorted(Path("/etc").glob("p2p-*.env")):
+        yield Remain(f"{file}, the settings of a system service", f"sudo rm {quote(str(file))}")
     yield _program()
 
 
-def _nodes(clusters: Collection[Path]) -> Iterator[Remain]:
-    """This user's trackers of ``node``. They are members of a cluster, which must remove them."""
-    for process in psutil.process_iter():
-        with suppress(psutil.Error):
-            words = process.cmdline()
-            is_node = any(
-                word == "node" and Path(before).name in ("p2p-cluster", "tracker_raft", "peer")
-                for before, word in pairwise(words)
-            )
-            if not is_node or process.uids().effective != os.geteuid():
-                continue
-            options = dict(pairwise(part for word in words for part in word.split("=", 1)))
-            variables = process.environ()
-            if not (named := options.get("--data-dir") or variables.get("P2P_NODE_DATA_DIR")):
-                continue
-            directory = Path(process.cwd(), named).resolve()
-            if (
-                directory.parent not in clusters
-                and not (directory.parent / "cluster.json").exists()
-            ):
-                node = options.get("--id") or variables.get("P2P_NODE_ID") or "ID"
-                yield Remain(
-                    f"the running tracker (pid {process.pid}) and its data in {directory}",
-                    f"p2p-cluster remove-node {quote(node)}, then rm -r {quote(str(directory))}",
-                )
+def of_node(data_dir: Path) -> Remain:
+    """A tracker of ``node`` is a member of a cluster, which must remove it first."""
+    return Remain(
+        f"the tracker of 'node', with its data and keys in {data_dir}",
+        f"p2p-cluster remove-node ID && rm -r {quote(str(data_dir))}",
+    )
 
 
 def named_by_user(identity: str | None) -> Iterator[Remain]:

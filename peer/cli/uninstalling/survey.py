@@ -14,7 +14,7 @@ from peer.agent.client.location import connect, sockets_of
 from peer.agent.process import AgentProcess, agent_of, served_stores
 from peer.cli.uninstalling import layouts
 from peer.cli.uninstalling.items import Item, Shape, entries
-from peer.cli.uninstalling.remains import Remain
+from peer.cli.uninstalling.remains import Remain, of_node
 from peer.files import hash_cache
 from peer.gateways.hub.cache import default_cache
 from peer.store.layout import FORMAT
@@ -24,6 +24,7 @@ from peer.store.local.places import Kind, recorded, targets
 from tracker_raft.cli.completion import start_up_line
 from tracker_raft.cli.selection import last_cluster
 from tracker_raft.cluster.process import Processes
+from tracker_raft.cluster.single_trackers import own_trackers
 from tracker_raft.cluster.state import Layout
 from tracker_raft.errors import P2PError
 from tracker_raft.identity import mounted, own_clusters
@@ -74,7 +75,12 @@ def survey(agent: str | None, stores: Sequence[Path], data_dirs: Sequence[Path])
     _find_runtime(found, agent)
     found.data += _shaped("remembered signers", state, layouts.SIGNERS)
     found.data += _shaped("logs", state, layouts.LOGS)
-    found.records += _shaped("state", state, layouts.STATE)
+    nodes = [one.data_dir.resolve() for one in own_trackers()]
+    nodes = [one for one in nodes if one.parent not in found.clusters]
+    given = [one for one in _own(data_dirs) if (one / "journal").exists()]
+    found.remains += map(of_node, dict.fromkeys([*nodes, *given]))
+    shape = {**layouts.STATE, **({} if nodes else layouts.TRACKER_RECORDS)}
+    found.records += _shaped("state", state, shape)
     found.data = [one for one in found.data if one.trees or one.shells or one.line]
     found.records = [one for one in found.records if one.trees or one.shells]
     return found
@@ -168,8 +174,7 @@ def _find_runtime(found: Survey, agent: str | None) -> None:
         trees = [socket] if _is_own_socket(socket) else []
         trees += [Path(f"{socket}.store")] if store else []
         if trees:
-            shells = [socket.parent] if socket.parent in user_runtime() else []
-            found.data.append(Item("socket", socket, trees, shells))
+            found.data.append(Item("socket", socket, trees))
     keys = mounted.TEMPORARY / f"{APP}-keys-{os.geteuid()}"
     found.data += _shaped("renewed certificates", keys, layouts.RENEWED)
 

@@ -1,6 +1,6 @@
 """What the programs of a host get from its store, without a tracker and without the agent.
 
-* :mod:`location`: finds the store
+* :mod:`location`: finds the store; :mod:`places` records directories for ``uninstall``
 * :mod:`bindings`: what each name meant when it was last verified
 * :mod:`binding_files`: where bindings are written, also while the store cannot be
 * :mod:`versions`: the stable path of each stored content

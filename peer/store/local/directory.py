@@ -154,7 +154,7 @@ def _claim(top: Path, store: Path, disk: Disk) -> None:
     if owner is None and any(others):
         raise LocalError(f"{top} is not empty; --paths needs a directory of its own")
     if owner is not None and owner != store.resolve() and top_of(owner).resolve() == top.resolve():
-        raise LocalError(f"{top} has the paths of the store {owner}; name another directory")
+        raise LocalError(f"{top} holds the paths of the store {owner}; name another directory")
     disk.unlink(probe, missing_ok=True)
     try:
         disk.link(store / "format", probe)

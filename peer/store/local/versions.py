@@ -188,7 +188,7 @@ class VersionPaths:
                 self._disk.sync_all(place.parent)
             tree.mend(found)
             self._disk.sync_all(place.parent)
-        _log.warning("mended the path %s: %s%s", place, found[0], more)
+        _log.warning("repaired the path %s: %s%s", place, found[0], more)
 
     def _current(self, entry: ContentDirectory, place: Path) -> _Stamp | None:
         """The stamp on disk, if it holds."""

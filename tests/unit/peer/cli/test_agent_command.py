@@ -11,7 +11,7 @@ from peer.cli.group import main
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["--limit", "200"], "200 bytes are too few for a store; write 200G or 2T"),
+        (["--limit", "200"], "200 bytes is too small for a store; add a unit: 200G, 2T"),
         (["--label", "host=worker-7"], "'host' is always the name of this host"),
         (["--readable-by", "no such group"], "expected 'all' or a Unix group"),
         (["--label", "gpu"], "label 'gpu', expected KEY=VALUE, such as gpu=h200"),

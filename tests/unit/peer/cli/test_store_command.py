@@ -71,7 +71,7 @@ def test_pin_keeps_the_present_version_of_a_name(
     assert run("pin", "models/a@stable").stdout.startswith(f"pinned {second.hex()[:16]}")
     store.place({first})  # the tag was moved back
     assert run("pin", "models/a@stable").stdout.startswith(f"pinned {first.hex()[:16]}")
-    assert run("verify", "models/a@stable").stdout.startswith("2 contents")
+    assert run("verify", "models/a@stable").stdout.startswith("2 versions")
     assert run("unpin", "models/a@stable").exit_code == 0
     assert not any(one.pinned for one in store.contents())
 
@@ -79,7 +79,7 @@ def test_pin_keeps_the_present_version_of_a_name(
 def test_damage_is_reported_and_removed(run: Run, store: ContentStore, tmp_path: Path) -> None:
     """Broken if a script takes a damaged store for a sound one."""
     content = put(store, random_file(tmp_path / "one"), "models/a").hex()
-    assert "1 content, 16.4 kB: all as published" in run("verify").stdout
+    assert "1 version, 16.4 kB: all files are intact" in run("verify").stdout
     path = stored_files(store)[0]
     path.chmod(0o600)
     path.write_bytes(bytes(path.stat().st_size))
@@ -133,7 +133,7 @@ def test_versions_and_tags_are_known(run: Run, store: ContentStore, tmp_path: Pa
     rows = run("ls").stdout.splitlines()[1:3]
     assert sorted(row.split()[5:] for row in rows) == [["m@v1", "m@stable"], ["m@v2"]]
     assert json.loads(run("pin", "m@stable", "--json").stdout) == [one.hex()]
-    assert "is 2 contents" in run("rm", "m").stderr
+    assert "matches 2 stored versions" in run("rm", "m").stderr
     assert run("rm", "m@v2").exit_code == 0
     (left,) = json.loads(run("ls", "--json").stdout)["contents"]
     assert (left["versions"], left["current"]) == (["m@v1"], ["m@stable"])
@@ -146,7 +146,7 @@ def test_a_tag_means_what_ls_shows(run, store, tmp_path, command):
         record = FileRecord("m", version, content, 1, 1, 524288)
         Bindings(store.directory).remember("m@stable", record, ["cluster"])
     store.pin(old)
-    assert run("verify", "m@stable").stdout.startswith("1 content,")
+    assert run("verify", "m@stable").stdout.startswith("1 version,")
     done = run(command, "m@stable", "--json")
     assert json.loads(done.stdout) == [new.hex()]
     assert (old.hex()[:16] in done.stderr) == (command == "unpin")
@@ -161,7 +161,7 @@ def test_gc_frees_what_may_go_and_explains_the_rest(run, store, tmp_path):
         done = run("gc", "--limit", "1")
         staying = json.loads(run("gc", "--json").stdout)["staying"]
     assert done.exit_code == 1
-    assert f"1 content stays: pinned; see 'store unpin'\n  {pinned.hex()[:16]}" in done.stdout
+    assert f"1 version stays: pinned; see 'store unpin'\n  {pinned.hex()[:16]}" in done.stdout
     assert staying == {pinned.hex(): "pinned", placed.hex(): "placed", read.hex(): "in_use"}
 
 
