@@ -135,7 +135,8 @@ def owned(directory: Path) -> Iterator[None]:
                 log.info("only a file in data directory %s can be locked: %s", directory, error)
         except BlockingIOError:
             raise LocalError(
-                f"data directory {directory} is in use by another process; nothing was started"
+                f"data directory {directory} is in use by another process; nothing was started. A "
+                f"tracker probably runs there already, and each tracker needs its own directory"
             ) from None
         yield
 

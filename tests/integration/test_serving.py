@@ -153,6 +153,7 @@ GOOD: Final[dict[str, Any]] = {
     "versions": [1, 2],
     "versions_kept": 0,
     "wait_ms": 0,
+    "with_keys": True,
     "within_ms": 0,
     "zone": "z",
 }

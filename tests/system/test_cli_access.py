@@ -94,7 +94,7 @@ def test_invite_join_list_and_revoke(
     said, about_line = p2p("revoke", "bob", *founded).stdout.splitlines()
     assert said.startswith("revoked reader bob")
     assert about_line == (
-        "its join line, which 2 more could use, has ended; 'p2p-cluster invite --as reader' makes "
+        "its join line has ended, with 2 of its uses left; 'p2p-cluster invite --as reader' makes "
         "another one"
     )
 
@@ -129,7 +129,7 @@ def test_a_user_is_revoked_with_all_machines_and_guests(
         ["revoked", "operator", "eve"],
         ["revoked", "reader", "zoe"],
     ]
-    assert "its join line, which 1 more could use, has ended" in done[-1]
+    assert "its join line has ended, with 1 of its uses left" in done[-1]
     assert len(p2p("user", "list", *founded).stdout.splitlines()) == 1
     assert "later" not in p2p("user", "certs", *founded).stdout
 
@@ -148,6 +148,7 @@ def test_a_host_is_revoked_by_its_host_name(
             assert {one.key for one in client.agents()} == {""}  # only operators see keys
     assert "the key of host gpu1" in p2p("revoke", "gpu1", *founded).stdout
     assert "already revoked" in p2p("revoke", "gpu1", *founded).stderr
+    assert "would lock" in p2p("revoke", "n1", *founded).stderr
     with TrackerClient() as client:
         assert len([*client.agents()]) == 2  # the key of gpu2 still works
 
@@ -275,7 +276,7 @@ def test_another_cluster_is_joined_only_when_told(
     places, authority, secret = line.rsplit("/", 2)
     other = "/".join((places, "A" * len(authority), secret))
     refused = p2p("join", other)
-    assert (refused.returncode, "--replace replaces it" in refused.stderr) == (2, True)
+    assert (refused.returncode, "add --replace" in refused.stderr) == (2, True)
     assert "the secret was not sent" in p2p("join", other, "--replace").stderr
     assert NOT_FOUND in p2p(*ASK).stderr
 

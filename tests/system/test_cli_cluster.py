@@ -86,7 +86,7 @@ def test_the_life_of_a_detached_cluster(p2p: Command, detached: dict[str, Any]) 
         lambda: p2p("transfer-leadership", "--to", follower).stdout == transferred, "transferred"
     )
     assert f"leader: {follower}, elected " in (table := p2p("status").stdout)
-    assert f": leadership transferred by {leader}" in table
+    assert f"because leadership was transferred by {leader}" in table
     assert json.loads(p2p("transfer-leadership", "--to", leader, "--json").stdout) == {
         "leader": leader
     }
@@ -286,7 +286,7 @@ TWO = "--member", "n1=10.0.0.1:7001", "--member", "n2=10.0.0.2:7001"
         (["restore", "b", "--data-dir", "d"], "does not exist"),
         (["restore", ".", "--data-dir", "d"], "is a directory"),
         (["recover", "nowhere"], "does not exist"),
-        (["status"], "no cluster was started on this machine yet"),
+        (["status"], "you have not started or joined a cluster here"),
         (["kill", "n1", "--data-dir", "nowhere"], "no cluster in"),
         (["node"], "--data-dir"),
         (["node", "--data-dir", "d", "--listen", "0.0.0.0:7000"], "--advertise"),

@@ -42,7 +42,8 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
         assert ahead.exit_code == 0
         assert ahead.stderr.splitlines()[0] == (
             "warning: no file is named 'm.bin/m'. Did you mean 'm@1.0'? Hosts fetch m.bin/m@1.0 "
-            "once it is pushed. If it is mistyped, run: p2p-cluster unplace m.bin/m@1.0 --on zone=a"
+            "once it is pushed. If it is mistyped, run: p2p-cluster unplace m.bin/m@1.0 --on "
+            f"zone=a {' '.join(trackers)}"
         )
         assert "hosts wait for a push: m.bin/m@1.0" in run("placements").stderr
         assert "once it is pushed" in run("rollout", "m.bin/m@1.0").stdout
@@ -52,9 +53,9 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
         early = run("place", "m@stable", "--on", "zone=a", "--on", "gpu=h200")
         assert early.stdout == (
             "m@stable is placed, but no host with gpu=h200,zone=a has an agent now; "
-            "those to come fetch it\n"
+            "agents that start later fetch it\n"
         )
-        assert "'p2p-cluster agent' starts that of this host" in run("agents").stderr
+        assert "'p2p-cluster agent' starts one on this host" in run("agents").stderr
         hopeless = run("rollout", "m@stable", "--wait")
         assert (hopeless.exit_code, hopeless.stderr) == (1, "error: m@stable: no agent matches\n")
 

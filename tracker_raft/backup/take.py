@@ -84,11 +84,17 @@ def take_backup(
     path = Path(path).absolute()
     deadline = Deadline(deadline_s, client._clock)
     if path.is_dir():
-        raise LocalError(f"{path} is a directory, expected the name of a file; nothing was done")
+        raise LocalError(
+            f"{path} is a directory, expected the name of a file; nothing was done. With --every, "
+            f"the command takes regular backups into a directory"
+        )
     if path.is_symlink() or (path.exists() and not path.is_file()):
         raise LocalError(f"{path} is not a regular file and is never replaced; nothing was done")
     if not overwrite and path.exists():
-        raise LocalError(f"{path} exists already; nothing was done")
+        raise LocalError(
+            f"{path} exists already; nothing was done. Choose another name, or replace it with "
+            f"--force"
+        )
     index = client.list(limit=1, deadline_s=min(deadline_s, client.config.deadline_s)).index
     with _part_file(path) as (part, file):
         head, sha256 = _fetch(client._requester, index, file, deadline)
@@ -162,7 +168,7 @@ def _close(file: BinaryIO) -> None:
 
 def _remove_leftover(part: Path) -> None:
     """Remove what a killed backup left. Raises :class:`LocalError` for any other file."""
-    foreign = LocalError(f"{part} is in the way, and is no unfinished backup; nothing was done")
+    foreign = LocalError(f"{part} is in the way, and is not an unfinished backup; nothing was done")
     with suppress(FileNotFoundError):
         if not stat.S_ISREG(part.lstat().st_mode):
             raise foreign

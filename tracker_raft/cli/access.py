@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 
 import click
 
-from tracker_raft.cli.common import APP, emit_json, json_option
+from tracker_raft.cli.common import APP, ID_RULE, emit_json, json_option
 from tracker_raft.cli.host_keys import ID_CHARS, HostKeys
 from tracker_raft.cli.selection import (
     cluster_meant,
@@ -31,7 +31,7 @@ from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration
-from tracker_raft.protocol.access import AccessRole
+from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AccessRole
 from tracker_raft.protocol.rollover import RotateMode
 from tracker_raft.settings import joined_identity
 from tracker_raft.system import arguments
@@ -49,17 +49,17 @@ ID_CHARS_MIN = 8
 
 
 @click.command(
-    short_help="Print a line that lets others join.",
+    short_help="Print a join line for a user, host or tracker.",
     help="""\
-    Print a line that lets others join this cluster: people and machines with 'join', trackers with
-    'node --join'. Send it over a channel that you trust, because it has a secret.
+    Print a join line for this cluster. Users and hosts pass it to 'join', and trackers pass it to
+    'node --join'. The line contains a secret, so send it over a channel that you trust.
 
     \b
     Roles:
       reader     fetch files, and pass on their pieces
       publisher  also publish, tag and remove names
       operator   also invite, revoke, change trackers, take backups
-      tracker    a further tracker
+      tracker    run another tracker
 
     \b
     Examples:
@@ -74,16 +74,20 @@ ID_CHARS_MIN = 8
     type=click.Choice([role.value for role in AccessRole]),
     default=AccessRole.READER.value,
     show_default=True,
-    help="What those who join may do.",
+    help="The role that the line grants.",
 )
-@click.option("--name", default="", help="Their name. Default: they choose one.")
+@click.option(
+    "--name",
+    default="",
+    help="The name in the new certificates. Default: each user chooses a name.",
+)
 @click.option(
     "--uses",
     type=click.IntRange(1, MachineLimits().token_uses_max),
     default=1,
     show_default=True,
     metavar="N",
-    help="How many may join.",
+    help="How many machines can use the line.",
 )
 @click.option(
     "--for",
@@ -97,8 +101,8 @@ ID_CHARS_MIN = 8
 @click.option(
     "--trust",
     type=click.Choice([one.value for one in SignerTrust]),
-    help="Whose signatures they accept; see 'trust'. Release 0.3 can use only lines with pinned. "
-    "Default: your own choice.",
+    help="Whose signatures the new members accept; see 'trust'. Release 0.3 can use only lines "
+    "with pinned. Default: your own choice.",
 )
 @trackers_option
 def invite(
@@ -110,6 +114,10 @@ def invite(
     trackers: str | None,
 ) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
+        if name and not NODE_ID.fullmatch(name):
+            raise BadRequest(f"--name {name!r}: expected {ID_RULE}")
+        if valid_s > (most_s := TOKEN_TTL_MAX_MS / 1000):
+            raise BadRequest(f"--for {duration(valid_s)}: expected at most {duration(most_s)}")
         line = client.join_line(role, name=name, uses=uses, valid_s=valid_s, trust=trust)
     echo(line)
     who = f"up to {uses} machines" if uses > 1 else name or "one machine"
@@ -121,8 +129,8 @@ def invite(
 @click.command(
     short_help="Join a cluster with a line from 'invite'.",
     help="""\
-    Join a cluster with a line that 'invite' printed. '-' reads it from stdin, so that it is not in
-    the shell's history.
+    Join a cluster with a line that 'invite' printed. '-' reads the line from stdin, which keeps it
+    out of the shell's history.
 
     This stores a key and a certificate in the user's configuration directory. All commands then
     find the cluster by themselves. To add a tracker, use 'node --join'. Joining the same cluster
@@ -152,7 +160,7 @@ def join(line: str, name: str | None, replace: bool) -> None:
         meant = JoinLine.parse(line)
         name = own_name() if name is None else name
         if not NODE_ID.fullmatch(name):
-            raise BadRequest(f"--name {name!r}: expected {NODE_ID.pattern}")
+            raise BadRequest(f"--name {name!r}: expected {ID_RULE}")
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
     if replace:
@@ -175,8 +183,8 @@ def join(line: str, name: str | None, replace: bool) -> None:
         echo(f"joined as {who}; the certificate is in {place}")
     if joined.signer_trust is not meant.trust:
         echo(
-            f"this host keeps its trust '{joined.signer_trust}'; '{APP} trust {meant.trust}' "
-            f"changes it to that of the line",
+            f"this host keeps its trust setting '{joined.signer_trust}'; '{APP} trust "
+            f"{meant.trust}' applies the setting of the line",
             err=True,
         )
     elif meant.trust is SignerTrust.CLUSTER:
@@ -200,11 +208,11 @@ def _typed_line() -> str:
 
 
 @click.command(
-    short_help="List who may connect.",
+    short_help="List certificates and open join lines.",
     help="""\
-    List the keys with a certificate and the revoked ones, then the join lines that can still be
-    used, each with who invited. Trackers and clients renew their certificates by themselves, unless
-    they are revoked. The last line is about the authority that issues them.
+    List the valid and revoked keys, then the open join lines. Each row names the inviter. Trackers
+    and clients renew their certificates by themselves, unless they are revoked. The last line
+    describes the certificate authority.
 
     \b
     Example:
@@ -297,6 +305,12 @@ def revoke(who: str, invited: bool, force: bool, trackers: str | None) -> None:
                 f"no valid certificate, host or join line is named {who!r}; nothing was done. "
                 f"'{APP} certs' and '{APP} agents' list them"
             )
+        if not force and (last := _last_tracker(meant, keys)):
+            raise LocalError(
+                f"{last.name} is the only tracker, and revoking its key would lock you out; "
+                f"nothing was done. '{APP} replace-node' replaces a tracker; --force revokes the "
+                f"key"
+            )
         if len(meant) + len(ended) > 1 and not force:
             _print_access(meant, ended, {one.key: one.name for one in keys})
             raise LocalError("nothing was done; --force revokes all of these")
@@ -310,7 +324,7 @@ def revoke(who: str, invited: bool, force: bool, trackers: str | None) -> None:
         left = {one.id for one in (*client.open_join_lines(), *ended)}
         for line in [one for one in lines if one.id not in left]:
             echo(
-                f"its join line, which {line.uses} more could use, has ended; "
+                f"its join line has ended, with {line.uses} of its uses left; "
                 f"'{APP} invite --as {line.role}' makes another one"
             )
         for one in hosts.keys_of(typed):
@@ -336,6 +350,12 @@ def revoke(who: str, invited: bool, force: bool, trackers: str | None) -> None:
                 echo(f"{one.role} {one.name} ({one.key[:ID_CHARS]}) stays: {why}", err=True)
 
 
+def _last_tracker(meant: list[KeyState], keys: list[KeyState]) -> KeyState | None:
+    """The key of the only tracker, if it is among ``meant``."""
+    valid = [one for one in keys if one.role == AccessRole.TRACKER and not one.revoked]
+    return valid[0] if len(valid) == 1 and valid[0] in meant else None
+
+
 def authority_text(state: AuthorityState, now: datetime) -> str:
     """Until when the authority is valid, and how far its replacement is."""
     days = (datetime.fromisoformat(state.ends) - now).days
@@ -350,15 +370,15 @@ def authority_text(state: AuthorityState, now: datetime) -> str:
 
 
 @click.command(
-    short_help="Replace the authorities of the cluster.",
+    short_help="Replace the certificate authorities.",
     help="""\
     Replace the authorities that issue all certificates, while the cluster runs. Trackers and
     clients renew their certificates by themselves. The old authorities are accepted for 8 more
-    days, for clients that are off now.
+    days, for clients that are offline now.
 
-    After a tracker was compromised, remove it first, then use --now: no certificate by the old
-    authorities is accepted any more, and all join lines end. Clients renew theirs when they connect
-    next.
+    After a tracker was compromised, remove it first, then use --now. The trackers then refuse all
+    certificates from the old authorities, and all join lines end. Clients renew their certificates
+    when they next connect.
 
     \b
     Examples:
@@ -370,17 +390,17 @@ def authority_text(state: AuthorityState, now: datetime) -> str:
     "--now",
     "mode",
     flag_value=RotateMode.NOW.value,
-    help="Accept no certificate by the old authorities as soon as all trackers have the new ones.",
+    help="Refuse the old certificates as soon as all trackers have the new authorities.",
 )
 @click.option(
     "--finish",
     "mode",
     flag_value=RotateMode.FINISH.value,
-    help="Make no new ones. End the old ones of the last 'rotate-ca' now.",
+    help="Stop accepting the authorities that the last 'rotate-ca' replaced. Create no new ones.",
 )
 @time_option(
     "--timeout",
-    "Time to wait for all trackers. They continue after that.",
+    "How long to wait for all trackers. The replacement continues after that.",
     default=ROTATE_S,
     least_s=1,
 )
@@ -396,7 +416,7 @@ def rotate_ca(mode: str | None, timeout_s: float, trackers: str | None, as_json:
     if as_json:
         emit_json(asdict(state))
     else:
-        echo(f"all trackers use them; {authority_text(state, datetime.now(UTC))}")
+        echo(f"all trackers use the new authorities; {authority_text(state, datetime.now(UTC))}")
         if mode != RotateMode.FINISH:
             echo(
                 f"saved authorities are out of date now: run '{APP} save-authorities' again, and "

@@ -18,7 +18,8 @@ from tracker_raft.output.units import duration
     short_help="List who changed what.",
     help="""\
     List who changed names, tags, settings, members and certificates, in the order of the log. The
-    cluster keeps the newest 10,000 changes. It needs a cluster with an identity, and an operator.
+    cluster keeps the newest 10,000 changes. You need the operator role, in a cluster with an
+    identity.
 
     \b
     Examples:
@@ -27,10 +28,18 @@ from tracker_raft.output.units import duration
       p2p-cluster audit --json > audit.json
     """,
 )
-@click.option("--user", default="", help="Only this name, or 8 or more digits of a key id.")
-@click.option("--name", "prefix", default="", metavar="PREFIX", help="Only names that begin so.")
 @click.option(
-    "--since", "within_s", type=Duration(), metavar="TIME", help="Only the last 90s, 15m, 2h or 7d."
+    "--user", default="", help="Show only this user: a name, or 8 or more digits of a key id."
+)
+@click.option(
+    "--name", "prefix", default="", metavar="PREFIX", help="Show only names with this prefix."
+)
+@click.option(
+    "--since",
+    "within_s",
+    type=Duration(),
+    metavar="TIME",
+    help="Show only the last 90s, 15m, 2h or 7d.",
 )
 @trackers_option
 @json_option

@@ -23,7 +23,7 @@ from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError, Unsupported
-from tracker_raft.output.printing import echo
+from tracker_raft.output.printing import echo, echo_lines
 from tracker_raft.output.units import duration
 from tracker_raft.system.readiness import report_ready
 from tracker_raft.system.stopping import stopped_by_signals
@@ -43,7 +43,7 @@ authorities_option = click.option(
 
 
 @click.command(
-    short_help="Write the state of the running cluster to a file.",
+    short_help="Back up the trackers' state to a file.",
     help="""\
     Write the state of a running cluster to FILE.
 
@@ -51,9 +51,9 @@ authorities_option = click.option(
     checksum. It is written to FILE.part and renamed when it is complete. A majority of the trackers
     must run.
 
-    With --every, FILE is a directory, and the command takes backups until Ctrl-C. Each one is read
-    back and verified as a restore would do, then the oldest are removed. While the cluster cannot
-    be reached, it tries again every minute. 'status' shows when the last backup was made.
+    With --every, FILE is a directory, and the command takes backups until Ctrl-C. It verifies each
+    backup as a restore would, then removes the oldest backups. While the cluster is unreachable,
+    the command tries again every minute. 'status' shows when the last backup was made.
 
     \b
     Examples:
@@ -75,7 +75,7 @@ authorities_option = click.option(
     "--keep",
     type=click.IntRange(1),
     metavar="N",
-    help=f"With --every: how many backups stay.  [default: {KEEP_DEFAULT}]",
+    help=f"With --every: how many backups to keep.  [default: {KEEP_DEFAULT}]",
 )
 @json_option
 def backup(
@@ -142,12 +142,12 @@ def _show_json(done: Backup) -> None:
 
 @click.command(
     "save-authorities",
-    short_help="Save the keys with which hosts outlast a restore.",
+    short_help="Save the certificate authorities for a restore.",
     help="""\
     Write the certificate authorities of a cluster, with their private keys, to FILE.
 
-    After a restore with --authorities FILE, no host has to join again. Run this on the machine of
-    a tracker, which need not be running: once, and again after each 'rotate-ca'.
+    After a restore with --authorities FILE, no host has to join again. Run this once on a tracker's
+    machine, and again after each 'rotate-ca'. The tracker need not be running.
 
     Whoever reads FILE can act as any member of the cluster. Keep it secret, and apart from the
     backups, which have no private keys.
@@ -184,16 +184,24 @@ def save_authorities(file: Path, data_dir: Path | None, force: bool, as_json: bo
     echo("keep it secret and apart from the backups; save again after each 'rotate-ca'")
 
 
+def _one_backup(ctx: click.Context, param: click.Parameter, file: Path) -> Path:
+    if file.is_dir():
+        newest = max(file.glob("*.backup"), key=lambda one: one.stat().st_mtime, default=None)
+        example = f"; the newest one is {newest}" if newest else ""
+        raise click.BadParameter(f"{file} is a directory, expected a backup file{example}")
+    return file
+
+
 @click.command(
-    short_help="Make a new cluster from a backup.",
+    short_help="Create a new cluster from a backup.",
     help="""\
-    Create the data of a new cluster from a backup. Nothing is started.
+    Create the data of a new cluster from a backup. The command starts no tracker.
 
     FILE is verified first. The new cluster has a new name and refuses trackers of the old one. It
     has all names and versions of the backup. Peers announce their files again by themselves.
 
     With --authorities, hosts keep their certificates, and carry on when the trackers are back at
-    their addresses. Without it, every host of a cluster with identity joins again.
+    their addresses. Without that option, every host of a cluster with an identity must join again.
 
     \b
     Examples:
@@ -209,7 +217,7 @@ def save_authorities(file: Path, data_dir: Path | None, force: bool, as_json: bo
       p2p-cluster node --data-dir /var/lib/p2p/n1 --id n1 --cluster p2p-b --member n1=...
     """,
 )
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=click.Path(exists=True, path_type=Path), callback=_one_backup)
 @click.option(
     "--data-dir",
     type=given_path,
@@ -337,4 +345,4 @@ def _explain(made: Restored) -> None:
         ]
     else:
         return
-    echo("\n".join(lines), err=True)
+    echo_lines(lines, err=True)

@@ -48,6 +48,8 @@ EXIT_REMOVED = 3
 EXIT_INTERRUPTED = 130
 """128 + SIGINT, as shells report it."""
 
+ID_RULE = "up to 63 letters, digits, '.', '_' and '-', beginning with a letter or digit"
+""":data:`NODE_ID` in words."""
 OF_NAMES = frozenset({"get", "peers", "place", "preheat", "rm", "share", "tag", "untag"})
 """Commands that take a published name."""
 OF_PEERS = frozenset({"agent", "follow", "get", "path", "publish", "push", "share"})
@@ -55,6 +57,8 @@ OF_PEERS = frozenset({"agent", "follow", "get", "path", "publish", "push", "shar
 revoked, so these use a tracker's certificate only if ``--data-dir`` asks for it."""
 CLUSTER_MEANT = f"{__name__}.cluster"
 """Key of click's ``meta``: the settings of the cluster that the command has selected."""
+DATA_DIR_USED = f"{__name__}.data_dir"
+"""Key of click's ``meta``: the directory that has selected the cluster, if one has."""
 ARGUMENTS = f"{__name__}.arguments"
 """Key of click's ``meta``: the command and its arguments, as they were typed."""
 
@@ -91,10 +95,14 @@ class Guarded(click.Group):
     def _hint(self, error: Exception, ctx: click.Context) -> str:
         """A sentence that names a helpful command of this group; empty if there is none."""
         command = ctx.invoked_subcommand
-        if isinstance(error, Forbidden) and command not in OF_PEERS and CLUSTER_MEANT in ctx.meta:
+        if isinstance(error, Forbidden):
+            if command in OF_PEERS or CLUSTER_MEANT not in ctx.meta or DATA_DIR_USED in ctx.meta:
+                return ""
             return ". On a tracker's machine, --data-dir DIR uses the tracker's certificate"
         shows = "ls", "shows what is published"
-        if isinstance(error, NoTracker | NoLeader):
+        if isinstance(error, NotFound) and command == "drain":
+            shows = "agents", "lists the hosts"
+        elif isinstance(error, NoTracker | NoLeader):
             shows = "status", "shows an operator which trackers run; a majority must run"
         elif not isinstance(error, NotFound) or command not in OF_NAMES:
             return ""
@@ -202,7 +210,7 @@ def prefix_argument(ctx: click.Context, param: click.Parameter, value: str) -> s
 def node_id(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
     """Check an argument NODE."""
     if value is not None and not NODE_ID.fullmatch(value):
-        raise click.BadParameter(f"{value!r} is not a node id, expected {NODE_ID.pattern}")
+        raise click.BadParameter(f"{value!r} is not a node id, expected {ID_RULE}")
     return value
 
 

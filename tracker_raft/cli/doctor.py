@@ -35,7 +35,7 @@ from tracker_raft.output.severity import Severity
 
 
 @click.command(
-    short_help="Check this machine and the cluster, and say what to do.",
+    short_help="Check this machine and the cluster for problems.",
     help="""\
     Check this machine and the cluster. Each line is ok, a warning or a problem. Warnings and
     problems say what was expected, and what to do.

@@ -20,14 +20,15 @@ NOTE_S = 30.0
 
 
 @click.command(
-    short_help="Move the needed copies off a host.",
+    short_help="Move a host's copies to other hosts.",
     help="""\
-    Make other hosts fetch what the cluster needs of HOST: its copies of pushed versions and of
-    placements with --copies, and tagged or placed versions that only it has. HOST is a host name or
-    a peer id, as 'p2p-cluster agents' lists them. Its agent must go on running meanwhile.
+    Copy to other hosts the versions that the cluster needs from HOST. These are pushed versions,
+    placements with --copies, and tagged or placed versions that no other host has. HOST is a host
+    name or a peer id, as 'p2p-cluster agents' lists them. Its agent must keep running until the
+    drain is complete.
 
-    It is chosen for no more copies until --undo, also after a restart. Nothing is removed from its
-    store, and it still gets what is placed on all hosts. Needs the operator role.
+    The host gets no new copies until --undo, even after a restart. It keeps its store, and still
+    fetches names that are placed on all matching hosts. You need the operator role.
 
     \b
     Examples:
@@ -36,8 +37,8 @@ NOTE_S = 30.0
     """,
 )
 @click.argument("host")
-@click.option("--undo", is_flag=True, help="Let it be chosen for copies again.")
-@click.option("--wait", "waits", is_flag=True, help="End with 0 once it can be switched off.")
+@click.option("--undo", is_flag=True, help="Let the host take copies again.")
+@click.option("--wait", "waits", is_flag=True, help="Wait until the host can be switched off.")
 @time_option("--timeout", "With --wait: fail after 90s, 15m, 2h or 7d.")
 @trackers_option
 @json_option
@@ -60,7 +61,7 @@ def drain(
     if as_json:
         emit_json({**asdict(found), "complete": found.is_complete})
     elif undo:
-        echo(f"{host} is chosen for copies again")
+        echo(f"{host} takes copies again")
     elif found.is_complete or not waits:
         echo(_state(found))
         if found.agents and not found.is_complete:
@@ -73,7 +74,10 @@ def drain(
 
 def _state(found: Draining) -> str:
     if not found.agents:
-        return f"{found.host} gets no more copies, but its agent is gone: none can be moved off it"
+        return (
+            f"{found.host} gets no more copies, but its agent is gone. Start the agent to move its "
+            f"copies to other hosts"
+        )
     if found.unknown:
         return (
             f"the copies of {found.unknown[0]} are not known: its agent is starting, or runs a "

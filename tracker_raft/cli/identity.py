@@ -20,11 +20,11 @@ STEPS = (IdentityMode.OFFERED.value, IdentityMode.REQUIRED.value)
     help="""\
     Give an identity to a cluster that was started without one, while it runs.
 
-    First offer it: each tracker gets a certificate, and clients connect with or without one. Then
-    let everybody join, with 'invite' and 'join'. At last require it: nobody connects without a
-    certificate any more.
+    First run 'identity offered': each tracker gets a certificate, and clients connect with or
+    without one. Then let everybody join, with 'invite' and 'join'. Finally run 'identity required':
+    the trackers then refuse clients without a certificate.
 
-    Offer it while you still trust the network: before, everybody can do everything.
+    Do this while you still trust the network. Without an identity, everybody has full access.
 
     \b
     Examples:
@@ -38,7 +38,7 @@ STEPS = (IdentityMode.OFFERED.value, IdentityMode.REQUIRED.value)
 )
 @time_option(
     "--timeout",
-    "Time to wait for the trackers. The same command continues.",
+    "How long to wait for the trackers. Repeat the command to continue.",
     default=INTRODUCTION_S,
     least_s=1,
 )

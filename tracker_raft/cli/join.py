@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from tracker_raft.cli.common import error_text
+from tracker_raft.cli.common import APP, error_text
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, LocalError, P2PError, Refused
 from tracker_raft.identity.credentials import Credentials
@@ -41,6 +41,11 @@ def line_of(option: str | None) -> JoinLine | None:
 
 def addresses_of(option: str) -> list[Address]:
     """Parse ``HOST:PORT,...``. Raises :class:`BadRequest` if there is no address."""
+    if ":" not in option and option.strip(" ,"):
+        raise BadRequest(
+            f"--join {option!r}: expected the line that '{APP} invite --as tracker' prints, or "
+            f"HOST:PORT,... for a cluster without an identity"
+        )
     words = option.replace(",", " ").split()
     addresses = addresses_among(words, lambda why: echo(f"warning: --join: {why}", err=True))
     if not addresses:

@@ -15,7 +15,7 @@ from tracker_raft.output.printing import echo
     "transfer-leadership",
     short_help="Make another tracker the leader.",
     help="""\
-    Transfer leadership to another tracker, without a failed call. Requests wait for the new leader.
+    Transfer leadership to another tracker. Requests wait for the new leader, so none of them fails.
 
     SIGTERM does the same before a tracker stops.
 

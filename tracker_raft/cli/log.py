@@ -103,8 +103,8 @@ def _short(value: Any) -> str:
     help="""\
     Make NODE, or every tracker that answers, write a snapshot and truncate its log.
 
-    Trackers do this by themselves as their logs grow. Before an upgrade it makes the next start
-    faster.
+    Trackers do this by themselves as their logs grow. A snapshot before an upgrade makes the next
+    start faster.
 
     \b
     Examples:

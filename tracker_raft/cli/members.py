@@ -19,7 +19,7 @@ from tracker_raft.output.printing import echo
 TIMEOUT_S = 120.0
 timeout_option = time_option(
     "--timeout",
-    "Time to wait for the change. It continues after that.",
+    "How long to wait. The change continues after that.",
     default=TIMEOUT_S,
     least_s=1,
 )
@@ -91,7 +91,8 @@ def add_node(node: str | None, timeout_s: float, trackers: str | None, as_json: 
     "remove-node",
     short_help="Remove a tracker from the cluster.",
     help="""\
-    Remove a tracker from a running cluster, dead or alive. It stops by itself.
+    Remove a tracker from a running cluster, whether it runs or not. The removed tracker stops by
+    itself.
 
     A leader transfers leadership first. The command fails if the remaining trackers would have no
     live majority.
@@ -125,11 +126,11 @@ def remove_node(node: str, timeout_s: float, trackers: str | None, as_json: bool
 
 @click.command(
     "replace-node",
-    short_help="Replace a tracker by a new one.",
+    short_help="Replace a tracker with a new one.",
     help="""\
-    Add a new tracker, wait until it votes, then remove NODE, dead or alive.
+    Add a new tracker, wait until it votes, then remove NODE, whether it runs or not.
 
-    The cluster tolerates as many failures as before all the time. ID and HOST:PORT are as for
+    The cluster keeps its fault tolerance throughout. ID and HOST:PORT are as for
     'add-node'. After an interruption, run the same command again, with the ID of the new node if it
     was started.
 

@@ -33,17 +33,17 @@ def role_option(help: str) -> Callable[[_Function], _Function]:
 
 
 @click.group(
-    short_help="Give names to a team: who may publish and see them.",
+    short_help="Control who may publish and see a team's names.",
     help="""\
     Control who may publish, tag, remove and see which names. The namespace of a name is its first
-    part: 'models' for 'models/a'. One that nobody created is open to all publishers.
+    part: 'models' for 'models/a'. A namespace that nobody has created is open to all publishers.
 
-    USER is a name in the cluster, or 8 or more digits of a key id. It needs a cluster with an
-    identity.
+    USER is a name in the cluster, or 8 or more digits of a key id. Namespaces need a cluster with
+    an identity.
 
-    Roles decide what the trackers accept. Hosts go by a list of publishers that an owner signs:
-    'grant', 'accept' and 'give' sign it if USER is 16 or more digits of a key id, and so does
-    'revoke'.
+    Roles decide what the trackers accept. Hosts follow a list of publishers that an owner signs.
+    'grant', 'accept' and 'give' sign that list if USER is 16 or more digits of a key id. 'revoke'
+    also signs it.
 
     \b
     Examples:
@@ -63,10 +63,13 @@ namespace.add_command(publishers.key_command)
 
 @namespace.command(short_help="Create a namespace, and own it.")
 @namespace_argument
-@click.option("--owner", default="", metavar="USER", help="Another owner. For operators.")
+@click.option(
+    "--owner", default="", metavar="USER", help="Make USER the owner. You need the operator role."
+)
 @trackers_option
 def create(name: str, owner: str, trackers: str | None) -> None:
-    """Create NAMESPACE and become its owner. Only an operator can create one that has names."""
+    """Create NAMESPACE and become its owner. If it already contains names, only an operator can
+    create it."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         key = client.create_namespace(name, owner=owner)
     echo(f"{owner or 'you'} ({key[:ID_CHARS]}) can decide who writes names in {name!r}")
@@ -85,8 +88,8 @@ def grant(
     signed_by: Sequence[str],
     trackers: str | None,
 ) -> None:
-    """Give USER a role in NAMESPACE, in place of an earlier one. If USER is 16 or more digits of a
-    key id, also sign the list of publishers, so that all hosts accept that key."""
+    """Give USER a role in NAMESPACE, in place of any earlier role. If USER is 16 or more digits of
+    a key id, also sign the list of publishers, so that all hosts accept that key."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         key = client.grant(name, user, role)
         echo(f"{user} ({key[:ID_CHARS]}) is {role} of {name!r}")
@@ -115,11 +118,12 @@ def give(name: str, user: str, signed_by: Sequence[str], trackers: str | None) -
     echo(f"{user} ({key[:ID_CHARS]}) is owner of {name!r}")
 
 
-@namespace.command(short_help="End your own role.")
+@namespace.command(short_help="Give up your own role.")
 @namespace_argument
 @trackers_option
 def leave(name: str, trackers: str | None) -> None:
-    """End your own role in NAMESPACE. The last owner gives it to another user first."""
+    """Give up your role in NAMESPACE. The last owner must first give the namespace to another
+    user."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         listed = publishers.newest_list(client, name)
         client.leave_namespace(name)
@@ -130,13 +134,13 @@ def leave(name: str, trackers: str | None) -> None:
 @namespace.command(short_help="Ask the owners for a role.")
 @namespace_argument
 @role_option("What you want to do there.")
-@click.option("--message", default="", metavar="TEXT", help="A text for the owners.")
+@click.option("--message", default="", metavar="TEXT", help="A message for the owners.")
 @trackers_option
 def request(name: str, role: str, message: str, trackers: str | None) -> None:
     """Ask the owners of NAMESPACE for a role. 'namespace requests' shows their answer.
 
-    A closed namespace does not tell others that it exists. So any name can be asked for, and nobody
-    may answer.
+    A closed namespace does not reveal that it exists. So the command accepts any namespace, and a
+    request for a mistyped one gets no answer.
     """
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         left_s = client.request_role(name, role, message=message)
@@ -153,8 +157,8 @@ def request(name: str, role: str, message: str, trackers: str | None) -> None:
 @trackers_option
 @json_option
 def requests(name: str, trackers: str | None, as_json: bool) -> None:
-    """List your requests for roles, and those that you can accept or refuse. With NAMESPACE, only
-    those to this one."""
+    """List your requests for roles, and those that you can accept or refuse. With NAMESPACE, list
+    only the requests for that namespace."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         found = list(client.role_requests(name))
     if as_json:
@@ -182,8 +186,8 @@ def accept(
     signed_by: Sequence[str],
     trackers: str | None,
 ) -> None:
-    """Give USER the role in NAMESPACE that they asked for. Whoever asks to be an owner needs '--as
-    owner' here. A key id as USER also signs the list of publishers, as with 'grant'."""
+    """Give USER the role in NAMESPACE that they asked for. To accept a request for the owner role,
+    add '--as owner'. A key id as USER also signs the list of publishers, as with 'grant'."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         member = client.accept_request(name, user, role)
         echo(f"{member.name} ({member.key[:ID_CHARS]}) is {member.role} of {name!r}")
@@ -195,17 +199,20 @@ def accept(
 @user_argument
 @trackers_option
 def refuse(name: str, user: str, trackers: str | None) -> None:
-    """Refuse the request of USER for a role in NAMESPACE. They cannot repeat it before it ends."""
+    """Refuse the request of USER for a role in NAMESPACE. The user cannot ask again until the
+    request expires."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         member = client.refuse_request(name, user)
     echo(f"{member.name} ({member.key[:ID_CHARS]}) does not become {member.role} of {name!r}")
 
 
-@namespace.command(short_help="Take the role of a user away.")
+@namespace.command(short_help="Remove a user's role.")
 @namespace_argument
 @user_argument
 @click.option(
-    "--void", is_flag=True, help="For a stolen key: hosts refuse all that it ever signed."
+    "--void",
+    is_flag=True,
+    help="For a stolen key: make hosts refuse everything that it ever signed.",
 )
 @signed_by_option
 @trackers_option
@@ -216,8 +223,8 @@ def revoke(
     signed_by: Sequence[str],
     trackers: str | None,
 ) -> None:
-    """Take the role of USER in NAMESPACE away, and their key off the list of publishers. What they
-    signed so far stays valid. The last owner stays."""
+    """Remove the role of USER in NAMESPACE, and remove their key from the list of publishers. Their
+    earlier signatures stay valid. The last owner cannot be removed."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         key = client.ungrant(name, user)
         echo(f"{user} ({key[:ID_CHARS]}) has no role in {name!r}")
@@ -227,12 +234,13 @@ def revoke(
             publishers.after_revoke(client, name, key, signed_by, void=void)
 
 
-@namespace.command(short_help="List who has a role.")
+@namespace.command(short_help="List the members and their roles.")
 @namespace_argument
 @trackers_option
 @json_option
 def show(name: str, trackers: str | None, as_json: bool) -> None:
-    """List who has a role in NAMESPACE, and what its signed list of publishers says of each key."""
+    """List the members of NAMESPACE, their roles, and the state of each key in the signed list of
+    publishers."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         members = client.namespace_members(name)
         listed = publishers.states_of(publishers.newest_list(client, name))
@@ -252,7 +260,7 @@ def show(name: str, trackers: str | None, as_json: bool) -> None:
 @trackers_option
 @json_option
 def list_command(trackers: str | None, as_json: bool) -> None:
-    """List the namespaces that somebody created, with your role."""
+    """List the namespaces, with your role in each."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         found = list(client.namespaces())
     if as_json:
@@ -262,32 +270,32 @@ def list_command(trackers: str | None, as_json: bool) -> None:
     print_table(("namespace", "your role", "to others"), rows)
 
 
-@namespace.command(short_help="Hide the names from others.")
+@namespace.command(short_help="Hide the names from non-members.")
 @namespace_argument
 @trackers_option
 def close(name: str, trackers: str | None) -> None:
-    """Show the names in NAMESPACE only to those with a role there, and to operators."""
+    """Show the names in NAMESPACE only to its members and to operators."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.close_namespace(name)
-    echo(f"only those with a role see names in {name!r}")
+    echo(f"only members and operators see names in {name!r}")
 
 
-@namespace.command("open", short_help="Show the names to all.")
+@namespace.command("open", short_help="Show the names to all users.")
 @namespace_argument
 @trackers_option
 def open_command(name: str, trackers: str | None) -> None:
-    """Show the names in NAMESPACE to all of the cluster."""
+    """Show the names in NAMESPACE to all users of the cluster."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.open_namespace(name)
-    echo(f"all of the cluster see names in {name!r}")
+    echo(f"all users see names in {name!r}")
 
 
 @namespace.command(short_help="End a namespace; its names stay.")
 @namespace_argument
 @trackers_option
 def dissolve(name: str, trackers: str | None) -> None:
-    """End NAMESPACE. Its names stay, all may see them, and publishers write them. Hosts that follow
-    its list of publishers go on doing so."""
+    """End NAMESPACE. Its names stay. All users can then see them, and all publishers can change
+    them. Hosts keep following its list of publishers."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.dissolve_namespace(name)
-    echo(f"all may see names in {name!r}, and publishers write them")
+    echo(f"all users see names in {name!r}, and all publishers can change them")

@@ -80,7 +80,7 @@ ORPHAN_GRACE_S = 5.0
     cls=OrVariable,
     envvar="P2P_NODE_ID",
     metavar="ID",
-    help="Id of the node. It stays the same when the address changes.",
+    help="The tracker's id. It stays the same when the address changes.",
 )
 @click.option(
     "--data-dir",
@@ -89,7 +89,7 @@ ORPHAN_GRACE_S = 5.0
     envvar="P2P_NODE_DATA_DIR",
     type=given_path,
     metavar="DIR",
-    help="Directory for its data.",
+    help="Directory for the tracker's data.",
 )
 @click.option(
     "--listen",
@@ -133,7 +133,7 @@ ORPHAN_GRACE_S = 5.0
     cls=OrVariable,
     envvar="P2P_NODE_ADVERTISE",
     metavar="HOST:PORT",
-    help="The client address announced to others. Default: that of --listen.",
+    help="The client address announced to others. Default: the address of --listen.",
 )
 @click.option(
     "--cluster",
@@ -149,16 +149,15 @@ ORPHAN_GRACE_S = 5.0
     is_flag=True,
     cls=OrVariable,
     envvar="P2P_NODE_INSECURE",
-    help="Allow listening on other than loopback addresses without an identity. Nobody is "
-    "authenticated.",
+    help="Allow listening beyond loopback without an identity. Nobody is authenticated.",
 )
 @click.option(
     "--secure",
     is_flag=True,
     cls=OrVariable,
     envvar="P2P_NODE_SECURE",
-    help="Give a new cluster an identity also on loopback addresses. On others it always gets one, "
-    "unless --insecure is given.",
+    help="Give a new cluster an identity even on a loopback address. On other addresses, a new "
+    "cluster gets an identity unless you pass --insecure.",
 )
 @click.option(
     "--trust",
@@ -166,8 +165,8 @@ ORPHAN_GRACE_S = 5.0
     cls=OrVariable,
     envvar="P2P_NODE_TRUST",
     help="Whose signatures hosts accept: the first signer of each name (pinned), or every "
-    "publisher whom the cluster admits (cluster). Join lines carry it. It counts at the first "
-    "start of a cluster; 'trust' changes it later. Default: pinned.",
+    "publisher whom the cluster admits (cluster). Join lines carry it. The option applies only at "
+    "the first start of a cluster; 'trust' changes it later. Default: pinned.",
 )
 @click.option(
     "--http",
@@ -175,15 +174,15 @@ ORPHAN_GRACE_S = 5.0
     envvar="P2P_NODE_HTTP",
     metavar="HOST:PORT|off",
     help="Address for health checks, metrics and the live page. Default: 127.0.0.1, with the port "
-    "of --listen plus 80, or another one if that is in use; 'status' shows it. On other addresses "
-    "it wants certificates of the cluster.",
+    "of --listen plus 80, or another one if that is in use; 'status' shows it. Beyond loopback, "
+    "clients need a certificate of the cluster.",
 )
 @click.option(
     "--http-open",
     is_flag=True,
     cls=OrVariable,
     envvar="P2P_NODE_HTTP_OPEN",
-    help="Show everything there to everybody who reaches that address.",
+    help="Serve the --http address to everybody, without a certificate.",
 )
 @click.option(
     "--http-cert",
@@ -191,8 +190,8 @@ ORPHAN_GRACE_S = 5.0
     envvar="P2P_NODE_HTTP_CERT",
     type=given_path,
     metavar="FILE",
-    help="Your own certificate for HTTPS there, with its chain (PEM). It is read again when it "
-    "changes. Default: browsers get a self-signed one, and warn of it.",
+    help="Your own HTTPS certificate for --http, with its chain (PEM). The tracker reloads the "
+    "file when it changes. Default: a self-signed certificate, which browsers warn about.",
 )
 @click.option(
     "--http-key",
@@ -200,7 +199,7 @@ ORPHAN_GRACE_S = 5.0
     envvar="P2P_NODE_HTTP_KEY",
     type=given_path,
     metavar="FILE",
-    help="The private key of --http-cert. Default: it is in the same file.",
+    help="The private key of --http-cert. Default: the key in the certificate's file.",
 )
 @click.option(
     "--election-timeout",

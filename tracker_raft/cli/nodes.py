@@ -19,9 +19,9 @@ node_argument = click.argument("node", metavar="NODE|leader")
 
 
 @click.command(
-    short_help="Stop all nodes.",
+    short_help="Stop all trackers of 'up'.",
     help="""\
-    Stop all nodes of the cluster, including paused ones. Their data stays.
+    Stop all trackers of a cluster that 'up' started, including paused ones. Their data stays.
 
     \b
     Example:
@@ -35,9 +35,9 @@ def down(data_dir: Path | None) -> None:
 
 
 @click.command(
-    short_help="Kill a node with SIGKILL.",
+    short_help="Kill a tracker with SIGKILL.",
     help="""\
-    Kill a node with SIGKILL, as a crash would. 'leader' selects the current leader.
+    Kill a tracker with SIGKILL, as a crash would. 'leader' selects the current leader.
 
     It stays down until 'restart', or until 'up --supervise' restarts it.
 
@@ -55,9 +55,9 @@ def kill(node: str, data_dir: Path | None) -> None:
 
 
 @click.command(
-    short_help="Freeze a node with SIGSTOP.",
+    short_help="Freeze a tracker with SIGSTOP.",
     help="""\
-    Freeze a node with SIGSTOP until 'resume'. Its connections stay open, and it answers nothing.
+    Freeze a tracker with SIGSTOP until 'resume'. Its connections stay open, and it answers nothing.
 
     \b
     Example:
@@ -73,9 +73,9 @@ def pause(node: str, data_dir: Path | None) -> None:
 
 
 @click.command(
-    short_help="Continue a paused node.",
+    short_help="Resume a paused tracker.",
     help="""\
-    Continue a paused node.
+    Resume a paused tracker.
 
     \b
     Example:
@@ -91,9 +91,10 @@ def resume(node: str, data_dir: Path | None) -> None:
 
 
 @click.command(
-    short_help="Restart a node.",
+    short_help="Restart a tracker.",
     help="""\
-    Restart a node with its data. If it runs, it is stopped cleanly first. Returns when it serves.
+    Restart a tracker with its data. A running tracker stops cleanly first. The command returns when
+    the tracker serves again.
 
     \b
     Example:
@@ -112,9 +113,9 @@ def restart(node: str, data_dir: Path | None) -> None:
 
 
 @click.command(
-    short_help="Show the log file of a node.",
+    short_help="Show the log file of a tracker.",
     help="""\
-    Show the end of a node's log file.
+    Show the end of a tracker's log file.
 
     \b
     Examples:

@@ -35,9 +35,10 @@ def is_wanted(
         return False
     if members > 1:
         raise BadRequest(
-            "a new cluster begins with one tracker, which makes its authorities: start that one "
-            "without --member of others, and the others with --join LINE of 'invite --as tracker'. "
-            "Nothing was started. --insecure starts all at once, without authentication"
+            "a new cluster begins with one tracker, which creates the certificate authorities. "
+            "Start that tracker without --member. Start the others with --join and a line from "
+            "'invite --as tracker'. Nothing was started. --insecure starts all trackers at once, "
+            "without authentication"
         )
     return True
 

@@ -32,8 +32,8 @@ REPLY_BYTES_MAX = 4096
 @click.command(
     short_help="Print a link to the live page.",
     help="""\
-    Print a link that shows the live page in a browser on any host. It needs an operator, and
-    trackers that were started with --http 0.0.0.0:7080 or another address that the browser reaches.
+    Print a link that shows the live page in a browser on any host. You need the operator role, and
+    the trackers must run with --http 0.0.0.0:7080 or another address that the browser reaches.
 
     Keep the link secret: it gives read-only access to all that an operator sees. It expires after
     12 hours, when its tracker restarts, or when your certificate expires or is revoked.

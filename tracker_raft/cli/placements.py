@@ -83,7 +83,7 @@ copies_option = click.option(
     default=ALL,
     show_default=True,
     metavar="N|all",
-    help="How many of the matching hosts have it. One that is lost is replaced.",
+    help="How many of the matching hosts keep a copy. The trackers replace a lost copy.",
 )
 
 
@@ -99,8 +99,8 @@ at_once_option = click.option(
     "--at-once",
     type=Parsed("hosts", _at_once),
     metavar="N|P%",
-    help="At most so many hosts switch to a version at a time, and the first failure halts the "
-    "rollout. All fetch at once. Default: no limit.",
+    help="Switch at most this many hosts to a new version at a time, and halt the rollout at the "
+    "first failure. All hosts still fetch at once. Default: no limit.",
 )
 
 
@@ -111,11 +111,11 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
 
 
 @click.command(
-    short_help="Make hosts have a name.",
+    short_help="Make hosts fetch a name and keep it.",
     help="""\
     Make hosts fetch NAME and keep it. Each host needs an agent, and '--on' selects them by their
-    labels. NAME and NAME@TAG follow: a new version, or a moved tag, goes to all of them by itself.
-    A name or tag that does not exist yet is placed with a warning, and fetched once it is pushed.
+    labels. The hosts also fetch each new version of NAME, or each version that TAG moves to. If the
+    name or tag does not exist yet, the command warns, and hosts fetch it once it is pushed.
 
     hf://[datasets/]ORG/NAME[@REVISION][/PATH] places a repository of the Hugging Face Hub in the
     mirror of each host ('agent --hf').
@@ -147,10 +147,10 @@ def place(
 
 
 @click.command(
-    short_help="Make hosts have a name for some time.",
+    short_help="Make hosts fetch a name ahead of time.",
     help="""\
-    Make hosts fetch NAME now, so that it is there when it is needed. This is a placement with an
-    end. Afterwards a host keeps it until it needs the room.
+    Make hosts fetch NAME now, so that jobs find the files there later. This creates a placement
+    that expires. After that, each host keeps the files until it needs the space.
 
     \b
     Example:
@@ -168,7 +168,7 @@ def place(
     default="1d",
     show_default=True,
     metavar="TIME",
-    help="When it ends: 90s, 15m, 2h or 7d.",
+    help="How long the placement lasts: 90s, 15m, 2h or 7d.",
 )
 @trackers_option
 @json_option
@@ -223,7 +223,10 @@ def _place(
     end = f" for {duration(done.left_s)}" if done.left_s else ""
     end += f", {done.at_once} at a time" if done.at_once else ""
     if not done.hosts:
-        echo(f"{name} is placed{end}, but no host{where} has an agent now; those to come fetch it")
+        echo(
+            f"{name} is placed{end}, but no host{where} has an agent now; agents that start later "
+            f"fetch it"
+        )
         echo(f"to list the hosts and their labels, run: {same_cluster('agents')}", err=True)
         return
     few = f", {done.copies} are wanted" if done.copies and done.copies > done.hosts else ""
@@ -282,8 +285,8 @@ def _hosts(count: int) -> str:
 @click.command(
     short_help="End a placement.",
     help="""\
-    End the placements of NAME, or with '--on' only the one with these labels. Hosts keep what they
-    have until they need the room.
+    End the placements of NAME, or with '--on' only the one with these labels. Hosts keep the files
+    until they need the space.
 
     \b
     Example:
@@ -303,7 +306,7 @@ def unplace(name: str, on: str, trackers: str | None) -> None:
 
 
 @click.command(
-    short_help="List which names hosts should have.",
+    short_help="List the placements.",
     help="""\
     List the placements of names that start with PREFIX.
 
@@ -342,8 +345,8 @@ def _row(one: Placement) -> tuple[object, ...]:
 @click.command(
     short_help="List the hosts with an agent.",
     help="""\
-    List the agents with their labels, and how full their stores are. An agent that does not answer
-    any more is listed as gone for an hour.
+    List the agents with their labels, and how full their stores are. An agent that stops answering
+    is listed as gone for an hour.
 
     \b
     Example:
@@ -387,4 +390,4 @@ def agents(
     columns = "host", "labels", "store", "limit", "state", "seen", "peer"
     print_table(columns, rows, spare=("peer", "limit"))
     if not found:
-        echo(f"no host has an agent; '{APP} agent' starts that of this host", err=True)
+        echo(f"no host has an agent; '{APP} agent' starts one on this host", err=True)

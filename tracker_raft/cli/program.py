@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, MutableMapping
 from enum import StrEnum
 from importlib import import_module
-from typing import Final
+from typing import Any, Final
 
 import click
 
@@ -55,6 +55,14 @@ _NOTES: Final = {
     "tag NAME@vN TAG": "That points TAG at version N, and hosts that follow NAME@TAG fetch it. "
     f"'{APP} ls NAME --versions' lists the versions."
 }
+_FORMS: Final = {
+    "invite": f"The role follows --as, as in: {APP} invite --as publisher",
+    "place": f"--on selects the hosts, as in: {APP} place NAME --on host=worker-7",
+    "preheat": f"--on selects the hosts, as in: {APP} preheat NAME --on host=worker-7",
+    "tag": f"Give the version, then the tag, as in: {APP} tag NAME@v3 stable",
+    "untag": f"The tag follows '@', as in: {APP} untag NAME@stable",
+}
+"""For commands whose arguments people often guess: what to add if there are too many."""
 _OF_REFERENCES: Final = OF_NAMES - {"share"} | {"path", "rollout", "store", "unplace"}
 _TYPED: Final = f"{__name__}.typed"
 
@@ -124,6 +132,15 @@ class Program(Guarded):
         if command is not None and not ctx.resilient_parsing:
             ctx.meta[_TYPED] = check_typed(ctx, command, rest)
         return found, command, rest
+
+    def invoke(self, ctx: click.Context) -> Any:
+        try:
+            return super().invoke(ctx)
+        except click.UsageError as error:
+            form = _FORMS.get(ctx.invoked_subcommand or "")
+            if form and "unexpected extra argument" in error.message:
+                raise click.UsageError(f"{error.message}. {form}", error.ctx) from None
+            raise
 
     def _hint(self, error: Exception, ctx: click.Context) -> str:
         typed: Typed = ctx.meta.get(_TYPED, {})

@@ -20,20 +20,21 @@ signed_by_option = click.option(
     "--signed-by",
     multiple=True,
     metavar="KEY",
-    help="An owner who signed the present list. Needed until you have signed one with this key.",
+    help="The key of an owner who signed the current list. You need it until you have signed a "
+    "list yourself.",
 )
 
 
 @click.command(
-    short_help="Sign who may publish; hosts follow that list.",
+    short_help="Sign the list of publishers that hosts accept.",
     help="""\
     Add each KEY to the list of publishers of NAMESPACE, and sign it as an owner. Hosts that know an
-    owner's key then accept all keys in the list, and no new ones beside them. Roles stay as they
-    are. 'grant' and 'revoke' change both, so this is for the first list of an existing team, and
-    for keys without a role.
+    owner's key then accept the keys in the list, and no other new keys. This command changes no
+    roles, whereas 'grant' and 'revoke' change both the roles and the list. Use it for the first
+    list of an existing team, and for keys without a role.
 
-    KEY is 16 or more digits of a key id. Get it from its owner, to whom 'namespace key' shows it:
-    the trackers could show you a key of their own.
+    KEY is 16 or more digits of a key id. Ask the key's owner to run 'namespace key'. Do not take
+    the id from the trackers, which could show you a key of their own.
 
     \b
     Examples:
@@ -44,16 +45,21 @@ signed_by_option = click.option(
 @click.argument("name", metavar="NAMESPACE")
 @click.argument("keys", metavar="[KEY]...", nargs=-1)
 @click.option(
-    "--remove", multiple=True, metavar="KEY", help="Remove a key. What it signed stays valid."
+    "--remove",
+    multiple=True,
+    metavar="KEY",
+    help="Remove a key. Its earlier signatures stay valid.",
 )
-@click.option("--void", multiple=True, metavar="KEY", help="Remove a key and all that it signed.")
+@click.option(
+    "--void", multiple=True, metavar="KEY", help="Remove a key, and invalidate its signatures."
+)
 @signed_by_option
 @click.option(
     "--anew",
     is_flag=True,
-    help="Sign although you are no owner in the present list, as when their keys are lost. Its "
-    "keys stay only with --signed-by. Each host that follows it needs --signed-by with your key "
-    "once.",
+    help="Sign although the current list does not name you as an owner, for example when the "
+    "owners' keys are lost. The listed keys stay only with --signed-by. Each host that follows "
+    "the list needs --signed-by with your key once.",
 )
 @trackers_option
 def sign(name: str, keys: Sequence[str], trackers: str | None, **options: Any) -> None:
@@ -122,9 +128,9 @@ def after_grant(
     if not is_key(user):
         as_owner = " --as owner" if role == NamespaceRole.OWNER else ""
         _warn(
-            f"hosts do not learn this from a name, for which a tracker could give its own key. Ask "
-            f"{user} what '{APP} namespace key' prints, then: "
-            f"{APP} namespace grant {name} KEY{as_owner}"
+            f"hosts do not learn of this role, because a tracker could give its own key for a "
+            f"name. Ask {user} what '{APP} namespace key' prints, then: {APP} namespace grant "
+            f"{name} KEY{as_owner}"
         )
         return
     if listed is None and not _may_begin(client, name, {own, key}):

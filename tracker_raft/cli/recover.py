@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 @click.command(
-    short_help="Make a new cluster when a majority is lost for good.",
+    short_help="Recover a cluster that has lost its majority.",
     help="""\
     Create a new cluster from the data of one node. Acknowledged writes may be lost.
 
@@ -36,7 +36,11 @@ if TYPE_CHECKING:
     """,
 )
 @click.argument("data_dir", type=click.Path(exists=True, file_okay=False, path_type=Path))
-@click.option("--force", is_flag=True, help="Create it. Without this option, only report.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Create the new cluster. Without this option, only report what the directory holds.",
+)
 @click.option(
     "--node", metavar="NODE", help="Recover from this node. Default: the one with the newest log."
 )

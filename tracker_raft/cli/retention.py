@@ -22,8 +22,8 @@ AFTER = Duration(1, UNSEEDED_MAX_MS // 1000, or_zero=True)
     help="""\
     Show the retention policy of the cluster. With options, change it first.
 
-    Old versions of a name are dropped when the next one is published. Versions with a tag are
-    always kept.
+    The trackers drop old versions of a name when a new version is published. They always keep
+    tagged versions.
 
     \b
     Examples:

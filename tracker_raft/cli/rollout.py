@@ -46,16 +46,16 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
 
 
 @click.command(
-    short_help="Show which hosts have a placed name.",
+    short_help="Show or wait for the progress of a rollout.",
     help="""\
-    Show how many of the hosts that should have NAME have its present version, and how far the
-    others are. On a terminal it is followed until all have it, or until Ctrl-C.
+    Show which hosts of a placement have the current version of NAME, and the progress of the
+    others. On a terminal, the screen updates until all hosts are ready, or until Ctrl-C.
 
-    With '--wait' it ends with status 0 once all hosts have the version that it began with, and
-    their switch commands have succeeded. It ends with 1 if that cannot be: a command failed,
-    another version took its place, all other hosts failed, no host is there, or nothing has the
-    name. A host that failed to fetch before the wait gets another attempt. Hosts that are gone are
-    named, and do not count.
+    With '--wait', the command exits with status 0 once all hosts have the version and their switch
+    commands have succeeded. It exits with status 1 if a switch command fails, another version
+    replaces this one, or all remaining hosts fail. It also fails if no host matches or the name is
+    not published. A host that failed to fetch before the wait gets another attempt. Hosts that are
+    gone are listed, but do not count.
 
     \b
     Examples:
@@ -65,7 +65,7 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
     """,
 )
 @reference_argument
-@click.option("--wait", "waits", is_flag=True, help="End when all have it, or when that cannot be.")
+@click.option("--wait", "waits", is_flag=True, help="Wait until the rollout succeeds or fails.")
 @click.option(
     "--retry", is_flag=True, help="Make hosts repeat failed switches, and resume a halted rollout."
 )

@@ -12,8 +12,15 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from tracker_raft.cli.common import CLUSTER_MEANT, JSON_WANTED, OF_PEERS, error_text, given_path
-from tracker_raft.cli.trackers_here import advice, trackers_here
+from tracker_raft.cli.common import (
+    CLUSTER_MEANT,
+    DATA_DIR_USED,
+    JSON_WANTED,
+    OF_PEERS,
+    error_text,
+    given_path,
+)
+from tracker_raft.cli.trackers_here import advice, command_for, trackers_here
 from tracker_raft.cluster.single_trackers import SingleTracker, other_owner, own_trackers
 from tracker_raft.cluster.state import LAYOUT_NAME, Layout
 from tracker_raft.errors import (
@@ -58,8 +65,8 @@ def trackers_option(function: _Function) -> _Function:
         metavar="DIR",
         expose_value=False,
         callback=_remember,
-        help="Directory with your certificate, or 'none' to connect without TLS. Default: that of "
-        "the joined cluster.",
+        help="Directory with your certificate, or 'none' to connect without TLS. Default: your "
+        "certificate for the cluster that you joined.",
     )(function)
     function = click.option(
         "--config",
@@ -84,7 +91,8 @@ def trackers_option(function: _Function) -> _Function:
         metavar="HOST:PORT,...",
         callback=given,
         help="Tracker addresses. One live tracker is enough. Default: "
-        f"${TRACKERS_ENV}, else {FILE_NAME}, else the cluster last started or joined here.",
+        f"${TRACKERS_ENV}, else {FILE_NAME}, else the cluster that you last started or "
+        "joined here.",
     )(function)
 
 
@@ -117,10 +125,12 @@ def cluster_meant(trackers: str | None) -> Settings:
     here. Invalid addresses are ignored with a warning. Raises :class:`click.UsageError` if there is
     none.
     """
-    settings = _select(trackers, data_dir_meant(trackers))
+    settings = _select(trackers, data_dir := data_dir_meant(trackers))
     if context := click.get_current_context(silent=True):
-        name = context.params.get("name") or context.params.get("prefix") or ""
-        if ":" in name and CLUSTER_MEANT not in context.meta:
+        if data_dir is not None and _given("identity") is None:
+            context.meta[DATA_DIR_USED] = data_dir
+        name = context.params.get("name") or context.params.get("prefix")
+        if isinstance(name, str) and ":" in name and CLUSTER_MEANT not in context.meta:
             from tracker_raft.cli.colon_warning import warn_of_colon  # a tracker holds no client
 
             warn_of_colon(context, settings, name)
@@ -163,11 +173,20 @@ def data_dir_meant(trackers: str | None) -> Path | None:
     # Trackers from the environment are a default, which --data-dir replaces.
     elif context.get_parameter_source("trackers") is ParameterSource.COMMANDLINE:
         raise click.UsageError("--trackers and --data-dir both select a cluster; give only one")
-    elif not os.access(data_dir, os.R_OK | os.X_OK) and (user := other_owner(data_dir)):
-        raise LocalError(
-            f"{data_dir}: Permission denied. {advice([SingleTracker(data_dir, user=user)])}"
-        )
+    elif user := other_owner(data_dir):
+        _require_usable(data_dir, user)
     return data_dir
+
+
+def _require_usable(data_dir: Path, user: str) -> None:
+    """Raises :class:`LocalError`, with the command for its owner, if only ``user`` may use it."""
+    try:
+        Credentials.found(data_dir / DIRECTORY)
+    except (PermissionError, LocalError):
+        raise LocalError(
+            f"data directory {data_dir} belongs to user {user}; nothing was done. Run the command "
+            f"as that user: {command_for(SingleTracker(data_dir.absolute(), user=user))}"
+        ) from None
 
 
 def _only_tracker(context: click.Context) -> Path | None:

@@ -1,4 +1,4 @@
-"""The command ``status``: the leader, the last election, and the state of each node."""
+"""The command ``status``: the leader, the last election, and the state of each tracker."""
 
 from __future__ import annotations
 
@@ -49,15 +49,16 @@ AGAIN_S = 0.02
 
 
 @click.command(
-    short_help="Show the nodes of the cluster.",
+    short_help="Show the trackers and their leader.",
     help="""\
-    Show the leader, the last election and its reason, and the state of each node.
+    Show the leader, the last election and its reason, and the state of each tracker.
 
     lag: log entries behind the leader. heard: time since the leader's last message. log: size of
     the log on disk. hash: hash of the state; nodes that applied the same entries have the same one.
 
-    By default it shows the cluster that was last started or joined here. --trackers selects a
-    cluster by address, and --data-dir by the directory of a tracker on this machine.
+    By default it shows the cluster that you last started or joined here, or else the tracker that
+    you run here. --trackers selects a cluster by address, and --data-dir by the directory of a
+    tracker on this machine.
 
     Exit status 1: there is no leader. Exit status 3: a member is down, paused, silent or refused,
     or has run out of disk space or file descriptors.

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
+
 import click
 
 from tracker_raft.cli.common import check_no_path, emit_json, json_option
-from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.selection import cluster_meant, same_cluster, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.colon_names import colon_hint
 from tracker_raft.errors import BadRequest
@@ -17,9 +19,9 @@ from tracker_raft.system.streams import as_text
 @click.command(
     short_help="Point a tag at a version of a name.",
     help="""\
-    Point NAME@TAG at a version of NAME: the given one, or the newest. A tag can be moved any number
-    of times, and 'follow NAME@TAG' follows it. Tagged versions are never dropped for newer ones.
-    It warns if hosts would refuse the signers; see 'namespace sign'.
+    Point NAME@TAG at the given version of NAME, or at the newest version. Placements of NAME@TAG
+    and 'follow' follow the tag when it moves. The trackers never drop a tagged version. The command
+    warns if hosts would refuse the signature; see 'namespace sign'.
 
     A tag has up to 63 letters, digits, '.', '_' and '-', as in stable, 1.0.3 or RC1. Case matters.
     v3 is a version, and neither it nor V3 can be a tag.
@@ -38,7 +40,7 @@ from tracker_raft.system.streams import as_text
     "expected",
     type=click.IntRange(0, VERSION_MAX),
     metavar="N",
-    help="Only if the tag points at version N now; 0: only if the tag does not exist.",
+    help="Move the tag only if it points at version N now. With 0, the tag must not exist yet.",
 )
 @trackers_option
 @json_option
@@ -49,6 +51,11 @@ def tag(
     try:
         check_no_path(reference)
         name, wanted = split_reference(reference)
+        if re.fullmatch(r"v[1-9][0-9]*", tag):
+            meant = same_cluster(
+                "tag", f"{name}@{tag}", wanted if isinstance(wanted, str) else "TAG"
+            )
+            raise BadRequest(f"{tag} is a version, not a tag. To point a tag at it, run: {meant}")
         check_tag(tag)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None

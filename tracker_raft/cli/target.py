@@ -49,8 +49,8 @@ def attach(data_dir: Path | None) -> Cluster:
         if directory is None or Layout.load(directory) is None:
             if not (found := trackers_here()):
                 raise click.UsageError(
-                    f"no cluster was started on this machine yet: {hint}, or select its directory "
-                    f"with --data-dir"
+                    f"you have not started or joined a cluster here, or its tracker has stopped: "
+                    f"{hint}, or select its directory with --data-dir"
                 )
             if asks_trackers:
                 raise click.UsageError(f"no cluster is selected. {advice(found)}")

@@ -32,16 +32,16 @@ MEANS = {
 @click.command(
     short_help="Show or change whose signatures this host accepts.",
     help="""\
-    Show or change whose signatures this user accepts on this host. Running agents follow at their
-    next attempt. No tracker is asked.
+    Show or change whose signatures this user accepts on this host. Running agents apply the change
+    at their next attempt. The command asks no tracker.
 
     \b
       pinned    the first signer of each name, and keys admitted here
       cluster   every publisher whom the cluster admits; this trusts the trackers
       KEY...    admit these keys for the names in --namespace
 
-    An operator's join lines pass its choice on. Hosts that have joined already keep theirs.
-    --signed-by and a namespace's list of publishers take precedence.
+    Join lines carry the choice of the operator who made them. Hosts that have already joined keep
+    their own choice. --signed-by and a namespace's list of publishers take precedence.
 
     \b
     Examples:
@@ -50,7 +50,7 @@ MEANS = {
     """,
 )
 @click.argument("whom", metavar="[pinned|cluster|KEY...]", nargs=-1)
-@click.option("--namespace", metavar="NAMESPACE", help="Where KEY may sign.")
+@click.option("--namespace", metavar="NAMESPACE", help="The namespace in which KEY may sign.")
 @trackers_option
 def trust(whom: Sequence[str], namespace: str | None, trackers: str | None) -> None:
     try:

@@ -52,7 +52,7 @@ WATCH_POLL_S = 0.25
     help="Directory for their data. A cluster found there is started again. "
     "Default: a directory in the user's data directory.",
 )
-@click.option("--detach", is_flag=True, help="Return when they serve, and leave them running.")
+@click.option("--detach", is_flag=True, help="Leave the trackers running in the background.")
 @click.option(
     "--base-port",
     type=int,
@@ -77,9 +77,9 @@ WATCH_POLL_S = 0.25
 @click.option(
     "--secure/--insecure",
     default=None,
-    help="Whether the trackers accept only your commands, by TLS with certificates. --insecure: "
-    "every user of this machine can do everything. --secure also changes a cluster that was made "
-    "without. Default: a new cluster is secure, an older one stays as it is.",
+    help="Whether the trackers accept only your commands, by TLS with certificates. With "
+    "--insecure, every user of this machine has full access. --secure also converts an insecure "
+    "cluster. Default: a new cluster is secure, and an existing cluster stays as it is.",
 )
 @click.option(
     "--trust",
@@ -88,15 +88,16 @@ WATCH_POLL_S = 0.25
     envvar="P2P_NODE_TRUST",
     help="Whose signatures hosts accept: the first signer of each name (pinned), or every "
     "publisher whom the cluster admits (cluster). Join lines carry it. Default: pinned for a new "
-    "cluster, an older one stays as it is.",
+    "cluster; an existing cluster keeps its setting.",
 )
 @click.option(
     "--election-timeout",
     "election_timeout_ms",
     type=Duration(unit="ms"),
     metavar="TIME",
-    help="Replace a leader that is silent for this long; extended while machine or disk are slow. "
-    "A killed leader is replaced at once. 50ms to 60s; a plain number is ms.  [default: 250]",
+    help="Replace a leader that is silent for this long. The time grows while the machine or its "
+    "disk is slow. A killed leader is replaced at once. 50ms to 60s; a plain number is ms.  "
+    "[default: 250]",
 )
 @click.option(
     "--log-format",

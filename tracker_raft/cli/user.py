@@ -51,9 +51,9 @@ _WORDS = {"none": UNLIMITED, "common": AS_ALL}
 
 
 @click.group(
-    short_help="List users, and limit what they use.",
+    short_help="List users and set their quotas.",
     help="""\
-    See who uses the cluster, and limit that. For operators.
+    List the users of the cluster and set their quotas. You need the operator role.
 
     Each machine has a key. The keys whose certificates have the same name are one user. 'certs' and
     'revoke' are the same as without 'user'.
@@ -96,16 +96,31 @@ def _row(one: UserState) -> tuple[object, ...]:
     return one.name, roles, len(one.keys), renewed, names, bytes_text(size), spaces or "-"
 
 
-@user.command(short_help="Show or set how much a user may use.")
+@user.command(short_help="Show or set a user's quota.")
 @click.argument("who", metavar="[NAME|ID]", default="")
-@click.option("--all", "for_all", is_flag=True, help="The common quota: of all without their own.")
-@click.option("--names", type=Limit(), metavar="N", help="Names that they published.")
 @click.option(
-    "--bytes", "size", type=Limit(size_of), metavar="SIZE", help="All versions that they published."
+    "--all",
+    "for_all",
+    is_flag=True,
+    help="Use the common quota, which applies to users without their own.",
 )
-@click.option("--sessions", type=Limit(), metavar="N", help="Clients that write at the same time.")
+@click.option("--names", type=Limit(), metavar="N", help="Limit the number of published names.")
 @click.option(
-    "--requests", "requests_s", type=Limit(), metavar="N", help="Requests per second, per tracker."
+    "--bytes",
+    "size",
+    type=Limit(size_of),
+    metavar="SIZE",
+    help="Limit the size of all published versions.",
+)
+@click.option(
+    "--sessions", type=Limit(), metavar="N", help="Limit the clients that write at the same time."
+)
+@click.option(
+    "--requests",
+    "requests_s",
+    type=Limit(),
+    metavar="N",
+    help="Limit the requests per second to each tracker.",
 )
 @trackers_option
 @json_option
@@ -119,8 +134,8 @@ def quota(
     trackers: str | None,
     as_json: bool,
 ) -> None:
-    """Show what a user uses, and may use; without NAME, you. With options, set it for each machine
-    of the user. A limit is a number, 'none', or 'common' for that of all others."""
+    """Show the usage and quota of a user, or your own without NAME. With options, set the quota for
+    each of the user's machines. A limit is a number, 'none', or 'common' for the common quota."""
     change = (names, size, sessions, requests_s) != (None,) * 4
     if (for_all and who) or (change and not for_all and not who):
         raise click.UsageError("name a user, or use --all; nothing was changed")
@@ -134,7 +149,10 @@ def quota(
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         keys = [one.key for one in keys_of(who, list(client.certificates()))] if who else [""]
         if not keys:
-            raise click.UsageError(f"no valid certificate is {who!r}; nothing was changed")
+            raise click.UsageError(
+                f"no valid certificate has the name or id {who!r}; nothing was changed. 'user "
+                f"list' shows the users"
+            )
         found = {key: ask(key) for key in keys}
     if as_json:
         emit_json({"quotas": [{"key": key, **asdict(one)} for key, one in found.items()]})

@@ -22,9 +22,9 @@ NO_MEMBER = "unused: not a member of this cluster, or removed from it"
 
 @click.command(
     "verify",
-    short_help="Check the data on disk.",
+    short_help="Check a tracker's data or a backup.",
     help="""\
-    Check the data of a node, of all nodes of a cluster, or a backup. It changes nothing.
+    Check the data of a node, of all nodes of a cluster, or a backup. The command changes nothing.
 
     Reports the first corrupt record of each node. Exit status 1: a node would not start. In a
     cluster, directories of removed nodes do not count. Stop the nodes first: the newest record of a

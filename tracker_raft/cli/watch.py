@@ -53,10 +53,10 @@ def _place(ctx: click.Context, param: click.Parameter, value: str | None) -> Pla
 
 
 @click.command(
-    short_help="Show changes of files as they happen.",
+    short_help="Show new versions and tags as they appear.",
     help="""\
-    Show every change of names that start with PREFIX, in log order and each once, until Ctrl-C. It
-    continues across failovers. At the end it prints the command that resumes it.
+    Show each change to names that start with PREFIX, once and in log order, until Ctrl-C. The watch
+    survives the failure of a tracker. When it stops, it prints a command to resume.
 
     \b
     Examples:

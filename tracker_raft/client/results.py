@@ -221,7 +221,7 @@ class Rollout:
         """Why it will not be complete if nothing changes; empty: it is, or it will."""
         gone, failed = self.count(RolloutState.GONE), self.count(RolloutState.FAILED)
         if self.file is None and not self.is_bound:
-            return f"nothing has the name {self.name!r} now; hosts fetch it once it is pushed"
+            return f"{self.name!r} is not published; hosts fetch it once it is pushed"
         if self.halted is not None:
             return f"the rollout has halted: {_failed_to_switch(self.halted)}"
         if gone == len(self.hosts):

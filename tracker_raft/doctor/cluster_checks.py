@@ -81,7 +81,7 @@ def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
     if not impaired:
         yield ok("members", f"{', '.join(running)} {'are' if running[1:] else 'is'} running")
     if len(reports) == 2:
-        advice = "Add a third one ('p2p-cluster invite --as tracker'): two tolerate no failure"
+        advice = "Add a third tracker ('p2p-cluster invite --as tracker'): two tolerate no failure"
         yield warning("members", "there are 2 trackers", "1, 3 or 5", advice)
 
 
@@ -169,7 +169,7 @@ def _versions(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
         advice = "Install the same release here, unless you are about to upgrade the trackers"
         yield warning("versions", f"{text}, this command is {SOFTWARE}", "the same release", advice)
     elif (version := version_of(reports)) is not None and version < NEWEST:
-        advice = "It rises by itself when all trackers run and are connected"
+        advice = "The cluster version rises by itself when all trackers run and are connected"
         yield warning("versions", f"cluster version {version}", f"{NEWEST}", advice)
     else:
         yield ok("versions", f"all run {SOFTWARE}")

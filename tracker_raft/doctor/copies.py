@@ -37,7 +37,9 @@ def judge_copies(
     were looked at for that. Pure."""
     by_version = {f"{one.name}@v{one.version}": one for one in short}
     if lost := [one for one in without if one in by_version]:
-        advice = "Start the agents that had it, or run 'p2p-cluster push PATH --name NAME@vN'"
+        advice = (
+            "Start the agents that held the copies, or run 'p2p-cluster push PATH --name NAME@vN'"
+        )
         yield problem("copies", f"nobody has {first_few(lost)}", "all copies", advice)
     if few := [str(one) for version, one in by_version.items() if version not in lost]:
         advice = "If no transfer is running, start more agents or make room in their stores"

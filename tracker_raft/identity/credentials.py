@@ -102,7 +102,9 @@ def _certificate_in(place: Path) -> _Certificate:
     except FileNotFoundError:
         raise NotFound(f"{place} has no {CERTIFICATE}: join a cluster first") from None
     except (ValueError, BadRequest) as error:
-        raise Damaged(f"{path} is no certificate of ours: {error}; nothing was done") from None
+        raise Damaged(
+            f"{path} is not a p2p-cluster certificate: {error}; nothing was done"
+        ) from None
 
 
 class Credentials:

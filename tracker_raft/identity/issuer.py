@@ -54,7 +54,9 @@ class Issuer:
         try:
             return cls.parse({name: credentials.read(directory / name) for name in names})
         except FileNotFoundError as error:
-            raise Damaged(f"{error.filename} is missing: this is no tracker's identity") from None
+            raise Damaged(
+                f"{error.filename} is missing: this identity does not belong to a tracker"
+            ) from None
 
     @classmethod
     def parse(cls, files: Mapping[str, bytes]) -> Self:

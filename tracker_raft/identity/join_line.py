@@ -68,7 +68,7 @@ class JoinLine:
         if not line.startswith(SCHEME) or len(parts) != 3:
             raise BadRequest(
                 f"no join line: expected {SCHEME}HOST:PORT,.../AUTHORITY/SECRET, as 'p2p-cluster "
-                f"invite' prints it"
+                f"invite' prints it. Paste the whole line, or ask an operator for one"
             )
         trust = SignerTrust.PINNED
         if parts[0].startswith(_TRUST):

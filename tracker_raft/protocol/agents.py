@@ -18,6 +18,7 @@ from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
     brief,
+    check_bool,
     check_content,
     check_int,
     check_peer,
@@ -202,14 +203,16 @@ class ReadAgents(Operation):
     """The agents in the order of their peer ids, also those that went within the last hour.
 
     Reply: ``{"agents": [{"peer", "host", "labels", "store_bytes", "store_limit_bytes", "state",
-    "seen_ms"}...], "more": bool}``. ``state`` is ``live`` or ``gone``. Operators also get
-    ``key``, the id of the agent's key.
+    "seen_ms"}...], "more": bool}``. ``state`` is ``live`` or ``gone``.
     """
 
     after: str = ""
     """Only agents after this peer id."""
     limit: int = 100
+    with_keys: bool = False
+    """Add ``key``, the id of each agent's key, if the caller is an operator."""
 
     def __post_init__(self) -> None:
+        check_bool("with_keys", self.with_keys)
         check_text("after", self.after, LABEL_BYTES_MAX)
         check_int("limit", self.limit, 1, 1_000)

@@ -176,7 +176,7 @@ class ReadNeededCopies(Operation):
         _check_after(self.after)
 
 
-@write("keep", since=4, role=PUBLISHER, names="name", phrase="keeps {detail} of {name}")
+@write("keep", since=4, role=PUBLISHER, names="name", phrase="set the copies of {name}: {detail}")
 class KeepVersion(Operation):
     """Keep copies of the version that ``name`` refers to now, for as long as it exists.
 

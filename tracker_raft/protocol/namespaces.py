@@ -111,7 +111,7 @@ class Grant(Operation):
         yield 0, self.namespace, role_given(self.role or "no role", ok)
 
 
-@write("give_namespace", since=3, role=PUBLISHER, names=None, phrase="gave {name} away: {detail}")
+@write("give_namespace", since=3, role=PUBLISHER, names=None, phrase="transferred {name}: {detail}")
 class GiveNamespace(Operation):
     """Make ``user`` an owner in place of the caller, who becomes a publisher. An operator without a
     role there only adds the owner.

@@ -121,7 +121,7 @@ def _sized(value: object, size: int) -> bytes:
     since=4,
     role=PUBLISHER,
     names=None,
-    phrase="signed the publishers of {name}: {detail}",
+    phrase="signed the list of publishers of {name}: {detail}",
 )
 class SignPublishers(Operation):
     """Store the next list of a namespace. ``after_ms``: the time of the newest stored one; 0: there

@@ -31,7 +31,7 @@ class RotateMode(StrEnum):
     """Accept no others from now on."""
 
 
-@control("rotate_authorities", role=OPERATOR, phrase="replaces the authorities: {detail}")
+@control("rotate_authorities", role=OPERATOR, phrase="replaced the authorities: {detail}")
 class RotateAuthorities(Operation):
     """Replace both authorities. Reply: ``{}`` once that is logged; ``status`` shows how it goes on.
 

@@ -199,7 +199,13 @@ class CommitStage(Operation):
                     yield at, self.name, f"v{version} as {tag}"
 
 
-@write("end_stage", since=5, role=PUBLISHER, names="name", phrase="gave up pushing {name} {detail}")
+@write(
+    "end_stage",
+    since=5,
+    role=PUBLISHER,
+    names="name",
+    phrase="cancelled the push of {name} {detail}",
+)
 class EndStage(Operation):
     """End a lease.
 

@@ -145,7 +145,7 @@ class Certificates:
         if wanted.tracker and wanted.name in self._members() and not is_new:
             raise Conflict(
                 f"tracker {wanted.name} is a member of the cluster already; nothing was done. "
-                f"Choose another id, or remove it first"
+                f"Choose another id with --id, or first remove that tracker with 'remove-node'"
             )
         return role
 

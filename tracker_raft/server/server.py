@@ -121,7 +121,8 @@ class Server:
             await self._acceptor.listen(bind, backlog=1024)
         except OSError as error:
             raise LocalError(
-                f"cannot listen on client address {bind}: {error.strerror or error}"
+                f"cannot listen on client address {bind}: {error.strerror or error}. Set --listen "
+                f"to an address of this machine and a free port"
             ) from error
         self._tasks.append(self.loop.create_task(self._run_every_second()))
 

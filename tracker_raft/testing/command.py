@@ -25,7 +25,7 @@ EXIT_BROKEN = 1
 
 
 @click.command(
-    short_help="Break a local cluster under load, and check what is promised.",
+    short_help="Test a local cluster under load and faults.",
     help="""\
     Start trackers and agents on this machine, keep clients busy, push releases, and let one fault
     follow the other. Then check the promises, and write a report.

@@ -52,8 +52,9 @@ class AccessCalls:
         """
         if self.identity is None:
             raise Unsupported(
-                "this client connects without a certificate, so nobody can be invited; a cluster "
-                "gets its identity when its first tracker is started"
+                "this client connects without a certificate, so it cannot invite anybody. A "
+                "cluster without an identity needs no join lines: clients use --trackers "
+                "HOST:PORT. 'p2p-cluster identity --help' shows how to add an identity"
             )
         choice = self.identity.signer_trust if trust is None else SignerTrust.parse(trust)
         secret = secrets.token_bytes(SECRET_BYTES)

@@ -66,8 +66,8 @@ class AuthorityCalls:
             if deadline.left_s() <= PAUSE_S:
                 who = ", ".join(state.lacking) or "some trackers"
                 raise Unavailable(
-                    f"{who} did not get the new authorities in time. They will when they run and "
-                    f"are connected. Remove a tracker that is gone for good"
+                    f"{who} did not get the new authorities in time. They get them once they run "
+                    f"and are connected. Remove a tracker that is gone for good"
                 )
             self._requester.pause(PAUSE_S)
 

@@ -79,7 +79,7 @@ class IntroductionCalls:
             if one.said is None:
                 raise Unavailable(
                     f"{one.node} does not answer at {one.address}; no certificate was issued. "
-                    f"Start it, or remove it from the cluster. The same command continues"
+                    f"Start it, or remove it from the cluster. Repeat the command to continue"
                 )
         # Always the same one, however often this is repeated.
         host = next((one for one in trackers if one.is_certified), trackers[0])
@@ -92,7 +92,7 @@ class IntroductionCalls:
                 report(f"{one.node} has its certificate")
         while problem := _problem(self._trackers(deadline)):
             if deadline.left_s() <= PAUSE_S:
-                raise Unavailable(f"{problem}. The same command continues")
+                raise Unavailable(f"{problem}. Repeat the command to continue")
             self._requester.pause(PAUSE_S)
         report("all trackers have a certificate, and use TLS among themselves")
 

@@ -127,7 +127,7 @@ class PlacementCalls:
         """All agents, also those that went within the last hour. ``deadline_s`` applies to each
         page."""
         call = partial(self.call, deadline_s=deadline_s)
-        make = partial(commands.ReadAgents, limit=PAGE)
+        make = partial(commands.ReadAgents, limit=PAGE, with_keys=True)
         for _, page in pages(call, make, "agents", _agent, _peer_of):
             yield from page
 

@@ -89,7 +89,7 @@ def ensure_joined(
             if not before.is_of(line.authority):
                 raise Conflict(
                     f"{directory} has the certificate of {before.principal} in another cluster; "
-                    f"nothing was done. --replace replaces it"
+                    f"nothing was done. To switch to the new cluster, add --replace"
                 )
             return before, Joined.RENEWED
         if not before.has_expired():
@@ -214,8 +214,9 @@ def _authority(line: JoinLine, deadline: Deadline, config: ClientConfig) -> byte
         if others:
             raise Forbidden(
                 f"{', '.join(others)}: another authority than that of the join line; the secret "
-                f"was not sent. If the cluster has replaced its authorities since, ask an operator "
-                f"for a new line. Else it is another cluster, or somebody between pretends to be it"
+                f"was not sent. If the cluster has replaced its authorities since, ask an "
+                f"operator for a new line. Otherwise this is another cluster, or an attacker is "
+                f"impersonating it"
             )
         if deadline.left_s() <= PAUSE_S:
             raise NoTracker(f"no tracker of the join line answers: {'; '.join(said)}")

@@ -89,7 +89,8 @@ class KnownSigners:
         except ValueError:
             raise Damaged(
                 f"{self._file.path}, line {number} is damaged: expected cluster, signer, time, "
-                f"version, person and name; nothing was done. Remove it to believe the next signer"
+                f"version, person and name; nothing was done. Remove that line to accept the next "
+                f"signer"
             ) from None
 
 
@@ -162,7 +163,9 @@ class SharedLines:
                     if lines is not None:
                         self._write(lines)
             except (OSError, LocalError) as error:
-                _log.warning("who signed is not remembered beyond this process: %s", error)
+                _log.warning(
+                    "the signers cannot be saved, so this process alone remembers them: %s", error
+                )
                 self._lines, self.path = change(self._read()) or self._read(), None
 
     def _read(self) -> list[str]:

@@ -27,8 +27,8 @@ def report_agent(op: ops.ReportAgent, tables: Tables, call: Call) -> Reply:
 
 @handler
 def agents(op: ops.ReadAgents, tables: Tables, call: Call) -> Reply:
-    is_operator = call.actor is not None and call.actor.is_operator
-    return tables.placements.agents_after(op.after, op.limit, call.now_ms, with_keys=is_operator)
+    with_keys = op.with_keys and call.actor is not None and call.actor.is_operator
+    return tables.placements.agents_after(op.after, op.limit, call.now_ms, with_keys=with_keys)
 
 
 @handler

@@ -231,7 +231,9 @@ class SegmentFiles:
         if (fields["cluster"], fields["node"]) != (identity.cluster, identity.node):
             raise LocalError(
                 f"{name}: belongs to node {fields['node']!r} of cluster {fields['cluster']!r}, "
-                f"expected {identity.node!r} of {identity.cluster!r}; nothing was changed"
+                f"expected {identity.node!r} of {identity.cluster!r}; nothing was changed. Start "
+                f"it with --id {fields['node']} --cluster {fields['cluster']}, or in another "
+                f"--data-dir"
             )
         segment = Segment(fields["segment"])
         if segment.name != name:

@@ -117,7 +117,10 @@ def read_head(data: memoryview, cluster: str) -> tuple[int, dict[str, Any]]:
     except (struct.error, ValueError, TypeError, KeyError, msgpack.UnpackException) as error:
         raise Damaged(f"{NAME}: does not begin like a snapshot; nothing was changed") from error
     if found != cluster:
-        raise LocalError(f"{NAME}: of cluster {found!r}, expected {cluster!r}; nothing was changed")
+        raise LocalError(
+            f"the data directory has a snapshot of cluster {found!r}, expected {cluster!r}; "
+            f"nothing was changed. Start the tracker with --cluster {found}"
+        )
     return end, fields
 
 

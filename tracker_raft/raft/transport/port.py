@@ -63,7 +63,9 @@ class RaftPort:
             await self._acceptor.listen(self._bind)
         except OSError as error:
             raise LocalError(
-                f"cannot listen on raft address {self._bind}: {error.strerror or error}"
+                f"cannot listen on raft address {self._bind}: {error.strerror or error}. Trackers "
+                f"use two ports: by default, the port of --listen and the next one. Change "
+                f"--listen or --raft-listen"
             ) from error
 
     def adopted(self, place: Place | None) -> None:

@@ -37,7 +37,7 @@ def rollout(*states: RolloutState, file: FileRecord | None = FILE, unassigned: i
         (
             rollout(HAS, file=None),
             False,
-            "nothing has the name 'models/a@stable' now; hosts fetch it once it is pushed",
+            "'models/a@stable' is not published; hosts fetch it once it is pushed",
         ),
     ],
     ids=lambda value: summary(value) if isinstance(value, Rollout) else None,

@@ -116,5 +116,5 @@ def test_without_a_place_it_remembers_in_this_process(
         put(held, known("b"))
     assert everything(held) == [known("a"), known("b")]
     (record,) = caplog.records
-    assert "not remembered beyond this process: another process keeps" in record.getMessage()
+    assert "this process alone remembers them: another process keeps" in record.getMessage()
     assert everything(signers_of(CLUSTER, tmp_path)) == []
