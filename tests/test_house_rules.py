@@ -199,7 +199,7 @@ PRINTING_ROOMS = {
     "tracker_raft/output/printing.py",  # the one place
     "tracker_raft/output/log_format.py",  # the formatters of the log
     "tracker_raft/output/screen.py",  # lines that replace each other
-    "peer/cli/display.py",  # progress bars, of texts that pass through `shown` there
+    "peer/cli/bar.py",  # progress bars, of texts that pass through `shown` in display.py
 }
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import threading
 from collections.abc import Callable
 from contextlib import suppress
@@ -51,6 +52,11 @@ class ContentFetch(Job[Fetched]):
 
     def report(self, moment: Progress) -> None:
         self.moment = self.hashing or moment
+
+    @property
+    def silent_s(self) -> float:
+        """See :attr:`Download.silent_s`."""
+        return math.inf if self._download is None else self._download.silent_s
 
     def began(self, download: Download) -> None:
         self._download = download
@@ -153,7 +159,7 @@ class Fetches:
             try:
                 self._trackers.lookup(content)
             except NotFound:
-                raise NotFound("no name that the agent may read has this content") from None
+                raise NotFound("the agent may read no name with this content id") from None
 
     def _make_room(self, fetch: ContentFetch, manifest: Manifest) -> None:
         done = 0

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -10,7 +12,7 @@ import click
 
 from peer.files.scan import share_name
 from tracker_raft.cli.common import check_no_path
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import check_new_name, parse_content_hex, split_reference
 from tracker_raft.system.streams import as_text
 
@@ -33,6 +35,12 @@ def checked(*checks: Callable[[Any], object]) -> Callback:
 
 
 def check_name_or_id(text: str) -> None:
+    if "://" in text:
+        raise BadRequest(
+            "this is a URL, not a name. Give it a name with 'p2p-cluster publish NAME --origin "
+            "URL', "
+            "then use NAME"
+        )
     check_no_path(text)
     if parse_content_hex(text) is None:
         split_reference(text)
@@ -49,7 +57,12 @@ def check_shared_name(text: str) -> None:
 
 def check_path_names_it(path: Path, name: str | None) -> None:
     """Without ``name``, the last segment of ``path`` must be a valid name.
-    :class:`click.UsageError`."""
+    :class:`click.UsageError`. Raises :class:`LocalError` for a URL in the place of a path."""
+    if re.match(r"[a-z][a-z0-9+]+:/", str(path)) and not os.path.lexists(path):
+        raise LocalError(
+            "PATH is a URL, not a local file; nothing was published. For files at a URL, use "
+            "'p2p-cluster publish NAME --origin URL'"
+        )
     if name is None:
         try:
             check_new_name(share_name(path))

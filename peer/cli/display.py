@@ -21,9 +21,9 @@ JSON_INTERVAL_S = 0.5
 """Shortest time between two progress lines with ``--json``."""
 PHASES = {
     "hashing": "hashing existing data",
-    "verifying": "verifying what was written",
-    "waiting": "waiting for another process that fetches it to the same place",
-    "copying": "copying from the store of this machine's agent",
+    "verifying": "verifying the files",
+    "waiting": "waiting for another fetch to this path",
+    "copying": "copying from the store",
 }
 """Shown beside the bar while nothing is fetched."""
 
@@ -45,24 +45,16 @@ def progress(what: str, *, quiet: bool = False) -> Iterator[Update]:
 
 @contextmanager
 def _bar(what: str) -> Iterator[Update]:
-    # Only a terminal pays for importing these.
-    from rich.console import Console
-    from rich.progress import BarColumn, TextColumn, TimeRemainingColumn
-    from rich.progress import Progress as Bars
+    from peer.cli.bar import bars_on_stderr  # only a terminal pays for importing rich
 
-    bars = Bars(
-        TextColumn("{task.description}", markup=False),
-        BarColumn(),
-        TextColumn("{task.percentage:>3.0f} %"),
-        TextColumn("{task.fields[note]}", markup=False),
-        TimeRemainingColumn(),
-        console=Console(stderr=True),
-        transient=True,
-    )
-    with bars:
-        task = bars.add_task(shown(what), total=None, note="")
+    with bars_on_stderr() as bars:
+        task, last = bars.add_task(shown(what), total=None, note=""), 0
 
         def update(done: int, total: int, note: str) -> None:
+            nonlocal last
+            if done < last:  # another step begins, and the old rate says nothing about it
+                bars.reset(task, completed=done)
+            last = done
             bars.update(task, completed=done, total=total or None, note=shown(note))
 
         yield update

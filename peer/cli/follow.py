@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextlib import ExitStack
 from typing import Any
 
 import click
@@ -18,6 +20,7 @@ from peer.cli.options import (
     signed_by_option,
     timeout_option,
 )
+from peer.progress import Progress
 from peer.transfer.download.latest_version import check_followed
 from tracker_raft.cli.common import check_no_path, emit_json, error_text, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
@@ -39,11 +42,11 @@ TRACKERS_DEADLINE_S = 60.0
 
     Each version replaces PATH in one step, so readers always find one whole version. If NAME is not
     published yet, the command waits. Failed fetches are reported and retried. A removed NAME leaves
-    PATH as it is. The command ends with an error when no tracker answers for 60 s, when PATH cannot
-    be written, or when a version is signed by somebody else than before.
+    PATH as it is. The command fails if no tracker answers for 60 s, if PATH cannot be written, or
+    if a version has a new signer.
 
-    Without trackers, the first version is the one that this host last verified and has in its
-    store. With --offline the command ends after that one.
+    Without trackers, the command starts with the stored version that this host verified last. With
+    --offline it stops after that version.
 
     \b
     Examples:
@@ -63,7 +66,7 @@ TRACKERS_DEADLINE_S = 60.0
     help="Make hard links to the store of this machine's agent. The files are read-only.",
 )
 @click.option("--seed", is_flag=True, help="Serve each version until the next one arrives.")
-@timeout_option("Retry a fetch after this time without a byte.")
+@timeout_option("Retry a fetch")
 @peer_options
 @trackers_option
 @json_option
@@ -75,7 +78,7 @@ def follow(
     offline: bool | None,
     link: bool,
     seed: bool,
-    timeout_s: float,
+    timeout_s: float | None,
     trackers: str | None,
     as_json: bool,
     **settings: Any,
@@ -85,6 +88,14 @@ def follow(
         make_peer(trackers, **settings) as peer,
         TrackerClient(settings=cluster_meant(trackers)) as client,
     ):
+        bar = ExitStack()  # shown only while a version arrives
+        displays: list[Callable[[Progress], None]] = []
+
+        def show(moment: Progress) -> None:
+            if not displays:
+                displays.append(bar.enter_context(ProgressDisplay(name, as_json)))
+                bar.callback(displays.clear)
+            displays[0](moment)
 
         def show_wait(here: FileRecord | None) -> None:
             if here is None and not as_json:
@@ -93,12 +104,14 @@ def follow(
                 echo(f"{here.versioned} is here; waiting for the next version", err=True)
 
         def show_failure(record: FileRecord, error: P2PError) -> None:
+            bar.close()
             if as_json:
                 emit_json({"event": "failed", "name": record.versioned, "error": error.code})
             else:
                 echo(f"{record.versioned}: {error_text(error, 'follow')}; retrying", err=True)
 
         def show_version(record: FileRecord) -> None:
+            bar.close()
             if as_json:
                 emit_json({"event": "version", **record.to_wire()})
 
@@ -109,7 +122,7 @@ def follow(
         if not as_json:
             echo(f"following {name}; Ctrl-C stops", err=True)
         try:
-            with ProgressDisplay(name, as_json) as show:
+            with bar:
                 for fetched in following.follow(
                     name,
                     output,

@@ -47,8 +47,8 @@ def s3_options(function: _Function) -> _Function:
         multiple=True,
         callback=opened_names,
         metavar="PREFIX",
-        help="Give these names to everybody who reaches the S3 gateway, not only to this user: "
-        "models/. Keys are not checked. Repeatable.",
+        help="Let everybody who reaches the S3 gateway read names with this prefix, such as "
+        "models/. Access keys are not checked. Default: only this user. Repeatable.",
     )(function)
     return click.option(
         "--s3",

@@ -27,8 +27,8 @@ def mirror_options(function: _Function) -> _Function:
         multiple=True,
         callback=opened_names,
         metavar="PREFIX",
-        help="Give these names of the cluster to everybody who reaches the mirror, not only to "
-        "this user: models/. Repeatable.",
+        help="Let everybody who reaches the mirror read names with this prefix, such as models/. "
+        "Default: only this user. Repeatable.",
     )(function)
     return click.option(
         "--hf",
@@ -36,7 +36,7 @@ def mirror_options(function: _Function) -> _Function:
         flag_value=str(DEFAULT_BIND),
         callback=gateway_address,
         metavar="[HOST:PORT]",
-        help=f"Mirror the Hugging Face Hub, so that all hosts together read each file there once. "
+        help=f"Mirror the Hugging Face Hub, so that all hosts together download each file once. "
         f"Programs need the HF_ENDPOINT that is printed. Default address: {DEFAULT_BIND}.",
     )(function)
 
@@ -52,8 +52,9 @@ def mirror_meant(hf: Address | None, hf_names: list[str]) -> MirrorOptions | Non
     short_help="Link a repository into the Hugging Face cache.",
     help="""\
     Fetch REPOSITORY through the mirror of this user ('agent --hf'), and put it into the Hugging
-    Face cache as hard links to the agent's store. So it is on disk once. This also works for files
-    over 50 GB, which the Hub's clients refuse to take from a mirror. Prints the snapshot directory.
+    Face cache as hard links to the agent's store. The files then take disk space once. This also
+    works for files over 50 GB, which the Hub's clients refuse to take from a mirror. The command
+    prints the snapshot directory.
 
     REPOSITORY is [hf://][datasets/]ORG/NAME[@REVISION][/PATH], or a name of the cluster.
 
@@ -64,19 +65,23 @@ def mirror_meant(hf: Address | None, hf_names: list[str]) -> MirrorOptions | Non
     """,
 )
 @click.argument("repository")
-@click.option("--include", multiple=True, metavar="PATTERN", help="Only such files. Repeatable.")
-@click.option("--exclude", multiple=True, metavar="PATTERN", help="Not such files. Repeatable.")
+@click.option(
+    "--include", multiple=True, metavar="PATTERN", help="Link only matching files. Repeatable."
+)
+@click.option(
+    "--exclude", multiple=True, metavar="PATTERN", help="Skip matching files. Repeatable."
+)
 @click.option(
     "--cache-dir",
     type=click.Path(file_okay=False, path_type=Path),
     metavar="DIR",
-    help="On the file system of the store. Default: HF_HUB_CACHE, else 'hub' in HF_HOME.",
+    help="The cache, on the store's file system. Default: HF_HUB_CACHE, else 'hub' in HF_HOME.",
 )
 @click.option(
     "--hf",
     callback=gateway_address,
     metavar="HOST:PORT",
-    help=f"The mirror. Default: HF_ENDPOINT if that is on loopback, else {DEFAULT_BIND}.",
+    help=f"The mirror's address. Default: HF_ENDPOINT if that is on loopback, else {DEFAULT_BIND}.",
 )
 def hf_cache(
     repository: str,

@@ -33,7 +33,7 @@ level_option = click.option(
     default=Level.LINEARIZABLE.value,
     show_default=True,
     callback=lambda context, option, value: Level(value),
-    help="local: the state of one tracker, even without a reachable majority.",
+    help="'local' reads one tracker's state, which works without a majority.",
 )
 
 
@@ -41,9 +41,9 @@ level_option = click.option(
     short_help="List what is published.",
     help="""\
     List the newest version of each name that starts with PREFIX, with its tags. The notes say
-    'no copy' if no peer has it, and '1 of 2 copies' if a pushed or placed version lacks some. With
-    'retention' set, they say for how long no peer has served it. Names whose files are still at
-    their origin follow.
+    'no copy' if no peer has it, and '1 of 2 copies' if a pushed or placed version lacks copies.
+    With 'retention' set, they say how long no peer has served it. Names whose files are still at
+    their origin come last.
 
     \b
     Examples:
@@ -185,9 +185,9 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
     help="""\
     Remove NAME with all its versions, or one version of it (NAME@vN).
 
-    Their tags and pushed copies end too, and it warns of tags and of placements that are affected.
-    Peers that have the content can still serve it by its content id.
-    A name that is bound to an origin and not yet published is unbound.
+    Their tags and pushed copies are removed too, and the command warns of affected tags and
+    placements. Peers that have the files can still serve them by content id. If NAME is only bound
+    to an origin, the command removes that binding.
 
     \b
     Example:

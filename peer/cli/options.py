@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
 import click
 
+from peer.limits import PeerLimits
 from peer.node import Peer
+from peer.transfer.download.downloader import NoSource
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant
 from tracker_raft.cli.value_types import RATE, time_option
@@ -44,7 +47,7 @@ def peer_options(function: _Function) -> _Function:
         click.option(
             "--zone",
             metavar="Z",
-            help="Label of this location. Peers with the same label come first.",
+            help="Name of this location. Peers in the same zone are asked first.",
         ),
         click.option(
             "--up", type=RATE, metavar="RATE", help="Upload limit: 12M, 50MiB/s, 100Mbit."
@@ -59,8 +62,8 @@ def peer_options(function: _Function) -> _Function:
         click.option(
             "--http",
             metavar="HOST:PORT",
-            help="Serve metrics and health there; port 0 picks a free one. Beyond loopback it "
-            "wants certificates of the cluster. Default: nowhere.",
+            help="Serve metrics and health checks at this address; port 0 picks a free one. "
+            "Beyond loopback, callers need a certificate of the cluster.",
         ),
     )
     for option in reversed(options):
@@ -84,7 +87,7 @@ def default_store() -> Path:
 agent_option = click.option(
     "--no-agent",
     is_flag=True,
-    help="Fetch without the agent of this machine, also if one runs.",
+    help="Fetch in this process, even if an agent runs on this machine.",
 )
 
 
@@ -93,21 +96,21 @@ def freshness_options(function: _Function) -> _Function:
 
     def given(context: click.Context, option: click.Parameter, value: bool) -> bool | None:
         if value and (context.params.get("fresh") or context.params.get("offline")):
-            raise click.UsageError("--fresh asks the trackers, and --offline does not; give one")
+            raise click.UsageError("--fresh asks the trackers, and --offline does not; choose one")
         return value if option.name == "fresh" else value or None
 
     function = click.option(
         "--offline",
         is_flag=True,
         callback=given,
-        help="Ask no tracker: use what the store of this host has. Also P2P_OFFLINE=1.",
+        help="Use only this host's store, and ask no tracker. Also P2P_OFFLINE=1.",
     )(function)
     return click.option(
         "--fresh",
         is_flag=True,
         callback=given,
-        help="Fail if no tracker answers. Default: then use the version that was last verified "
-        "on this host, if the store has it, with a warning.",
+        help="Fail if no tracker answers. Default: warn, and use the stored version that this "
+        "host verified last.",
     )(function)
 
 
@@ -125,7 +128,7 @@ def output_option(function: _Function) -> _Function:
         metavar="PATH",
         callback=given,
         shell_complete=given_path.shell_complete,
-        help="Where to write the content. A PATH that ends with '/' is the directory to put it in. "
+        help="Where to write the file or directory. 'DIR/' puts it inside DIR. "
         "Default: the last part of the name, in the current directory.",
     )(function)
 
@@ -134,15 +137,38 @@ signed_by_option = click.option(
     "--signed-by",
     multiple=True,
     metavar="KEY|NAME",
-    help="Fetch only what this key signed, or the keys in a list of publishers that it signed, and "
-    "believe it for the whole namespace from now on. 'any': whoever signed. Default: who signed "
-    "the name first, or the namespace's list. Repeatable.",
+    help="Accept only versions signed by this key or by a publisher on its list, and trust it for "
+    "the whole namespace from now on. 'any' accepts every signer. Default: the first signer of the "
+    "name, or the namespace's list. Repeatable.",
 )
 
 
 def timeout_option(text: str) -> Callable[[_Function], _Function]:
-    """``--timeout``, the time without a byte from any peer; ``text`` describes the effect."""
-    return time_option("--timeout", text, default=30.0)
+    """``--timeout`` of a fetch, which is None unless given; ``text`` is a verb for the effect."""
+    return time_option(
+        "--timeout",
+        f"{text} after this long without progress, with or without an agent. A slow transfer "
+        f"counts as progress. Default: {PeerLimits().stall_timeout_s:g}s.",
+    )
+
+
+deadline_option = time_option(
+    "--deadline", "Fail after this long in total; the next fetch resumes. Default: no limit."
+)
+
+
+@contextmanager
+def naming_timeout() -> Iterator[None]:
+    """Add the option to the error of a fetch that timed out. Agents, which have no such option,
+    report the same error."""
+    try:
+        yield
+    except NoSource as error:
+        if not error.timed_out:
+            raise
+        raise NoSource(
+            f"{error}. To wait longer, raise --timeout, which limits the time without progress"
+        ) from error
 
 
 def make_peer(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import Any
 
 import click
@@ -27,6 +28,11 @@ from tracker_raft.system.streams import as_text
 def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
     from peer.transfer.origin.urls import encoded_url
 
+    if "://" not in typed and os.path.lexists(typed):
+        raise click.BadParameter(
+            "this is a local path, not a URL. Use 'p2p-cluster push' for local files, or "
+            "file:///PATH for a file system that all machines mount"
+        )
     url = encoded_url(as_text(typed))
     checked(check_new_url)(context, parameter, url)
     return url
@@ -35,11 +41,13 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
 @click.command(
     short_help="Publish files that are at a URL.",
     help="""\
-    Bind NAME to the file or directory at a URL, without fetching it. For files of this machine,
-    use 'p2p-cluster push'.
+    Bind NAME to the file or directory at a URL, its origin, without fetching it.
 
-    The first machines that 'get' NAME read it there, each of them a part, and exchange the parts.
-    So every byte leaves the origin once, however many machines want it.
+    Use 'publish' for files that are already in S3, on the Hugging Face Hub or on a web server. For
+    local files use 'push', which stores them on agents, or 'share', which serves them until Ctrl-C.
+
+    The first machines that 'get' NAME each read a part from the origin, and exchange the parts. So
+    the origin sends every byte once, however many machines fetch it.
 
     \b
     Examples:
@@ -55,15 +63,15 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
     required=True,
     metavar="URL",
     callback=_url,
-    help="https://, http://, file://, hf://, s3://, gs://, abfs:// and others. Without "
-    "credentials: each machine uses its own.",
+    help="https://, http://, file://, hf://, s3://, gs://, abfs:// and others. Leave "
+    "credentials out: each machine uses its own.",
 )
 @click.option(
     "--sha256",
     metavar="HEX",
     type=DIGEST,
-    help="Of the file there. Every machine compares it. Without it, each believes what the others "
-    "have read.",
+    help="Expected SHA-256 of the file, which every machine checks. Without it, machines trust "
+    "each other's reads.",
 )
 @click.option(
     "--readers",
@@ -71,13 +79,13 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
     default=READERS,
     show_default=True,
     metavar="N",
-    help="Connections to the origin at a time, of all machines together.",
+    help="Most connections to the origin at a time, across all machines.",
 )
 @click.option(
     "--rate",
     type=RATE,
     metavar="RATE",
-    help="How fast all machines together read there: 12M, 50MiB/s, 100Mbit.",
+    help="Limit on reading from the origin, across all machines: 12M, 50MiB/s, 100Mbit.",
 )
 @trackers_option
 @json_option
@@ -97,9 +105,9 @@ def publish(
         emit_json({"name": name, "origin": url, "created": created})
         return
     echo(f"{name} {'is bound' if created else 'was bound already'} to {url}")
-    echo(f"'p2p-cluster get {name}' reads it there, together with all who want it")
+    echo(f"'p2p-cluster get {name}' fetches it; the origin sends each byte once")
     if sha256 is None:
-        echo("without --sha256, these machines believe each other (docs/origins.md)", err=True)
+        echo("without --sha256, machines trust each other's reads (docs/origins.md)", err=True)
 
 
 # -- in other commands ----------------------------------------------------------------------------
@@ -125,7 +133,7 @@ def origin_row(state: OriginState) -> tuple[str, str, str, str, str]:
         done = 100 * state.known // max(state.pieces, 1)
         notes = f"at {state.url}, {done} % read"
         if state.known == state.pieces:
-            notes = f"at {state.url}, read but not published: 'get --seed' does that"
+            notes = f"at {state.url}, read but not published; 'get --seed' publishes it"
     return state.name, "-", size(state.size) if state.draft else "-", "-", notes
 
 

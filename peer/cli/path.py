@@ -6,11 +6,16 @@ import click
 
 from peer.cli.checks import check_name_or_id, checked
 from peer.cli.display import ProgressDisplay
-from peer.cli.options import freshness_options, signed_by_option
+from peer.cli.options import (
+    deadline_option,
+    freshness_options,
+    naming_timeout,
+    signed_by_option,
+    timeout_option,
+)
 from peer.node import Peer
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import time_option
 from tracker_raft.output.printing import echo
 from tracker_raft.system.stopping import stopped_by_signals
 
@@ -18,11 +23,11 @@ from tracker_raft.system.stopping import stopped_by_signals
 @click.command(
     short_help="Print the path of a version on this host.",
     help="""\
-    Print the read-only path of NAME, NAME@vN, NAME@TAG or a content ID. The agent of this host
-    fetches it first, if the store does not have it. Nothing is copied or read.
+    Print the read-only path of NAME, NAME@vN, NAME@TAG or a content id. If the store lacks that
+    version, this host's agent fetches it first. Nothing is copied.
 
-    The path is the version's own: it stays the same when the tag moves. It lasts until the store
-    needs its room; what is placed here or pinned ('store pin') stays.
+    The path belongs to one version, so it does not change when a tag moves. The store may evict
+    that version to make room, unless it is placed on this host or pinned ('store pin').
 
     \b
     Examples:
@@ -33,7 +38,8 @@ from tracker_raft.system.stopping import stopped_by_signals
 @click.argument("name_or_id", metavar="NAME|ID", callback=checked(check_name_or_id))
 @signed_by_option
 @freshness_options
-@time_option("--deadline", "Fail after this time in total.")
+@timeout_option("Fail")
+@deadline_option
 @trackers_option
 @json_option
 def path(
@@ -41,12 +47,14 @@ def path(
     signed_by: tuple[str, ...],
     fresh: bool,
     offline: bool | None,
+    timeout_s: float | None,
     deadline_s: float | None,
     trackers: str | None,
     as_json: bool,
 ) -> None:
     with (
         stopped_by_signals(),
+        naming_timeout(),
         Peer(settings=cluster_meant(trackers)) as peer,
         ProgressDisplay(name_or_id, as_json) as show,
     ):
@@ -55,6 +63,7 @@ def path(
             signed_by=signed_by,
             fresh=fresh,
             offline=offline,
+            stall_timeout_s=timeout_s,
             deadline_s=deadline_s,
             progress=None if as_json else show,
         )

@@ -25,7 +25,7 @@ def selection_options(function: _Function) -> _Function:
         "--dry-run", is_flag=True, help="List what would be published, and publish nothing."
     )(function)
     for name, text in (
-        ("--exclude", "Leave out what matches, besides what .p2pignore names: .venv, '*.log'."),
+        ("--exclude", "Leave out matching files, in addition to .p2pignore: .venv, '*.log'."),
         ("--include", "Publish only matching files of a directory: '*.bin', 'train/**'."),
     ):
         function = click.option(

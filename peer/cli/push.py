@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import sys
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -37,17 +38,18 @@ from tracker_raft.system.stopping import stopped_by_signals
 
 
 @click.command(
-    short_help="Publish a file or a directory, and leave it with agents.",
+    short_help="Publish a file or directory, and store it on agents.",
     help="""\
-    Send PATH to agents. Once they hold it verified and synced, it becomes the newest version of
-    NAME and its tags move, in one step. A push that fails changes neither. The trackers replace
-    lost copies for as long as the version exists, so this machine may go away.
+    Send PATH to agents, and publish it as the newest version of NAME.
 
-    By default two other hosts keep it, or as many as there are, or else the agent of this machine.
-    An interrupted push can be repeated: it continues, and makes no second version.
+    Use 'push' for releases, and whenever the files must outlast this machine. Use 'share' to hand
+    files over without agents, and 'publish' if they are already at a URL.
 
-    With '--wait' it then waits, as 'rollout --wait' does, for each placed name that it has moved.
-    If a rollout fails, it ends with 1, and the push stands.
+    The version and its tags appear in one step, once the copies are verified and synced. A failed
+    push publishes nothing; repeat it to resume. By default two other hosts keep a copy, and the
+    cluster replaces lost copies. Without other hosts, this machine's agent keeps the only copy.
+
+    With '--wait', a failed rollout gives exit status 1, and the version stays published.
 
     \b
     Examples:
@@ -63,7 +65,7 @@ from tracker_raft.system.stopping import stopped_by_signals
     metavar="NAME",
     callback=checked(check_shared_name),
     help="Name to publish. Default: the last part of PATH. NAME@vN restores the copies of that "
-    "version, if PATH still holds it.",
+    "version, if PATH has the same files.",
 )
 @click.option(
     "--tag",
@@ -77,26 +79,29 @@ from tracker_raft.system.stopping import stopped_by_signals
     "--copies",
     type=click.IntRange(1, COPIES_MAX),
     metavar="K",
-    help="Exactly K agents keep it; fail if there are fewer.",
+    help="Keep exactly K copies; fail if fewer agents run.",
 )
 @on_option("Only hosts with all these labels. Repeatable. Default: any host.")
 @click.option(
-    "--wait", "waits", is_flag=True, help="Also wait until the hosts where it is placed run it."
+    "--wait", "waits", is_flag=True, help="Also wait until the hosts of its placements run it."
 )
-@time_option("--timeout", "Fail after 90s, 15m, 2h or 7d in all. Default: only when hosts fail.")
+@time_option(
+    "--timeout",
+    "Fail after this long in total, including hashing and --wait: 90s, 15m, 2h. Default: no limit.",
+)
 @click.option("--follow-links", is_flag=True, help="Push the targets of links, not the links.")
-@click.option("--rehash", is_flag=True, help="Hash every file again, whatever the cache says.")
+@click.option("--rehash", is_flag=True, help="Hash every file again, ignoring the hash cache.")
 @selection_options
 @click.option(
     "--allow-empty", is_flag=True, help="Let a directory without files replace a placed version."
 )
 @click.option(
-    "--anew", is_flag=True, help="Push these files although a later push has overtaken them."
+    "--anew", is_flag=True, help="Treat this as a new push, not as a retry of an older one."
 )
 @click.option(
     "--ask-hosts",
     is_flag=True,
-    help="Let the hosts decide on a signer that they are expected to refuse.",
+    help="Push even if the hosts are expected to refuse your key.",
 )
 @peer_options
 @trackers_option
@@ -158,7 +163,8 @@ def push(
 def _wait(job: Push, pushed: Pushed, as_json: bool) -> None:
     """The result is printed however the wait ends, because the push stands."""
     try:
-        pushed = job.wait(pushed, _rollout_progress(as_json))
+        with _rollout_display(pushed, as_json) as show:
+            pushed = job.wait(pushed, show)
     except NotRolledOut as error:
         pushed = error.pushed
         raise
@@ -173,6 +179,30 @@ def _wait(job: Push, pushed: Pushed, as_json: bool) -> None:
             echo_lines(map(headline, pushed.rollouts))
         for one in pushed.rollouts:
             warn_of_gone(one)
+
+
+@contextmanager
+def _rollout_display(pushed: Pushed, as_json: bool) -> Iterator[Callable[[Rollout], None]]:
+    """On a terminal one bar for all placements, and otherwise lines."""
+    if as_json or not sys.stderr.isatty():
+        yield _rollout_progress(as_json)
+        return
+    latest: dict[str, Rollout] = {}
+    with progress(f"rollout {pushed.record.versioned}") as update:
+
+        def show(found: Rollout) -> None:
+            latest[found.name] = found
+            update(*rollout_share([*latest.values()]))
+
+        yield show
+
+
+def rollout_share(rollouts: Iterable[Rollout]) -> tuple[int, int, str]:
+    """The work done, all work, and a note. A host's switch counts as much as its fetch."""
+    hosts = [host for one in rollouts for host in one.hosts if host.state is not RolloutState.GONE]
+    done = sum(host.state is RolloutState.HAS for host in hosts)
+    fetched = sum(host.percent for host in hosts if host.state is not RolloutState.HAS)
+    return 200 * done + fetched, 200 * len(hosts), f"{done} of {len(hosts)} hosts done"
 
 
 def _rollout_progress(as_json: bool) -> Callable[[Rollout], None]:
@@ -247,8 +277,10 @@ def lines(pushed: Pushed) -> Iterator[str]:
     if 0 < pushed.bytes_sent < record.size:
         yield f"only {size(pushed.bytes_sent)} of it had to be sent"
     for tag, version in pushed.tags:
-        before = f", before v{version}" if version not in (0, record.version) else ""
-        yield f"{record.name}@{tag} is v{record.version}{before}"
+        if version in (0, record.version):
+            yield f"{record.name}@{tag} is v{record.version}"
+        else:
+            yield f"{record.name}@{tag} is v{record.version} (was v{version})"
 
 
 def too_few_hosts(pushed: Pushed) -> str:

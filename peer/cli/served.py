@@ -48,6 +48,7 @@ class ServedContents:
         with suppress(KeyboardInterrupt):
             self._never.wait(LINGER_S)
         raise LocalError(
-            f"it is no longer served: {self._reasons[-1]}. 'share --replace' publishes the present "
-            f"content as a new version"
+            f"the files are no longer served: {self._reasons[-1]}. Run 'share --replace' to "
+            f"publish "
+            f"them as a new version"
         )

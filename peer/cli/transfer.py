@@ -20,8 +20,10 @@ from peer.cli.checks import (
 from peer.cli.display import ProgressDisplay, print_fetched, progress
 from peer.cli.options import (
     agent_option,
+    deadline_option,
     freshness_options,
     make_peer,
+    naming_timeout,
     output_option,
     peer_options,
     signed_by_option,
@@ -48,12 +50,11 @@ from tracker_raft.cli.common import (
     prefix_argument,
 )
 from tracker_raft.cli.selection import trackers_option
-from tracker_raft.cli.value_types import time_option
 from tracker_raft.client.shortfalls import unserved
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import BadRequest, Conflict, P2PError
 from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import size
+from tracker_raft.output.units import duration, size
 from tracker_raft.protocol.commands import BATCH_FILES_MAX
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.system.stopping import stopped_by_signals
@@ -66,13 +67,14 @@ LEAVING_S = 0.5
 
 
 @click.command(
-    short_help="Share a file or a directory.",
+    short_help="Serve a file or directory from this process.",
     help="""\
-    Publish PATH, a file or a directory, and serve it until Ctrl-C. It warns if it leaves with the
-    only copy; 'p2p-cluster push' leaves copies with agents.
+    Publish PATH, a file or a directory, and serve it until Ctrl-C.
 
-    A file that changes is withdrawn at once. When nothing is left to serve, the command ends with
-    an error.
+    Use 'share' to hand files over now, without agents. Use 'push' if the files must stay available
+    after this command ends, and 'publish' if they are already at a URL.
+
+    If a file changes, the command stops serving it. It fails when nothing is left to serve.
 
     \b
     Examples:
@@ -90,14 +92,14 @@ LEAVING_S = 0.5
     metavar="NAME",
     callback=checked(check_shared_name),
     help="Name to publish. Default: the last part of PATH. NAME@vN or NAME@TAG serves that "
-    "version again, if PATH still holds it.",
+    "version again, if PATH has the same files.",
 )
-@click.option("--replace", is_flag=True, help="Publish a new version if NAME has other content.")
+@click.option("--replace", is_flag=True, help="Publish a new version if NAME already exists.")
 @click.option(
     "--follow-links", is_flag=True, help="Share the targets of links instead of the links."
 )
 @selection_options
-@click.option("--rehash", is_flag=True, help="Hash every file again, whatever the cache says.")
+@click.option("--rehash", is_flag=True, help="Hash every file again, ignoring the hash cache.")
 @click.option(
     "--copies",
     type=click.IntRange(1, 200),
@@ -191,7 +193,7 @@ def _warn_of_only_copies(peer: Peer, shared: list[Shared]) -> None:
         more = f" and {len(names) - 1} more" if len(names) > 1 else ""
         echo(
             f"warning: this was the only copy of {names[0]}{more}, which nobody can fetch now. "
-            f"'p2p-cluster push' leaves copies with agents",
+            f"Use 'p2p-cluster push' to leave copies with agents",
             err=True,
         )
 
@@ -204,7 +206,7 @@ def _check_each(path: Path, name: str | None, each: bool, prefix: str, copies: i
         check_path_names_it(path, name)
     elif name is not None or copies is not None:
         other = "--copies" if name is None else "--name"
-        raise click.UsageError(f"--each publishes many files; {other} is for one content")
+        raise click.UsageError(f"--each publishes many files; {other} is for a single one")
     elif path.exists() and not path.is_dir():
         raise click.UsageError(
             f"{path} is not a directory; --each publishes the files of a directory"
@@ -243,12 +245,12 @@ def _print_copies(copies: int, as_json: bool) -> None:
 @click.command(
     short_help="Fetch a file or a directory.",
     help="""\
-    Fetch a NAME, NAME@vN, NAME@TAG or content ID from all peers that have it.
+    Fetch NAME, NAME@vN, NAME@TAG or a content id from all peers that have it. The 16 digits that
+    'ls' prints are enough for an id.
 
-    Every piece is verified, and the content gets its final name only when it is complete. An
-    interrupted fetch resumes where it stopped. Content that is already there is not fetched. If
-    'p2p-cluster agent' runs here, it fetches for all programs of this user, each content once.
-    What its store has needs no tracker. The 16 digits that 'ls' prints are enough of an ID.
+    Every piece is verified, and the destination appears only when it is complete. An interrupted
+    fetch resumes where it stopped. If an agent runs on this machine, it fetches each version once
+    for all your programs, and its stored versions need no tracker.
 
     \b
     Examples:
@@ -259,7 +261,7 @@ def _print_copies(copies: int, as_json: bool) -> None:
 )
 @click.argument("name_or_id", metavar="NAME|ID", callback=checked(check_name_or_id))
 @output_option
-@click.option("--update", is_flag=True, help="Replace existing content, in one step at the end.")
+@click.option("--update", is_flag=True, help="Replace existing files, in one step at the end.")
 @click.option(
     "--include",
     multiple=True,
@@ -277,15 +279,14 @@ def _print_copies(copies: int, as_json: bool) -> None:
 @click.option(
     "--verify",
     is_flag=True,
-    help="Read the written files back and hash them; with --link, the stored files. Damaged ones "
-    "are fetched again.",
+    help="Read the files back and hash them, also with --link. Damaged files are fetched again.",
 )
 @click.option("--sequential", is_flag=True, help="Fetch the pieces in order.")
-@click.option("--seed", is_flag=True, help="Serve the content afterwards, until Ctrl-C.")
-@timeout_option("Fail after this time without a byte from any peer.")
-@time_option("--deadline", "Fail after this time in total. The next fetch resumes.")
+@click.option("--seed", is_flag=True, help="Serve the files afterwards, until Ctrl-C.")
+@timeout_option("Fail")
+@deadline_option
 @click.option(
-    "--durable", is_flag=True, help="Sync to disk before the content gets its final name."
+    "--durable", is_flag=True, help="Sync the files to disk before the destination appears."
 )
 @peer_options
 @trackers_option
@@ -302,7 +303,7 @@ def get(
     verify: bool,
     sequential: bool,
     seed: bool,
-    timeout_s: float,
+    timeout_s: float | None,
     deadline_s: float | None,
     durable: bool,
     trackers: str | None,
@@ -319,7 +320,7 @@ def get(
         StatusFile(downloads_dir(), name_or_id, place) as status,
     ):
         try:
-            with ProgressDisplay(name_or_id, as_json) as show:
+            with naming_timeout(), ProgressDisplay(name_or_id, as_json) as show:
 
                 def report(moment: Progress) -> None:
                     status.update(moment)
@@ -350,14 +351,19 @@ def get(
         print_fetched(fetched, peer.id, as_json)
         for left in partials_of_others(fetched.path, fetched.content):
             if not is_held(left):
-                echo(f"{left}: left by an interrupted fetch of other content", err=True)
+                echo(
+                    f"{left}: left by an interrupted fetch of another version; you can delete it",
+                    err=True,
+                )
         if seed:
             _seed(served, status, as_json)
 
 
 def _check_include(include: tuple[str, ...], seed: bool) -> None:
     if include and seed:
-        raise click.UsageError("--seed needs the whole content; --include fetches a part of it")
+        raise click.UsageError(
+            "--seed needs all files, and --include fetches only some; choose one"
+        )
     try:
         compile_patterns(include[: PATTERNS_MAX + 1])
     except BadRequest as error:
@@ -410,10 +416,17 @@ def downloads(as_json: bool) -> None:
             if status.bytes_total
             else "-",
             f"{size(status.rate_bytes_s)}/s",
+            _time_left(status),
             str(status.peers),
             str(status.pid),
             status.path,
         )
         for status in found
     ]
-    print_table(("name", "state", "done", "rate", "peers", "pid", "path"), rows)
+    heads = "name", "state", "done", "rate", "left", "peers", "pid", "path"
+    print_table(heads, rows, spare=("peers", "path", "pid", "rate", "state"))
+
+
+def _time_left(status: status_files.Running) -> str:
+    missing = status.bytes_total - status.bytes_done
+    return duration(missing / status.rate_bytes_s) if missing > 0 and status.rate_bytes_s else "-"

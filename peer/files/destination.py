@@ -94,10 +94,13 @@ def place_for(
         if name is None:
             if record is None:
                 raise BadRequest(
-                    f"the trackers know no name for content {asked}: name a destination"
+                    f"the trackers know no name for content {asked}: name a destination with -o "
+                    f"(dest)"
                 )
             if update:
-                raise BadRequest("a content id does not say what to replace: name a destination")
+                raise BadRequest(
+                    "a content id does not say what to replace: name a destination with -o (dest)"
+                )
             name = record.name.rpartition("/")[2]
         if dest is not None:
             require_directory(Path(dest))
@@ -110,7 +113,10 @@ def require_directory(path: Path) -> None:
     try:
         path.mkdir(exist_ok=True)
     except FileExistsError:
-        raise LocalError(f"{path} is not a directory; nothing was fetched") from None
+        raise LocalError(
+            f"{path} is not a directory; nothing was fetched. Omit the final '/', or name another "
+            f"place"
+        ) from None
     except OSError as error:
         reason = error.strerror or error
         raise LocalError(f"cannot make {path}: {reason}; nothing was fetched") from error
@@ -134,7 +140,9 @@ def check_destination(destination: Path, *, update: bool = False) -> None:
         if not exists(parent):
             raise LocalError(f"{parent} does not exist; nothing was fetched. Create it first")
         if not parent.is_dir():
-            raise LocalError(f"{parent} is not a directory; nothing was fetched")
+            raise LocalError(
+                f"{parent} is not a directory; nothing was fetched. Name another place"
+            )
         fills = False
         if exists(destination):
             _check_file_or_directory(destination)
@@ -149,7 +157,10 @@ def check_destination(destination: Path, *, update: bool = False) -> None:
         if fills:
             parent = destination
         if not os.access(parent, os.W_OK | os.X_OK):
-            raise LocalError(f"{parent} is not writable; nothing was fetched")
+            raise LocalError(
+                f"{parent} is not writable; nothing was fetched. Choose another place with -o "
+                f"(dest)"
+            )
         for place in (parent, destination):
             if attribute := keeps_names(place):
                 raise LocalError(
@@ -181,7 +192,7 @@ def _check_replaceable(destination: Path) -> None:
         if _works_in(destination):
             raise LocalError(
                 f"{destination} is the working directory, or one above it, and would be "
-                f"replaced as a whole; nothing was fetched"
+                f"replaced as a whole; nothing was fetched. End the path with '/' to write into it"
             )
         if (mounted := mount_below(destination)) is not None:
             raise LocalError(
@@ -191,7 +202,7 @@ def _check_replaceable(destination: Path) -> None:
     elif is_mount_point(destination):
         raise LocalError(
             f"{destination} is a mounted file and cannot be replaced; nothing was fetched. Mount "
-            f"the directory that it lies in, or name another place"
+            f"the directory that contains it, or name another place"
         )
     above, found, me = destination.parent.stat(), destination.lstat(), os.geteuid()
     if above.st_mode & stat.S_ISVTX and me not in (0, above.st_uid, found.st_uid):
@@ -209,7 +220,10 @@ def check_at_the_end(destination: Path, *, tree: bool) -> None:
     mode = destination.lstat().st_mode
     if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode)) or (stat.S_ISDIR(mode) and not tree):
         found = "a directory" if stat.S_ISDIR(mode) else type_name(mode)
-        raise LocalError(f"{destination} became {found} during the fetch; it was left as it is")
+        raise LocalError(
+            f"{destination} became {found} during the fetch; it was left as it is. Move it away "
+            f"and fetch again"
+        )
 
 
 def is_filled(destination: Path) -> bool:
@@ -302,20 +316,21 @@ def check_names(
         if len(encoded) > room:
             raise LocalError(
                 f"{path[:64]!r}... has {len(encoded)} bytes, a path in {part.parent} may have "
-                f"{room}; nothing was fetched"
+                f"{room}; nothing was fetched. Choose a destination with a shorter path"
             )
         if len(encoded) > name_bytes_max:  # else none of its segments can be
             for segment in encoded.split(b"/"):
                 if len(segment) > name_bytes_max:
                     raise LocalError(
                         f"{path!r} has a name of {len(segment)} bytes, the file system of "
-                        f"{part.parent} holds {name_bytes_max}; nothing was fetched"
+                        f"{part.parent} holds {name_bytes_max}; nothing was fetched. Fetch to "
+                        f"another file system"
                     )
     pair = case_collision(paths)
     if pair is not None and (folds_case or _folds_case)(part.parent):
         raise LocalError(
             f"{pair[0]!r} and {pair[1]!r} are the same name on the file system of {part.parent}; "
-            f"nothing was fetched"
+            f"nothing was fetched. Fetch to a case-sensitive file system"
         )
 
 

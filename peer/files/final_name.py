@@ -91,4 +91,7 @@ def _move_to_new(part: Path, destination: Path) -> None:
         if not taken:
             os.rename(part, destination)
     if taken:
-        raise LocalError(f"{destination} appeared during the fetch; it was left as it is")
+        raise LocalError(
+            f"{destination} appeared during the fetch; it was left as it is. Move it away and "
+            f"fetch again, or use --update"
+        )

@@ -51,7 +51,7 @@ def _text(place: str) -> str:
     with Path(place).open("rb") as file:
         data = file.read(BYTES_MAX + 1)
     if len(data) > BYTES_MAX:
-        raise TooLarge(f"{place} has more than {BYTES_MAX} bytes; nothing was shared")
+        raise TooLarge(f"{place} has more than {BYTES_MAX} bytes; nothing was shared. Shorten it")
     is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
         text = data.decode("utf-16" if is_wide else "utf-8-sig")

@@ -181,7 +181,10 @@ def walk(path: str | os.PathLike[str], follow_links: bool, selection: Selection 
             while stack:
                 stack += _read(found, stack.pop())
         else:
-            raise BadRequest(f"{top} is {type_name(status.st_mode)}; it cannot be shared")
+            raise BadRequest(
+                f"{top} is {type_name(status.st_mode)}; it cannot be shared. Name a file or a "
+                f"directory"
+            )
     except OSError as error:
         raise LocalError(f"cannot read {error.filename or top}: {error.strerror}") from error
     found.directories.sort(key=str.encode)
@@ -220,7 +223,10 @@ def _read(found: Listing, directory: _Directory) -> Iterator[_Directory]:
             empty = False
             path = _inside(inside, entry)
             if found.count() >= LIMITS.entries_max:
-                raise TooLarge(f"{top} has more than {LIMITS.entries_max} entries; not shared")
+                raise TooLarge(
+                    f"{top} has more than {LIMITS.entries_max} entries; not shared. Leave some out "
+                    f"with --exclude, or pack them into an archive"
+                )
             if entry.is_symlink() and not follow_links:
                 found.links.append(_link(top, path, entry.path))
                 continue

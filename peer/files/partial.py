@@ -216,7 +216,9 @@ class Partial:
             raise self.changed("something was removed") from None
         for file in self._selected.files:
             if files[file].size and not has_its_size[file]:
-                raise self.changed(f"{files[file].path or 'it'} is missing or has another size")
+                raise self.changed(
+                    f"{files[file].path or 'the file'} is missing or has another size"
+                )
         return touched
 
     def changed(self, how: str) -> PartialChanged:

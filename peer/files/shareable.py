@@ -63,20 +63,26 @@ def check_manifest_size(
         hint = "; larger pieces make it smaller" if piece_bytes < LIMITS.piece_bytes_max else ""
         raise TooLarge(
             f"its manifest would have {size} bytes or more ({pieces} pieces of {piece_bytes} in "
-            f"{len(names)} files), limit {LIMITS.manifest_bytes_max}; nothing was read{hint}"
+            f"{len(names)} files), limit {LIMITS.manifest_bytes_max}; nothing was read{hint}. "
+            f"Publish fewer files under one name"
         )
 
 
 def check_each(prefix: str, kind: Kind, paths: Collection[str], links: Sequence[Symlink]) -> None:
     """Raises :class:`BadRequest` unless one operation can publish each file under its own name."""
     if kind is not Kind.TREE:
-        raise BadRequest("the path is a single file, expected a directory; nothing was shared")
+        raise BadRequest(
+            "the path is a single file, expected a directory; nothing was shared. Omit --each"
+        )
     if links:
         raise BadRequest(
             f"{links[0].path} is a link, which has no content of its own; nothing was shared. "
             f"Use --follow-links to share the targets of links, or leave it out with --exclude"
         )
     if not 1 <= len(paths) <= BATCH_FILES_MAX:
-        raise BadRequest(f"{len(paths)} files, expected 1 to {BATCH_FILES_MAX}; nothing was shared")
+        raise BadRequest(
+            f"{len(paths)} files, expected 1 to {BATCH_FILES_MAX}; nothing was shared. Omit --each "
+            f"to share the directory under one name"
+        )
     for path in paths:
         check_new_name(prefix + path)

@@ -119,7 +119,9 @@ class SharedFiles:
                 raise
         except (LocalError, OSError) as error:
             if isinstance(error, OSError) and error.errno in SHORT:
-                raise Busy("this peer has no descriptor left", retry_after_s=1.0) from error
+                raise Busy(
+                    "this peer has no descriptor left; raise 'ulimit -n'", retry_after_s=1.0
+                ) from error
             raise self._damage(file, error) from error
         return fd
 
@@ -159,7 +161,9 @@ class SharedFiles:
     def _damage(self, file: int, error: Exception) -> Damaged:
         """Other peers get the name of the file in the content, not its path on this machine."""
         _log.info("not served: %s", error)  # the file monitor notifies the caller that shared it
-        return Damaged(f"{self.manifest.files[file].path or 'it'} changed since it was shared")
+        return Damaged(
+            f"{self.manifest.files[file].path or 'the file'} changed since it was shared"
+        )
 
     def __repr__(self) -> str:
         return f"<SharedFiles {self.id.hex()[:8]} {self.manifest}>"

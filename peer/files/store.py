@@ -274,9 +274,9 @@ class Store:
         try:
             status = os.lstat(self._prefix + entry.path)
         except OSError as error:
-            raise Damaged(f"{entry.path or 'it'} no longer exists") from error
+            raise Damaged(f"{entry.path or 'the file'} no longer exists") from error
         if status.st_size != entry.size or status.st_mtime_ns > self._finished_ns:
-            raise Damaged(f"{entry.path or 'it'} changed since it was fetched")
+            raise Damaged(f"{entry.path or 'the file'} changed since it was fetched")
 
     @contextmanager
     def open(self, file: int) -> Iterator[int]:
@@ -310,7 +310,7 @@ class Store:
         with suppress(OSError):
             if self._local and (source := self._local.find_file(entry, self.manifest.piece_bytes)):
                 return os.open(source.path, source.flags)
-        raise Damaged(f"{entry.path or 'it'} can no longer be read")
+        raise Damaged(f"{entry.path or 'the file'} can no longer be read")
 
     def _open_to_read(self, file: int) -> int:
         entry = self.manifest.files[file]
@@ -322,9 +322,9 @@ class Store:
             with self._lock:
                 fd = os.open(self._prefix + entry.path, flags)
         except FileNotFoundError:
-            raise NotFound(f"{entry.path or 'it'} is not here") from None
+            raise NotFound(f"{entry.path or 'the file'} is not here") from None
         except OSError as error:
-            raise Damaged(f"{entry.path or 'it'} can no longer be read") from error
+            raise Damaged(f"{entry.path or 'the file'} can no longer be read") from error
         if writable:
             self._touches.opened(file, fd)
         return fd
@@ -380,7 +380,9 @@ class Store:
         if self._durable:
             sync_path(self.destination.parent)
         if old_is_left and not remove(self.part):
-            _log.warning("the replaced content, %s, cannot be removed", self.part)
+            _log.warning(
+                "the replaced version, %s, cannot be removed; delete it yourself", self.part
+            )
         failpoints.reach("finish.cleared")
 
     def close(self) -> None:
@@ -457,7 +459,8 @@ class Store:
             more = f", {need} of them are still needed" if allocated or self.zeros else ""
             raise LocalError(
                 f"no space for {self.destination}: it has {self.selected.size} bytes{more}, "
-                f"{have} are free in {self.part.parent}; nothing was fetched"
+                f"{have} are free in {self.part.parent}; nothing was fetched. Free some space, or "
+                f"name another place"
             )
 
     # -- what is here already ---------------------------------------------------------------------

@@ -29,8 +29,9 @@ RENEWALS_PER_LEASE: Final = 4
 NAMED_MAX: Final = 10
 
 REPEAT: Final = "Repeat the push to continue"
-WHEN_WRITTEN: Final = "Push it when nothing writes to it any more"
-MORE_HOSTS: Final = "Start 'p2p-cluster agent' on more hosts, or ask for fewer copies"
+MORE_TIME: Final = f"{REPEAT}, or raise --timeout (deadline_s), which limits the total time"
+WHEN_WRITTEN: Final = "Push again when no program writes to the files"
+MORE_HOSTS: Final = "Start 'p2p-cluster agent' on more hosts, or ask for fewer copies (--copies)"
 MORE_ROOM: Final = (
     "Make room with 'p2p-cluster rm', 'unplace' or 'retention', or run agents with a larger --limit"
 )
@@ -62,7 +63,7 @@ class Waiting:
     def next(self, found: VersionCopies, now_s: float, broken: str = "") -> Decision:
         """Call it with each answer. ``broken``: why the files are no longer served."""
         if broken:
-            return Decision(Step.ABORT, f"it is no longer served: {broken}", WHEN_WRITTEN)
+            return Decision(Step.ABORT, f"the files are no longer served: {broken}", WHEN_WRITTEN)
         if is_held(found):
             return Decision(Step.COMMIT)
         if not found.wanted:
@@ -75,7 +76,7 @@ class Waiting:
             return Decision(Step.WAIT)
         going = sum(one.state is not RolloutState.FAILED for one in found.hosts)
         cures = cures_for(found.hosts) if going < found.wanted else []
-        return Decision(Step.ABORT, "the time limit has passed", ". ".join(cures) or REPEAT)
+        return Decision(Step.ABORT, "the time limit has passed", ". ".join(cures) or MORE_TIME)
 
 
 def renewal_s(lease_s: float) -> float:
@@ -128,8 +129,8 @@ def too_few(agents: Sequence[AgentRecord], copies: int | None, on: str | None) -
         return ""
     if not _matching(agents, None):
         return (
-            "no agent runs that could keep it; nothing was published. Start 'p2p-cluster agent' on "
-            "the hosts that should keep it, or on this one"
+            "no agent runs that could keep a copy; nothing was published. Start 'p2p-cluster agent "
+            "--detach' on this or another host, or use 'p2p-cluster share', which needs no agent"
         )
     if not matching:
         return (

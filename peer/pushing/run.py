@@ -1,6 +1,6 @@
 """Runs one push: checks, hashes, serves, waits for the copies, commits, and may wait for hosts.
 
-All clock reads and pauses of a push are here, and it has no thread of its own.
+All clock reads and pauses of a push are here. Its only thread is the timer of its time limit.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from peer.node import Peer
 from peer.pushing import checks, rollouts
 from peer.pushing.decisions import (
     ADMIT,
-    REPEAT,
+    MORE_TIME,
     WHEN_WRITTEN,
     Step,
     Waiting,
@@ -37,9 +37,11 @@ from peer.pushing.decisions import (
 from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.staged import Transaction
 from peer.pushing.unstaged import Unstaged
-from peer.tasks import Cancel
+from peer.tasks import Cancel, interrupted_by
+from peer.tasks.foreign import cancelled_after
 from peer.transfer.announce.publishing import check_holds, version_meant
 from peer.transfer.delta import pushed_files
+from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.fetcher.cancelling import cancellable, reading_until
 from tracker_raft.client import AgentRecord, Rollout
@@ -60,6 +62,7 @@ from tracker_raft.errors import (
 from tracker_raft.protocol.commands import FileRecord, NewFile, Tag
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.wide_tags import check_tags_allowed
+from tracker_raft.system.cancel import interrupting
 from tracker_raft.versions import WIDE_TAGS_SINCE
 
 POLL_S: Final = 0.2
@@ -134,8 +137,10 @@ class Push:
         """The push itself. Raises as :func:`peer.push`."""
         request = self._request
         if not os.path.lexists(request.path):
-            raise LocalError(f"{os.fspath(request.path)} does not exist; nothing was published")
-        with self._interruptible():
+            raise LocalError(
+                f"{os.fspath(request.path)} does not exist; nothing was published. Check the path"
+            )
+        with self._checking():
             self._check_cluster()
             version = version_meant(self._client, request.name)
             release = self._release(version)
@@ -148,7 +153,7 @@ class Push:
             listing = list_path(request.path, request.follow_links, request.selection)
             checks.check_empty(self._peer, request, listing)
             checks.check_room(able, request, listing)
-        local = _local_agent(self._agent)
+        local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
         is_needed = len({one.peer for one in able} - {local}) < (request.copies or 0)
         served = self._peer.bytes_served
         file, change = self._serve(listing, version, on_hashed)
@@ -201,6 +206,28 @@ class Push:
         """For reads. A write is awaited, so that a cancelled push knows what it has done."""
         with cancellable(self._event) as (cancel, _), reading_until(cancel, outcome):
             yield
+
+    @contextmanager
+    def _checking(self) -> Iterator[None]:
+        """For the reads before hashing, which the time limit interrupts too."""
+        with self._interruptible(), self._until_late() as late:
+            try:
+                yield
+            except LocalError as error:
+                if not (late.is_set() and self._is_late()):
+                    raise
+                raise NotPushed(
+                    f"the time limit of {self._limit_s:g} s passed while the push waited for the "
+                    f"trackers; nothing was published. Check them with 'p2p-cluster status'. "
+                    f"{MORE_TIME}"
+                ) from error
+
+    @contextmanager
+    def _until_late(self) -> Iterator[Cancel]:
+        """Calls to the trackers in this block raise :class:`LocalError` at the time limit."""
+        left_s = self._limit and max(self._limit.left_s(), time_limits.TRACKERS_MIN_S)
+        with cancelled_after(left_s, *filter(None, [interrupting()])) as late, interrupted_by(late):
+            yield late
 
     def _check_cluster(self) -> None:
         try:
@@ -272,8 +299,8 @@ class Push:
         def progress(done: int, total: int) -> None:
             if self._is_late():
                 raise NotPushed(
-                    f"not hashed after {self._limit_s:g} s; nothing was published. Give the push "
-                    f"more time"
+                    f"the time limit of {self._limit_s:g} s passed while the files were hashed; "
+                    f"nothing was published. {MORE_TIME}"
                 )
             if on_hashed is not None:
                 on_hashed(done, total)
@@ -304,17 +331,20 @@ class Push:
             if decision.step is Step.COMMIT:
                 yield found
                 if self._is_late():
-                    raise NotPushed(f"the time limit has passed; {release.left}. {REPEAT}")
+                    raise NotPushed(f"the time limit has passed; {release.left}. {MORE_TIME}")
             if decision.step is Step.ABORT:
                 admit = self._signer_refusal or ADMIT
                 cure = decision.cure.replace(ADMIT, admit[0].upper() + admit[1:])
                 decision = decision._replace(cure=cure)
                 raise NotPushed(not_held(found, decision, release.what, release.left))
             self._cancel.wait(POLL_S)
-            try:
-                found = release.poll(time.monotonic())
-            except (Unavailable, OutcomeUnknown) as error:
-                _log.info("cannot ask the trackers for copies: %s", error)
+            with self._until_late() as late:
+                try:
+                    found = release.poll(time.monotonic())
+                except (Unavailable, OutcomeUnknown, LocalError) as error:
+                    if isinstance(error, LocalError) and not late.is_set():
+                        raise
+                    _log.info("cannot ask the trackers for copies: %s", error)
 
     def _is_late(self) -> bool:
         """Raises :class:`Cancelled`."""
@@ -326,11 +356,11 @@ class Push:
             raise Cancelled(CANCELLED)
 
 
-def _local_agent(named: str | None) -> str:
+def _local_agent(named: str | None, answer_s: float) -> str:
     """The peer id of this machine's agent; empty: none answers."""
     for place in sockets_of(named):
         try:
-            return str(LocalAgent(place).about().get("peer", ""))
+            return str(LocalAgent(place, answer_s=answer_s).about().get("peer", ""))
         except AgentFailed:
             continue
     return ""

@@ -93,8 +93,9 @@ class Transaction:
         self.is_newest = done.is_newest
         if not done.is_newest:
             overtaken = (
-                f"a push that began later has overtaken this one, so {done.file.name} does not "
-                f"mean v{done.file.version}. To make these files the newest, push them with --anew"
+                f"a push that began later has overtaken this one, so v{done.file.version} is not "
+                f"the newest version of {done.file.name}. To make these files the newest, push "
+                f"them with --anew"
             )
             return done.file, dict(done.before), overtaken
         return done.file, dict(done.before), ""

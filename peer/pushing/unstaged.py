@@ -70,7 +70,7 @@ class Unstaged:
             if version != self._at_start[tag] and version > record.version:
                 raise Conflict(
                     f"{record.versioned} is held, but {record.name}@{tag} was moved to the newer "
-                    f"v{version} meanwhile and stays there"
+                    f"v{version} meanwhile and stays there. To move it back, use 'p2p-cluster tag'"
                 )
         warnings = [client.tag_warning(record.name, tag, record.version) for tag in now]
         before = {

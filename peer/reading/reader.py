@@ -350,7 +350,7 @@ class Reader:
             demand.encoded = known.index.manifest.encode()
         lasting = FetchRequest(
             request.name,
-            DownloadOptions(update=True),
+            DownloadOptions(update=True, silent_s=request.options.silent_s),
             stall_timeout_s=request.stall_timeout_s,
             offline=request.offline,
         )
@@ -360,4 +360,5 @@ class Reader:
 def _lasting(wanted: _Wanted) -> _Wanted:
     """For a file that is open already: without the deadline."""
     request = wanted.request
-    return replace(wanted, request=replace(request, options=replace(request.options, until_s=None)))
+    options = replace(request.options, until_s=None, silent_s=0.0)
+    return replace(wanted, request=replace(request, options=options))

@@ -44,6 +44,18 @@ def cancelled_by(event: threading.Event | None, *parents: Cancel) -> Iterator[Ca
         yield cancel
 
 
+@contextmanager
+def cancelled_after(seconds: float | None, *parents: Cancel) -> Iterator[Cancel]:
+    """A token that follows ``parents``, and is set if the block lasts ``seconds``; None: never."""
+    cancel = Cancel(*parents)
+    if seconds is None:
+        yield cancel
+        return
+    with Scope() as scope:
+        scope.every("cancel-timer", lambda _now_s: cancel.set(), first_s=max(seconds, 0.0))
+        yield cancel
+
+
 def call_aside(scope: Scope, name: str, call: Callable[[], T], *, grace_s: float = GRACE_S) -> T:
     """The result of ``call``, which may block in code that no token wakes: a caller's function, a
     name server, an HTTP library. It must hold nothing that the end of ``scope`` needs.

@@ -21,7 +21,9 @@ from peer import Peer
 LIMITS = {
     "peer.reading.file": {"GRACE_S": LIMIT_S},
     "peer.agent.paths": {"ASK_S": LIMIT_S},
-    "peer.agent.client.fetching": {"SILENT_S": LIMIT_S},
+    "peer.transfer.download.time_limits": dict.fromkeys(
+        ("AGENT_MAX_S", "STEP_MIN_S", "TRACKERS_MIN_S"), LIMIT_S
+    ),
     "peer.agent.client.location": {"ANSWER_S": LIMIT_S},
     "peer.transfer.delta.host_store": {"WAIT_S": LIMIT_S},
     "peer.transfer.delta.receiving": {"PROBE_WAIT_S": LIMIT_S},

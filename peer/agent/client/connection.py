@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from http.client import HTTPResponse
 
 LINE_BYTES_MAX: Final = 1024 * 1024
+ENDED: Final = "the agent has stopped"
 
 
 class AgentFailed(Exception):
@@ -33,6 +35,14 @@ class AgentFailed(Exception):
         self.quiet = quiet
 
 
+class AgentSilent(AgentFailed):
+    """The agent has not answered in time."""
+
+
+class AgentGaveUp(AgentFailed):
+    """No peer has served the agent."""
+
+
 class NoHashes(AgentFailed):
     """The agent has a file, but nothing that is read from it could be verified."""
 
@@ -41,10 +51,14 @@ class LocalAgent:
     """An agent. Its methods raise :class:`AgentFailed`. Any thread.
 
     ``trackers``: those of the caller. An agent of another cluster has only what is in its store.
+    ``answer_s`` shortens the wait for the next bytes of an answer.
     """
 
-    def __init__(self, place: Path, trackers: Sequence[Address] = ()) -> None:
+    def __init__(
+        self, place: Path, trackers: Sequence[Address] = (), answer_s: float = math.inf
+    ) -> None:
         self.place = place
+        self._answer_s = answer_s
         self._trackers = ",".join(map(str, trackers))
 
     def about(self) -> dict[str, Any]:
@@ -65,7 +79,7 @@ class LocalAgent:
                 with explained():
                     entry = FileEntry(path, size, executable, bytes.fromhex(hashes))
                 return Path(place), PublishedFile(entry, piece_bytes)
-        raise NoHashes("it is of a release that does not hash what is read")
+        raise NoHashes("the agent is too old to verify what is read; upgrade it")
 
     @contextmanager
     def fetch(
@@ -86,7 +100,7 @@ class LocalAgent:
 
         with closing(HTTPConnection("localhost")) as connection, ExitStack() as waking:
             with explained():
-                connection.sock = connect(self.place)
+                connection.sock = connect(self.place, self._answer_s)
                 if cancel is not None:  # the response takes the socket over, so use a second handle
                     waking.enter_context(
                         shut_down_by(cancel, waking.enter_context(connection.sock.dup()))
@@ -114,9 +128,9 @@ def explained() -> Iterator[None]:
     try:
         yield
     except TimeoutError as error:
-        raise AgentFailed("it does not answer") from error
+        raise AgentSilent("the agent does not answer") from error
     except (ConnectionError, HTTPException) as error:
-        raise AgentFailed("it has ended") from error
+        raise AgentFailed(ENDED) from error
     except (OSError, ValueError) as error:
         raise AgentFailed(error) from error
 
@@ -126,14 +140,16 @@ def _events(response: HTTPResponse) -> Iterator[dict[str, Any]]:
         with explained():
             line = response.readline(LINE_BYTES_MAX)
         if not line:
-            raise AgentFailed("it has ended")
+            raise AgentFailed(ENDED)
         if not line.startswith(b"data:"):
             continue
         with explained():
             event = _object(line[5:])
         if event.get("event") == events.FAILED:
             error = from_wire(event)
-            raise AgentFailed(error.message, quiet=event.get("error") in ("not_found", "no_source"))
+            if event.get("error") == "no_source":
+                raise AgentGaveUp(error.message, quiet=True)
+            raise AgentFailed(error.message, quiet=event.get("error") == "not_found")
         yield event
 
 

@@ -6,6 +6,7 @@ Readers ignore what they do not know, so that releases can be mixed.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import asdict, fields
 from typing import Any, Final
@@ -18,8 +19,11 @@ INTERFACE: Final = 1
 PROGRESS, DONE, FAILED = "progress", "done", "failed"
 
 
-def of_progress(moment: Progress) -> dict[str, Any]:
-    return {"event": PROGRESS, **asdict(moment)}
+def of_progress(moment: Progress, silent_s: float = math.inf) -> dict[str, Any]:
+    """``silent_s``: the time since the agent received a byte. ``moment`` counts whole pieces, which
+    a slow source takes long to send."""
+    silence = {} if silent_s == math.inf else {"silent_s": round(silent_s, 3)}
+    return {"event": PROGRESS, **asdict(moment), **silence}
 
 
 def of_fetched(fetched: Fetched) -> dict[str, Any]:

@@ -12,29 +12,37 @@ from pathlib import Path
 from typing import Any, Final
 
 from peer.agent.client import events
-from peer.agent.client.connection import AgentFailed, LocalAgent
+from peer.agent.client.connection import ENDED, AgentFailed, AgentGaveUp, LocalAgent
 from peer.content.file_filter import select_files
 from peer.files.destination import check_destination
 from peer.progress import Fetched, Progress
 from peer.store import ContentStore
 from peer.store.checked_file import HEALS_MAX, DamagedFile
 from peer.store.copying import copy_out
+from peer.tasks.foreign import cancelled_after
+from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, Unavailable
 from tracker_raft.protocol.commands import ContentId
 
-SILENT_S: Final = 10.0
-"""When the agent has received nothing for this long, the fetch goes on without it."""
 REPORT_S: Final = 0.1
 """Between two progress reports of a copy."""
 
 _log = logging.getLogger(__name__)
 
 
+class NothingArrives(AgentFailed):
+    """The agent has received nothing for as long as the caller waits."""
+
+    def __init__(self, seconds: float) -> None:
+        super().__init__(f"no peer sent the agent anything for {seconds:g} s")
+
+
 class AgentFetch:
     """One fetch; :meth:`run` is called once. ``direct`` makes the download that replaces it if the
-    agent cannot help. ``here``: a store that has the content. ``agent``: None if only that can."""
+    agent cannot help, given the time without progress so far. ``patience_s``: the longest such
+    time. ``here``: a store that has the content. ``agent``: None if only that can."""
 
     store = None
     """Nothing is served from the destination: the agent serves its store."""
@@ -43,13 +51,16 @@ class AgentFetch:
         self,
         agent: LocalAgent | None,
         wanted: ResolvedRequest,
-        direct: Callable[[], Download],
+        direct: Callable[[float], Download],
+        patience_s: float,
         here: ContentStore | None = None,
     ) -> None:
         self._agent = agent
         self._here = here
         self._wanted = wanted
         self._direct = direct
+        self._patience_s = patience_s
+        self._alive_at_s = time.monotonic()
         self._bytes_done = 0
         self._reported_at_s = 0.0
 
@@ -64,7 +75,7 @@ class AgentFetch:
                 _log.warning("fetching a copy without the agent, nothing is linked: %s", error)
             elif self._bytes_done or not error.quiet:
                 _log.warning("fetching without the agent: %s", error)
-        return self._direct().run()
+        return self._direct(time.monotonic() - self._alive_at_s).run()
 
     def _run(self, started_s: float) -> Fetched:
         wanted = self._wanted
@@ -86,23 +97,45 @@ class AgentFetch:
                     done = {"kept": size}
                 fetched = _fetched(done, wanted, size, time.monotonic() - started_s)
                 return replace(fetched, verified_s=verified_s)
-        raise AgentFailed(f"its store has lost or damaged the content {1 + HEALS_MAX} times")
+            finally:
+                self._alive_at_s = time.monotonic()
+        raise AgentFailed(f"the store has lost or damaged these files {1 + HEALS_MAX} times")
+
+    def into_store_alone(self) -> ContentStore:
+        """As :meth:`into_store`, for a caller that only the agent can help. The agent has a stall
+        timeout of its own, and is asked again if that was the shorter one."""
+        fruitless_s = 0.0
+        while True:
+            began_s, before = time.monotonic(), self._bytes_done
+            try:
+                return self.into_store()[0]
+            except AgentGaveUp:
+                took_s = time.monotonic() - began_s
+                if took_s < time_limits.AGENT_MAX_S:  # all peers have refused
+                    raise
+            # Each attempt may begin with hashing, which looks like progress.
+            fruitless_s = fruitless_s + took_s if self._bytes_done == before else 0.0
+            if fruitless_s > self._patience_s:
+                raise NothingArrives(self._patience_s)
 
     def into_store(self) -> tuple[ContentStore, dict[str, Any]]:
         """Have the agent fetch the content. Returns its store and its last event. Raises
         :class:`AgentFailed`."""
         wanted = self._wanted
         try:
-            with self._running().fetch(wanted.content, wanted.name, wanted.cancel) as told:
+            with (
+                cancelled_after(wanted.left_s, *filter(None, [wanted.cancel])) as stop,
+                self._running().fetch(wanted.content, wanted.name, stop) as told,
+            ):
                 done = self._wait(told)
         except AgentFailed:
-            self._check_stop()  # a cancellation closes the connection
+            self._check_stop()  # a cancellation or the deadline closes the connection
             raise
         return _store_of(done), done
 
     def _running(self) -> LocalAgent:
         if self._agent is None:
-            raise AgentFailed("none runs", quiet=True)
+            raise AgentFailed("no agent runs", quiet=True)
         return self._agent
 
     def _check_link(self) -> None:
@@ -117,12 +150,11 @@ class AgentFetch:
         if not same:
             raise BadRequest(
                 f"{parent} is on another file system than the store of the agent, {store}, so "
-                f"nothing can be linked there; nothing was fetched. Without --link it is copied"
+                f"nothing can be linked there; nothing was fetched. Omit --link to copy the files"
             )
 
     def _wait(self, told: Iterator[dict[str, Any]]) -> dict[str, Any]:
         """Report the progress of the agent; returns its last event."""
-        alive_at_s = time.monotonic()
         for event in told:
             self._check_stop()
             if event.get("event") == events.DONE:
@@ -135,11 +167,14 @@ class AgentFetch:
                 raise AgentFailed(error) from error
             now_s = time.monotonic()
             if moment.bytes_done != self._bytes_done or moment.phase != "fetching":
-                self._bytes_done, alive_at_s = moment.bytes_done, now_s
-            if now_s - alive_at_s > SILENT_S:
-                raise AgentFailed(f"it received nothing for {SILENT_S:.0f} s")
+                self._alive_at_s = now_s
+            elif isinstance(silent_s := event.get("silent_s"), float):
+                self._alive_at_s = max(self._alive_at_s, now_s - silent_s)
+            self._bytes_done = moment.bytes_done
+            if now_s - self._alive_at_s > self._patience_s:
+                raise NothingArrives(self._patience_s)
             self._report(moment)
-        raise AgentFailed("it has ended")
+        raise AgentFailed(ENDED)
 
     def _deliver(self, store: ContentStore) -> tuple[int, float | None]:
         """Make the destination from the store. Returns its size and :attr:`Fetched.verified_s`.
@@ -198,7 +233,7 @@ class AgentFetch:
         if cancel is not None and cancel.is_set():
             raise Cancelled(f"cancelled; {nothing}")
         if until_s is not None and time.monotonic() >= until_s:
-            raise Unavailable(f"deadline exceeded; {nothing}")
+            raise Unavailable(f"deadline exceeded; {nothing}. {time_limits.MORE_TIME}")
 
 
 @contextmanager
@@ -214,7 +249,7 @@ def _store_of(done: Mapping[str, Any]) -> ContentStore:
     """The store that the agent named in its last event."""
     directory = Path(str(done.get("store")))
     if not directory.is_dir():  # the agent is outside of this container
-        raise AgentFailed(f"its store, {directory}, is not to be seen here")
+        raise AgentFailed(f"the agent's store, {directory}, is not visible here; mount it")
     with _blaming_the_agent():
         return ContentStore(directory)
 

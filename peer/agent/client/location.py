@@ -7,6 +7,7 @@ there, and an agent of another user is never asked.
 from __future__ import annotations
 
 import logging
+import math
 import os
 import socket
 from pathlib import Path
@@ -45,11 +46,11 @@ def find_socket(named: str | None) -> Path | None:
     return None
 
 
-def connect(place: Path) -> socket.socket:
+def connect(place: Path, answer_s: float = math.inf) -> socket.socket:
     """Raises :class:`OSError`, also if another user listens there."""
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        connection.settimeout(ANSWER_S)
+        connection.settimeout(min(answer_s, ANSWER_S))
         connection.connect(os.fspath(place))
         if (user := listening_user(connection)) != os.geteuid():
             raise PermissionError(f"{place} belongs to an agent of user {user}")

@@ -4,14 +4,23 @@ from __future__ import annotations
 
 import io
 import logging
+import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, BinaryIO, Final
 from urllib.parse import quote
 
-from peer.agent.client.connection import AgentFailed, LocalAgent, NoHashes, explained
+from peer.agent.client.connection import (
+    ENDED,
+    AgentFailed,
+    AgentSilent,
+    LocalAgent,
+    NoHashes,
+    explained,
+)
 from peer.agent.client.stored_file import StoredFileReader
 from peer.reading.file_object import SeekableFile, buffered
+from tracker_raft.system.cancel import Cancel
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse
@@ -26,21 +35,24 @@ def open_through(
     agent: LocalAgent,
     content: bytes,
     path: str,
-    direct: Callable[[], SeekableFile],
+    direct: Callable[[float], SeekableFile],
     on_close: Callable[[], object] | None = None,
     *,
     on_demand: bool = False,
+    late: Cancel | None = None,
 ) -> BinaryIO:
-    """The file ``path`` of a content. ``direct`` opens it without the agent.
+    """The file ``path`` of a content. ``direct`` opens it without the agent, given the time that
+    was spent waiting for the agent. ``late`` ends the wait for the file to open.
 
     If the store of the agent has it, it is read there: it can be mapped, and stays readable when
     the store removes it. ``on_demand``: the agent is not made to fetch the whole content.
     """
+    began_s = time.monotonic()
     try:
         stored = StoredFileReader(agent, content, path)
-    except NoHashes as error:
+    except (NoHashes, AgentSilent) as error:
         _log.warning("reading without the agent: %s", error)
-        return buffered(direct(), on_close)
+        return buffered(direct(time.monotonic() - began_s), on_close)
     except (AgentFailed, OSError):
         pass  # not yet
     else:
@@ -48,10 +60,10 @@ def open_through(
             on_close()  # the file needs nothing more
         return io.BufferedReader(stored)
     try:
-        return buffered(AgentFile(agent, content, path, direct, on_demand), on_close)
+        return buffered(AgentFile(agent, content, path, direct, on_demand, late), on_close)
     except AgentFailed as error:
         _log.info("reading without the agent: %s", error)
-        return buffered(direct(), on_close)
+        return buffered(direct(time.monotonic() - began_s), on_close)
 
 
 class AgentFile(SeekableFile):
@@ -66,8 +78,9 @@ class AgentFile(SeekableFile):
         agent: LocalAgent,
         content: bytes,
         path: str,
-        direct: Callable[[], SeekableFile],
+        direct: Callable[[float], SeekableFile],
         on_demand: bool = False,
+        late: Cancel | None = None,
     ) -> None:
         """Raises :class:`AgentFailed` if the agent cannot fetch it."""
         super().__init__()
@@ -85,7 +98,7 @@ class AgentFile(SeekableFile):
         self._response: HTTPResponse | None = None
         self._next = 0
         """The position of the next byte of the response."""
-        self._ask(0)
+        self._ask(0, late)
 
     def _stop(self) -> None:
         """The agent then stops fetching, unless others want the content."""
@@ -98,16 +111,19 @@ class AgentFile(SeekableFile):
             view = view[: max(self.size - self._position, 0)]
             if not view:
                 return 0
+            began_s = time.monotonic()
             for may_ask_again in (True, False):
                 try:
                     with explained():
                         return self._receive(view)
                 except AgentFailed as error:
                     self._response = None
-                    if not may_ask_again:  # it closes connections on which nothing is read
+                    # It closes connections on which nothing is read, so ask once more.
+                    if isinstance(error, AgentSilent) or not may_ask_again:
                         _log.warning("reading without the agent: %s", error)
+                        break
             self._request.close()
-            self._own = self._direct()
+            self._own = self._direct(time.monotonic() - began_s)
         self._own.seek(self._position)
         return self._own.readinto(view) or 0  # it never has nothing for now
 
@@ -120,20 +136,20 @@ class AgentFile(SeekableFile):
             ahead = 0
         assert self._response is not None
         if ahead and len(self._response.read(ahead)) < ahead:
-            raise AgentFailed("it has ended")
+            raise AgentFailed(ENDED)
         count = self._response.readinto(view)
         if not count:
-            raise AgentFailed("it has ended")
+            raise AgentFailed(ENDED)
         self._next = self._position + count
         return count
 
-    def _ask(self, position: int) -> None:
+    def _ask(self, position: int, cancel: Cancel | None = None) -> None:
         ranges = {"Range": f"bytes={position}-"} if position else {}
         with ExitStack() as ends:
-            response = ends.enter_context(self._agent.get(self._place, ranges))
+            response = ends.enter_context(self._agent.get(self._place, ranges, cancel))
             length = response.length
             if length is None or response.headers["ETag"] != self._tag:
-                raise AgentFailed("it sends something else")
+                raise AgentFailed("the agent sends another file")
             self.size = position + length
             self._response, self._next = response, position
             self._request = ends.pop_all()

@@ -278,7 +278,10 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
     # -- writing ----------------------------------------------------------------------------------
 
     def _refuse(self, *args: Any, **kwargs: Any) -> NoReturn:
-        raise OSError(errno.EROFS, "p2p:// is read-only; publish with 'p2p-cluster share'")
+        raise OSError(
+            errno.EROFS,
+            "p2p:// is read-only; publish with 'p2p-cluster push' or 'p2p-cluster share'",
+        )
 
     mkdir = makedirs = rmdir = rm = rm_file = mv = cp_file = put_file = pipe_file = touch = _refuse
 

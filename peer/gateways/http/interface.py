@@ -38,7 +38,6 @@ from peer.gateways.access import Access
 from peer.gateways.http.bound import BoundFiles
 from peer.gateways.http.responses import BYTES, Responder, Unread, refusal, unmet
 from peer.node import Peer
-from peer.progress import Progress
 from peer.reading.reader import Reader
 from peer.reading.references import meanings
 from peer.store import ContentStore
@@ -166,7 +165,9 @@ class Interface:
         name = request.query.get("name", [reference])[0]
         fetch = self._fetches.join(content, "" if parse_content_hex(name) else name)
         leave = partial(self._fetches.leave, fetch)
-        parts = self._events(fetch.done, lambda: fetch.moment, events.of_fetched)
+        parts = self._events(
+            fetch.done, lambda: events.of_progress(fetch.moment, fetch.silent_s), events.of_fetched
+        )
         return Response(200, kind=EVENTS, parts=parts, end=leave)
 
     def _fetch_bound(self, name: str) -> Response:
@@ -176,7 +177,7 @@ class Interface:
             return events.of_fetched(read.fetched)
 
         read = self._bound.join(name)
-        parts = self._events(read.done, read.progress, last)
+        parts = self._events(read.done, lambda: events.of_progress(read.progress()), last)
         return Response(200, kind=EVENTS, parts=parts, end=partial(self._bound.leave, read))
 
     def _draft_of(self, name: str) -> bytes | None:
@@ -201,7 +202,10 @@ class Interface:
             raise NotFound("this agent belongs to another cluster")
 
     async def _events(
-        self, done: Future[T], moment: Callable[[], Progress], last: Callable[[T], dict[str, Any]]
+        self,
+        done: Future[T],
+        progress: Callable[[], dict[str, Any]],
+        last: Callable[[T], dict[str, Any]],
     ) -> AsyncGenerator[bytes, None]:
         ended, loop = asyncio.Event(), asyncio.get_running_loop()
 
@@ -211,7 +215,7 @@ class Interface:
 
         done.add_done_callback(wake)
         while not ended.is_set():
-            yield _event(events.of_progress(moment()))
+            yield _event(progress())
             with suppress(TimeoutError):
                 await asyncio.wait_for(ended.wait(), REPORT_S)
         error = done.exception()
@@ -227,7 +231,7 @@ class Interface:
     def _stored_file(self, reference: str, request: Request) -> dict[str, Any]:
         resolved, path = self._find(reference, request)
         if (found := self._reader.stored(resolved.content, path)) is None:
-            raise NotFound("it is not in the store")
+            raise NotFound("this version is not in the store")
         source, file = found
         return {
             "file": source.path,
@@ -268,7 +272,7 @@ class Interface:
             return response
         is_here = reader.is_here(content)
         if not is_here and "here" in request.query:  # the caller would rather fetch a part itself
-            raise NotFound("the content is not here")
+            raise NotFound("this version is not on this host")
         index = reader.index(content)
         if not path and not index.is_file:
             if not is_here and reader.has_all_files(content):  # storing it costs nothing

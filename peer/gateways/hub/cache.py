@@ -67,7 +67,10 @@ def link_snapshot(
         if at.has(path) and _matches(path, include or ("*",)) and not _matches(path, exclude)
     ]
     if not paths:
-        raise NotFound(f"no file of {repo} at {at.revision} is selected; nothing was linked")
+        raise NotFound(
+            f"no file of {repo} at {at.revision} is selected; nothing was linked. Check the path, "
+            f"--include and --exclude"
+        )
     snapshot: Path = top / "snapshots" / commit
 
     def link(path: str) -> None:
@@ -161,7 +164,10 @@ def _ask(mirror: Address, target: str, credentials: Mapping[str, str]) -> tuple[
             connection.getresponse().read()
             with LocalUsers() as users:
                 if connection.sock is None or not users.is_own(connection.sock):
-                    raise LocalError(f"{mirror} is not an agent of this user on this machine")
+                    raise LocalError(
+                        f"{mirror} is not an agent of this user on this machine; name your own "
+                        f"mirror with --hf"
+                    )
             connection.request("GET", target, headers=dict(credentials))
             reply = connection.getresponse()
             body = reply.read()

@@ -89,7 +89,9 @@ class Preheat:
             revision, files = self._list(repo_url(name))
             contents = self._fetch(name, revision, files, cancel, on_progress)
             if not all(map(self._files.store_of(revision).find, contents)):
-                raise LocalError("the store has no room for all of its files at once")
+                raise LocalError(
+                    "the store has no room for all of its files at once; raise the agent's --limit"
+                )
         except P2PError as error:
             if not cancel.is_set():
                 self._on_event(f"{repo_url(name)}: {error}")

@@ -32,13 +32,13 @@ class Query:
     def is_true(self, name: str) -> bool:
         value = (self.all(name) or [""])[-1]
         if value.lower() not in _TRUTHS:
-            raise HubRefusal(f"{name} is true or false, not {value[:80]!a}", 400)
+            raise HubRefusal(f"{name} must be true or false, not {value[:80]!a}", 400)
         return _TRUTHS[value.lower()]
 
     def number(self, name: str, least: int, default: int) -> int:
         value = (self.all(name) or [str(default)])[-1]
         if not (value.isascii() and value.isdigit() and len(value) < 19 and int(value) >= least):
-            raise HubRefusal(f"{name} is a number from {least}, not {value[:80]!a}", 400)
+            raise HubRefusal(f"{name} must be a number from {least}, not {value[:80]!a}", 400)
         return int(value)
 
     def beyond(self, *understood: str) -> list[str]:
@@ -64,7 +64,7 @@ def query_of(request: Request) -> Query:
         return Query(request.query)
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if kind != JSON and kind not in _FORMS:
-        raise HubRefusal(f"the body is {JSON} or {_FORMS[1]}, not {kind[:80]!a}", 415)
+        raise HubRefusal(f"the body must be {JSON} or {_FORMS[1]}, not {kind[:80]!a}", 415)
     try:
         text = request.body.decode()
         if kind == JSON:

@@ -38,7 +38,7 @@ def route_of(target: str) -> Route:
     :class:`HubRefusal`."""
     parts = [unquote(part) for part in target.partition("?")[0].strip("/").split("/")]
     if not {".", ".."}.isdisjoint("/".join(parts).split("/")):
-        raise HubRefusal("a path has no '.' or '..' segment", 400)
+        raise HubRefusal("a path must have no '.' or '..' segment", 400)
     if parts[0] == "api":
         if "xet-write-token" in parts[3:5]:
             raise read_only()

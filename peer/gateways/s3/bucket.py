@@ -75,13 +75,15 @@ class Bucket:
         return self._access is None or self._access.is_opened(text)
 
     def _denied(self) -> Forbidden:
-        return Forbidden("only the agent's user reads this; 'agent --s3-names PREFIX' opens names")
+        return Forbidden(
+            "only the agent's user may read this; 'agent --s3-names PREFIX' opens names"
+        )
 
     def _place(self, key: str) -> Place:
         if not self._may_read(key):
             raise self._denied()
         if not {"", ".", ".."}.isdisjoint(key.split("/")):
-            raise NotFound("no key has an empty, '.' or '..' segment")
+            raise NotFound("a key must have no empty, '.' or '..' segment")
         found, path = self._reader.resolve(key)
         if not self._may_read(found.asked):  # a shorter name than the opened one
             raise NotFound("no published name, version or tag matches")

@@ -122,7 +122,8 @@ class FileMonitor:
             if hashlib.sha256(data).digest() != manifest.hash_of(span.file, span.piece_of_file):
                 self._on_damage(
                     of,
-                    f"{manifest.files[span.file].path or 'it'} changed, though its size and times "
+                    f"{manifest.files[span.file].path or 'the file'} changed, though its size and "
+                    f"times "
                     f"did not; to share it as it is now, use --rehash",
                 )
                 return

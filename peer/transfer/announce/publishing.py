@@ -100,8 +100,9 @@ def check_holds(version: FileRecord, scanned: Scanned) -> None:
     found = content_id(scanned.manifest.encode())
     if found != version.content:
         raise Conflict(
-            f"the path does not hold {version.versioned}: its content is {found.hex()}, "
-            f"expected {version.content.hex()}; nothing was shared"
+            f"the path does not hold {version.versioned}: its content id is {found.hex()}, "
+            f"expected {version.content.hex()}; nothing was shared. Give the original files, or "
+            f"the name {version.name} for a new version"
         )
 
 

@@ -86,7 +86,8 @@ class SharingService:
             require_loopback("peer address", self._bind, self._serves_others)
             if advertise is None and self._bind.host in _WILDCARDS:
                 raise BadRequest(
-                    f"other peers cannot connect to {self._bind}: give the address to advertise"
+                    f"other peers cannot connect to {self._bind}: give the address to advertise "
+                    f"(--advertise HOST)"
                 )
         advertised(advertise, Address("127.0.0.1", 1))
         has_port = advertise is not None and _PORT.search(advertise)
@@ -160,7 +161,8 @@ class SharingService:
                     raise
                 if place.port == last:
                     raise LocalError(
-                        f"cannot listen on {first}: ports up to {last} are in use"
+                        f"cannot listen on {first}: ports up to {last} are in use. Choose another "
+                        f"port with --listen"
                     ) from error
                 place = Address(place.host, place.port + 1)
             else:

@@ -30,7 +30,7 @@ def file_number(manifest: Manifest, path: str) -> int:
     """The position of the file ``path`` in a content; ``""`` is the file of a content that is one.
     Raises :class:`NotFound`."""
     if (number := manifest.number_of(path)) is None:
-        raise NotFound(f"the content has no file {path!r}: {manifest}")
+        raise NotFound(f"this version has no file {path!r}: {manifest}")
     return number
 
 
@@ -110,7 +110,7 @@ def arrived_store(
         while (store := download.store) is None and not download.ended:
             left_s = None if until_s is None else min(until_s - time.monotonic(), TIMEOUT_MAX)
             if left_s is not None and left_s <= 0:
-                raise Unavailable("deadline exceeded: no peer sent the manifest")
+                raise Unavailable("deadline exceeded: no peer sent the manifest; raise deadline_s")
             wait(left_s)
     if store is None:
         raise download.error or LocalError("the download ended before it began")

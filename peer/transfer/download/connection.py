@@ -59,6 +59,9 @@ if TYPE_CHECKING:
 
 BUFFER_BYTES_MIN = 256 * 1024
 """Small pieces are received together, up to this size."""
+SLICE_BYTES = 32 * 1024
+SLOW_S = 0.25
+"""After a piece that took longer, the next one is received in slices, which count as progress."""
 EARLY_BITMAP_BYTES = 4096
 """A bitmap up to this size is parsed before the manifest has arrived: some 16,000 ranges at
 most."""
@@ -132,6 +135,7 @@ class DownloadConnection:
         self.missed_work = False
         """Whether pieces were wanted after it last asked what to do."""
         self.bytes_payload = 0
+        self._is_slow = True
         """Received bytes of manifest and pieces, right or wrong: the peer is alive."""
 
     @property
@@ -460,9 +464,7 @@ class DownloadConnection:
         report_at_s = time.monotonic() + REPORT_INTERVAL_S
         try:
             for batch, size in batches(spans, len(self._buffer)):
-                self._task.down.wait(size, self._task.pause)
-                self._receive(self._buffer[:size])
-                self.bytes_payload += size
+                self._receive_payload(self._buffer[:size])
                 written = store.put(batch, self._buffer[:size])
                 self._task.wake_readers()
                 right += written
@@ -478,6 +480,16 @@ class DownloadConnection:
         finally:
             if right:
                 self._report(run, first, right, right_bytes)
+
+    def _receive_payload(self, view: memoryview) -> None:
+        """A piece from a slow peer may take longer than the stall timeout."""
+        began_s, step = time.monotonic(), SLICE_BYTES if self._is_slow else len(view)
+        for start in range(0, len(view), step or 1):
+            part = view[start : start + step]
+            self._task.down.wait(len(part), self._task.pause)
+            self._receive(part)
+            self.bytes_payload += len(part)
+        self._is_slow = time.monotonic() - began_s > SLOW_S
 
     def _report(self, run: Run, first: int, count: int, size: int) -> None:
         """Report pieces of a run that are on disk. Fast ones are reported together: one event costs

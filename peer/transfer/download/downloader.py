@@ -19,6 +19,7 @@ while it runs, and is announced with its first piece.
 
 from __future__ import annotations
 
+import math
 import random
 import threading
 import time
@@ -53,6 +54,7 @@ from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.peer_search import PeerSearch
 from peer.transfer.download.peer_table import PeerTable
 from peer.transfer.download.task import IdleConnection
+from peer.transfer.download.time_limits import MORE_TIME
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.swarm.brain import Swarm
@@ -82,13 +84,18 @@ GRACE_S = 1.0
 """A download fails after this time if every known peer was given up."""
 TROUBLES_SHOWN_MAX = 5
 LISTEN = "with --insecure, peers behind a router could connect to this machine"
-NO_PEER = "the trackers know no peer that has the content; share it again"
+NO_PEER = (
+    "the trackers know no peer that has these files. Start the agent of a host that keeps them, "
+    "or push or share them again"
+)
 
 
 class NoSource(Unavailable):
     """No peer served the missing pieces. Received pieces are kept for the next fetch."""
 
     code = "no_source"
+    timed_out = False
+    """The stall timeout ended the fetch, so a longer one may help."""
 
 
 class Cancelled(P2PError):
@@ -122,6 +129,8 @@ class DownloadOptions:
     """An old version, as the base of deltas. With ``update``, the default is the destination."""
     verify: bool = False
     """Hash all files again before the final name is given, not only those in doubt."""
+    silent_s: float = 0.0
+    """The fetch has made no progress for this long already (:mod:`time_limits`)."""
 
 
 DEFAULTS = DownloadOptions()
@@ -194,12 +203,19 @@ class Download:
         self._counters = counters or FetchCounters()
         self._stalled_s = self._reported_at_s = 0.0
         self._checking = False
+        self._active_at_s = -math.inf
         self._hopeless_since_s: float | None = None
 
     @property
     def stopped(self) -> bool:
         """Whether it takes no more pieces: it has all of them, or has failed."""
         return self._scope.cancel.is_set()
+
+    @property
+    def silent_s(self) -> float:
+        """The time since a peer sent a byte, or this machine worked on the files; infinite until
+        then. Any thread."""
+        return 0.0 if self.stopped else time.monotonic() - self._active_at_s
 
     @property
     def served_at(self) -> tuple[str, str]:
@@ -479,6 +495,7 @@ class Download:
     def _supervise(self, meter: RateMeter) -> None:
         """Return when every piece is verified. Raises the error that ended the download."""
         alive_at_s = self._reported_at_s = turned_at_s = time.monotonic()
+        alive_at_s -= self._options.silent_s
         payload_bytes = 0
         while True:
             with self.changed:
@@ -506,6 +523,8 @@ class Download:
                 self._report(moment, meter.update(now_s, moment.bytes_done))
             if done:
                 return
+            if now_payload_bytes != payload_bytes or self._works_here():
+                self._active_at_s = now_s
             if now_payload_bytes != payload_bytes or self._works():
                 payload_bytes, alive_at_s = now_payload_bytes, now_s
             if now_s - alive_at_s > self._limits.progress_timeout_s:
@@ -514,12 +533,16 @@ class Download:
                 )
             self._check_deadline(now_s)
             if hopeless or now_s - alive_at_s > self._limits.stall_timeout_s:
-                raise NoSource(self._what_is_missing(now_s - alive_at_s))
+                error = NoSource(self._what_is_missing(now_s - alive_at_s))
+                error.timed_out = not hopeless
+                raise error
 
     def _check_deadline(self, now_s: float) -> None:
         if self._options.until_s is not None and now_s >= self._options.until_s:
             kept = self.store.what_is_kept() if self.store else ""
-            raise Unavailable(f"deadline exceeded; {self._destination} was not created{kept}")
+            raise Unavailable(
+                f"deadline exceeded; {self._destination} was not created{kept}. {MORE_TIME}"
+            )
 
     def _verifying(self) -> None:
         """Keep reporting while the complete partial is hashed, and let that be stopped."""
@@ -536,8 +559,9 @@ class Download:
     def _works(self) -> bool:
         """Whether this machine is hashing or reserving space, or reads elsewhere, so silence is no
         fault of the peers."""
-        if self._source is not None and self._source.works:
-            return True
+        return (self._source is not None and self._source.works) or self._works_here()
+
+    def _works_here(self) -> bool:
         if self.deltas is not None and self.deltas.works:
             return True
         if self._copies is not None and self._copies.works:
@@ -580,7 +604,7 @@ class Download:
         with self.changed:
             kept = self.store.what_is_kept() if self.store else ""
             if self.store is None:
-                missing = "all of it is missing"
+                missing = "all pieces are missing"
             else:
                 pieces, ranges = self.store.manifest.pieces, self.swarm.missing()
                 missing = f"{ranges.count} of {pieces.count} pieces are missing (numbers {ranges})"

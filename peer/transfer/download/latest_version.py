@@ -23,7 +23,9 @@ def check_followed(text: object) -> str:
     """Check a name or ``name@tag``, which can change its version. Raises :class:`BadRequest`."""
     name, wanted = split_reference(text)
     if isinstance(wanted, int):
-        raise BadRequest(f"{name}@v{wanted} never changes; fetch it instead")
+        raise BadRequest(
+            f"{name}@v{wanted} never changes; fetch it instead, with 'p2p-cluster get'"
+        )
     return name if wanted is None else f"{name}@{wanted}"
 
 

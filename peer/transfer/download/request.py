@@ -48,7 +48,9 @@ class FetchRequest:
             raise BadRequest("signed_by is empty, expected a key or a name; nothing was fetched")
         if self.offline and (self.fresh or self.seed):
             needs = "a fresh answer" if self.fresh else "seeding"
-            raise BadRequest(f"{needs} needs the trackers, and offline none is asked")
+            raise BadRequest(
+                f"{needs} needs the trackers, so it does not work with --offline or P2P_OFFLINE"
+            )
 
     @property
     def left_s(self) -> float | None:

@@ -5,15 +5,15 @@ from __future__ import annotations
 import logging
 import os
 import tempfile
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from peer.agent.client.connection import AgentFailed
-from peer.agent.client.fetching import AgentFetch
+from peer.agent.client.fetching import AgentFetch, NothingArrives
 from peer.content.manifest import Manifest
 from peer.files.destination import place_for
 from peer.files.local_copy import LocalCopy
@@ -22,9 +22,10 @@ from peer.files.scan import Scanned
 from peer.progress import Fetched
 from peer.store.local.linked import already_linked, looks_linked
 from peer.store.local.versions import VersionPaths
-from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
+from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions, NoSource
 from peer.transfer.download.interfaces import PieceSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.download.time_limits import for_trackers
 from peer.transfer.fetcher.cancelling import reading_until
 from peer.transfer.fetcher.resolver import Resolved, Resolver
 from peer.transfer.fetcher.sources import Sources
@@ -74,8 +75,14 @@ class Fetcher:
 
     def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, Resolved]:
         """After a binding has replaced the trackers, the rest of the request does without them."""
+        asked = replace(request, fresh=request.fresh or request.seed)
+        trackers = self._sources.trackers
+        limit_s = for_trackers(request.stall_timeout_s, request.left_s, trackers.config.deadline_s)
+        if limit_s is not None and trackers.endpoints:  # a caller's own client may take no limit
+            until_s = time.monotonic() + limit_s
+            asked = replace(asked, options=replace(request.options, until_s=until_s))
         with reading_until(request.cancel, f"cancelled; {request.name} was not fetched"):
-            found = self._resolver.resolve(replace(request, fresh=request.fresh or request.seed))
+            found = self._resolver.resolve(asked)
         offline = request.offline or found.age_s is not None
         request = replace(request, name=found.asked, offline=offline, is_local=found.is_local)
         return request, found
@@ -134,14 +141,27 @@ class Fetcher:
                 return VersionPaths(store).use(content)
         missing = f"{request.name} is not in the store of this host"
         if request.offline:
-            raise Unavailable(f"{missing}, and no tracker can be asked")
-        if (agent := self._sources.agent()) is None:
-            raise LocalError(f"{missing}, and no agent runs; 'p2p-cluster agent' starts one")
+            raise Unavailable(
+                f"{missing}, and no tracker can be asked. Repeat this without --offline once a "
+                f"tracker answers"
+            )
+        timeout_s = self._sources.timeout_s(request)
+        if (agent := self._sources.agent(timeout_s)) is None:
+            raise LocalError(
+                f"{missing}, and no agent runs. Start one with 'p2p-cluster agent --detach', or "
+                f"use 'p2p-cluster get'"
+            )
         wanted = request.resolved(content, record, Path(f"the path of {request.name}"))
         try:
-            store, _ = AgentFetch(
-                agent, wanted, partial(self._sources.download, wanted)
-            ).into_store()
+            store = AgentFetch(
+                agent, wanted, lambda _: self._sources.download(wanted), timeout_s
+            ).into_store_alone()
+        except NothingArrives as error:
+            silence = NoSource(
+                f"{missing}, and {error}. 'p2p-cluster peers {request.name}' shows who serves it"
+            )
+            silence.timed_out = True
+            raise silence from error
         except AgentFailed as error:
             raise Unavailable(f"{missing}, and the agent did not fetch it: {error}") from error
         return VersionPaths(store).use(content)
@@ -183,5 +203,14 @@ class Fetcher:
         trackers, peer, allowed = sources.trackers, sources.peer, sources.settings.origins
         cancel, until_s = request.cancel, request.options.until_s
         return BoundFetch(
-            name, trackers, peer, allowed, start, final, cancel=cancel, until_s=until_s, given=given
+            name,
+            trackers,
+            peer,
+            allowed,
+            start,
+            final,
+            cancel=cancel,
+            until_s=until_s,
+            timeout_s=request.stall_timeout_s,
+            given=given,
         ).run()

@@ -13,7 +13,9 @@ from peer.agent.client.stored_file import StoredFileReader
 from peer.at_exit import close_at_exit
 from peer.reading.file_object import FileObject, SeekableFile, buffered
 from peer.tasks import Scope
+from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.request import ResolvedRequest
+from peer.transfer.download.time_limits import for_agent
 from peer.transfer.fetcher.sources import Sources
 
 if TYPE_CHECKING:
@@ -43,12 +45,16 @@ class Opener:
         """See :meth:`peer.node.Peer.open`."""
         content = request.content
 
-        def direct() -> SeekableFile:
-            return self._direct(request, path, on_demand)
+        def direct(silent_s: float = 0.0) -> SeekableFile:
+            return self._direct(self._sources.after_agent(request, silent_s), path, on_demand)
 
-        agent = None if request.offline else self._sources.agent()
+        patience_s = for_agent(self._sources.timeout_s(request))
+        agent = None if request.offline else self._sources.agent(patience_s)
         if agent is not None:
-            return open_through(agent, content, path, direct, on_close, on_demand=on_demand)
+            with cancelled_after(request.left_s) as late:
+                return open_through(
+                    agent, content, path, direct, on_close, on_demand=on_demand, late=late
+                )
         if request.is_local and (store := self._sources.host.store_with(content)) is not None:
             stored = StoredFileReader(store, content, path)
             if on_close is not None:

@@ -129,7 +129,7 @@ class Resolver:
                     raise
                 if left_s == PATIENCE_S:
                     self._silent_s = time.monotonic()
-                expired = " and the certificate has ended" if isinstance(error, Forbidden) else ""
+                expired = " and the certificate has expired" if isinstance(error, Forbidden) else ""
                 return self._last_known(request, [*known.values()], f"no tracker answers{expired}")
             else:
                 return Resolved(name, record.content, record)
@@ -146,7 +146,8 @@ class Resolver:
         if (binding := next(filter(None, known), None)) is None:
             split_reference(request.name)
             raise Unavailable(
-                f"{request.name} is not in the store of this host, and offline no tracker is asked"
+                f"{request.name} is not in the store of this host, and offline no tracker is "
+                f"asked. Fetch it once without --offline or P2P_OFFLINE"
             )
         # The list of publishers that this user remembers counts; no newer one is asked for.
         reference, record = binding.reference, replace(binding.record, publishers_ms=0)
@@ -165,7 +166,9 @@ class Resolver:
     def _by_id(self, request: FetchRequest, content: bytes) -> Resolved:
         asked = content.hex()
         if request.signed_by:
-            raise BadRequest("a content id needs no signature; nothing was fetched")
+            raise BadRequest(
+                "a content id needs no signature; nothing was fetched. Omit --signed-by"
+            )
         if request.offline or (not request.fresh and self._host.store_with(content) is not None):
             return Resolved(asked, content, self._host.record_of(content), is_local=True)
         return Resolved(asked, content, self.record_of(request, content))
@@ -201,7 +204,10 @@ class Resolver:
                 raise
         content = short_ids.only(text, contents | ({named.content} if named else set()))
         if content is None:
-            raise NotFound(f"no file {text!r}, and no content id begins so")
+            raise NotFound(
+                f"no file {text!r}, and no content id begins with these digits; 'p2p-cluster ls' "
+                f"lists both"
+            )
         return named or self._by_id(request, content)
 
     def _published(self, request: FetchRequest, digits: str, *, required: bool) -> set[bytes]:
@@ -243,7 +249,10 @@ class Resolver:
         if self._verification is not None:
             self._verification.check(record, asked, signers_of(signed_by), remember=remember)
         elif signed_by:
-            raise BadRequest("nothing is signed in a cluster without identity; nothing was fetched")
+            raise BadRequest(
+                "nothing is signed in a cluster without identity; nothing was fetched. Omit "
+                "--signed-by"
+            )
 
     def verified(
         self, record: FileRecord, asked: str, signed_by: str | Sequence[str]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from functools import partial
 
@@ -18,7 +19,8 @@ from peer.transfer.download.downloader import Download
 from peer.transfer.download.interfaces import PieceSource, TrackerView
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
-from peer.transfer.download.request import ResolvedRequest
+from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.download.time_limits import carried_over, for_agent
 from peer.transfer.fetcher.host import Host
 from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.errors import BadRequest, Unavailable
@@ -27,8 +29,9 @@ from tracker_raft.settings import Settings
 from tracker_raft.structs import dataclass
 
 NO_LINK = (
-    "only files in the store of an agent can be linked, and only a whole content; nothing was "
-    "fetched. 'p2p-cluster agent' starts an agent"
+    "only files in the store of an agent can be linked; nothing was fetched. Omit --link, or start "
+    "an agent with 'p2p-cluster agent --detach' and omit --no-agent, --include, --seed, "
+    "--sequential, --up and --down"
 )
 
 
@@ -53,20 +56,35 @@ class Sources:
         options = request.options
         takes_turns = not options.include and options.local is None
         by_itself = request.seed or options.include or options.sequential or self._is_limited
-        agent = None if by_itself or request.offline else self.agent()
+        patience_s = for_agent(self.timeout_s(request))
+        agent = None if by_itself or request.offline else self.agent(patience_s)
         store = (
             None if by_itself and not request.is_local else self.host.store_with(request.content)
         )
+
+        def direct(silent_s: float) -> Download:
+            return self.download(self.after_agent(request, silent_s), takes_turns)
+
         if agent is not None or store is not None:
-            return AgentFetch(agent, request, lambda: self.download(request, takes_turns), store)
+            return AgentFetch(agent, request, direct, patience_s, store)
         if request.link and not request.offline:
             raise BadRequest(NO_LINK)
         return self.download(request, takes_turns)
 
-    def agent(self) -> LocalAgent | None:
+    def timeout_s(self, request: FetchRequest) -> float:
+        """Its limit on the time without progress."""
+        given_s = request.stall_timeout_s
+        return self.limits.stall_timeout_s if given_s is None else given_s
+
+    def after_agent(self, request: ResolvedRequest, silent_s: float) -> ResolvedRequest:
+        """The request, after it has waited ``silent_s`` for the agent in vain."""
+        silent_s = carried_over(self.timeout_s(request), silent_s)
+        return replace(request, options=replace(request.options, silent_s=silent_s))
+
+    def agent(self, answer_s: float = math.inf) -> LocalAgent | None:
         """The agent of this machine. None also with a rate limit, which is for this process."""
         place = None if self._is_limited else find_socket(self.settings.agent)
-        return None if place is None else LocalAgent(place, self.trackers.endpoints)
+        return None if place is None else LocalAgent(place, self.trackers.endpoints, answer_s)
 
     @property
     def _is_limited(self) -> bool:
@@ -80,12 +98,12 @@ class Sources:
         if request.offline:
             raise Unavailable(
                 f"the store of this host does not have all of {request.name}, and no tracker can "
-                f"be asked; nothing was fetched"
+                f"be asked; nothing was fetched. Fetch it without --offline once a tracker answers"
             )
 
         content, record, limits = request.content, request.record, self.limits
-        if request.stall_timeout_s is not None:
-            limits = replace(limits, stall_timeout_s=request.stall_timeout_s)
+        if (timeout_s := self.timeout_s(request)) != limits.stall_timeout_s:
+            limits = replace(limits, stall_timeout_s=timeout_s)
         # Other fetches would wait for this one, so a fetch with a rate limit takes no turn.
         takes_turns = takes_turns and not self._is_limited
         running = self.service.for_download(seed=request.seed, local=takes_turns)

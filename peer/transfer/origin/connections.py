@@ -47,13 +47,14 @@ def new_pools(proxy: str, *, guarded: bool) -> urllib3.PoolManager:
     return pools
 
 
-def proxy_for(url: str, environment: Mapping[str, str] = os.environ) -> str:
+def proxy_for(url: str, environment: Mapping[str, str] | None = None) -> str:
     """The proxy for a URL; empty: none."""
+    variables = os.environ if environment is None else environment
 
     def setting(name: str) -> str:
         # HTTP_PROXY can come from the header of a request, in CGI programs.
-        upper = "" if name == "http_proxy" else environment.get(name.upper(), "")
-        return environment.get(name) or upper
+        upper = "" if name == "http_proxy" else variables.get(name.upper(), "")
+        return variables.get(name) or upper
 
     parts = urlsplit(url)
     host = (parts.hostname or "").rstrip(".")

@@ -22,15 +22,18 @@ import time
 from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
+from functools import partial
 from typing import Final, Protocol
 
 from peer.content.manifest import Kind, Manifest, content_id
 from peer.files.scan import Scanned
 from peer.files.store import Store
 from peer.progress import Fetched
-from peer.tasks import Cancel, interrupted_by
+from peer.tasks import Cancel, Scope, interrupted_by
+from peer.tasks.foreign import cancelled_after
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import Download
+from peer.transfer.download import time_limits
+from peer.transfer.download.downloader import TICK_S, Download
 from peer.transfer.origin.claims import LISTING_S, ClaimHolder
 from peer.transfer.origin.draft import draft_of, part_pieces_for
 from peer.transfer.origin.files import Origin, OriginChanged, OriginError, describe_all, reason_of
@@ -74,6 +77,7 @@ class Read:
 class BoundFetch:
     """One fetch of ``name``. ``allowed``: what this machine may read
     (:mod:`peer.transfer.origin.opening`). ``until_s``: the monotonic time at which it stops.
+    ``timeout_s``: the longest time without progress; None: only the origin's own limits apply.
     ``given`` replaces the description and the URL at the trackers."""
 
     def __init__(
@@ -87,12 +91,14 @@ class BoundFetch:
         *,
         cancel: Cancel | None = None,
         until_s: float | None = None,
+        timeout_s: float | None = None,
         given: GivenOrigin | None = None,
     ) -> None:
         self._name, self._trackers, self._peer, self._allowed = name, trackers, peer, allowed
         self._start, self._final, self._given = start, final, given
         self._cancel = cancel or Cancel()
         self._until_s = math.inf if until_s is None else until_s
+        self._timeout_s = max(timeout_s or math.inf, time_limits.TRACKERS_MIN_S)
 
     def run(self) -> Read | None:
         """None: the name is published by now, or not bound; look it up again.
@@ -119,8 +125,18 @@ class BoundFetch:
         work = OriginWork(self._trackers, self._peer, state, opened, self._final, encoded, given)
         download = self._start(state.draft, work)
         work.start(download)
+
+        def watch(_now_s: float) -> float | None:
+            if min(work.silent_s, download.silent_s) <= self._timeout_s:
+                return TICK_S
+            download.fail(self._silence())
+            return None
+
         try:
-            fetched = download.run()
+            with Scope() as scope:
+                if self._timeout_s < math.inf:
+                    scope.every("origin-timeout", watch, first_s=TICK_S)
+                fetched = download.run()
         finally:
             work.close()
             if download.store is not None:  # also if `work` has described it a moment too late
@@ -142,35 +158,39 @@ class BoundFetch:
         """
         if self._given is not None:
             return self._given.state, self._given.encoded
-        encoded = b""
-        while not (state := self._trackers.origin(self._name).origin).draft:
-            claim = self._trackers.claim_part(self._name, self._peer)
-            if claim is None:
-                self._wait(DESCRIBED_POLL_S)
-            else:
-                encoded = self._describe(state, claim)
+        encoded, state = b"", self._trackers.origin(self._name).origin
+        left_s = min(self._timeout_s, self._until_s - time.monotonic())
+        with cancelled_after(left_s if left_s < math.inf else None, self._cancel) as stop:
+            while not state.draft:
+                claim = self._trackers.claim_part(self._name, self._peer)
+                if claim is None:
+                    self._wait(stop, DESCRIBED_POLL_S)
+                else:
+                    encoded = self._describe(state, claim, stop)
+                state = self._trackers.origin(self._name).origin
         return state, encoded if encoded and content_id(encoded) == state.draft else b""
 
-    def _describe(self, state: OriginState, claim: PartClaim) -> bytes:
-        holder = ClaimHolder(self._trackers, self._peer, state, self._wait)
+    def _describe(self, state: OriginState, claim: PartClaim, stop: Cancel) -> bytes:
+        wait = partial(self._wait, stop)
+        holder = ClaimHolder(self._trackers, self._peer, state, wait)
         try:
             with (
                 closing(holder),
                 closing(open_origin(state.url, self._allowed)) as origin,
-                interrupted_by(self._cancel),
+                interrupted_by(stop),
             ):
                 holder.hold(claim)
                 holder.alive(LISTING_S)
-                files = describe_all(origin, self._wait, holder.hold_fleet, state.sha256)
+                files = describe_all(origin, wait, holder.hold_fleet, state.sha256)
                 manifest = draft_of(files)
                 if state.sha256 and manifest.kind is not Kind.FILE:
                     raise OriginError(
-                        f"{state.url} has {len(manifest.files)} files, and a SHA-256 is expected, "
-                        f"which is that of one file"
+                        f"{state.url} has {len(manifest.files)} files, but --sha256 is the hash "
+                        f"of one file. Remove the name, and publish it again without --sha256"
                     )
                 in_parts = origin.has_ranges and all(file.is_pinned for file in files)
         except P2PError as error:
-            reason = "" if self._stopped() else reason_of(error)
+            reason = "" if stop.is_set() else reason_of(error)
             with suppress(P2PError), interrupted_by(None):
                 self._trackers.release_part(self._name, self._peer, claim, reason=reason)
             raise
@@ -189,11 +209,23 @@ class BoundFetch:
         )
         return encoded
 
-    def _wait(self, seconds: float) -> None:
-        """Raises :class:`OriginError` if the fetch is stopped."""
-        self._cancel.wait(max(min(seconds, self._until_s - time.monotonic()), 0.0))
+    def _wait(self, stop: Cancel, seconds: float) -> None:
+        """Raises :class:`OriginError` if ``stop`` is set."""
+        if not stop.wait(seconds):
+            return
+        unlisted = f"before the origin of {self._name} had listed its files"
+        if self._cancel.is_set():
+            raise OriginError(f"stopped {unlisted}")
         if self._stopped():
-            raise OriginError(f"stopped before it was known what {self._name} has")
+            raise OriginError(f"deadline exceeded {unlisted}. {time_limits.MORE_TIME}")
+        raise self._silence()
+
+    def _silence(self) -> OriginError:
+        return OriginError(
+            f"the origin of {self._name} sent nothing for {self._timeout_s:g} s, and neither did a "
+            f"peer. Check the origin, or raise --timeout (stall_timeout_s), which limits the time "
+            f"without progress"
+        )
 
     def _stopped(self) -> bool:
         return self._cancel.is_set() or time.monotonic() >= self._until_s

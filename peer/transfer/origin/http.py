@@ -38,7 +38,10 @@ class HttpOrigin:
             self.has_ranges = reply.status in (206, 416)
             size, headers = _size_of(reply), reply.headers
         if size is None:
-            raise OriginError(f"{self._url} does not say how large it is; it cannot be read")
+            raise OriginError(
+                f"{self._url} does not say how large it is; it cannot be read. Download the file "
+                f"and push it instead"
+            )
         if headers.get("Last-Modified", "") == headers.get("Date"):
             time.sleep(CLOCK_STEP_S)  # until then, another write may keep the version
         return [OriginFile("", size, _version_of(headers))]
@@ -53,7 +56,7 @@ class HttpOrigin:
             if size != file.size or (file.version not in ("", version) and not file.sha256):
                 raise OriginChanged(
                     f"{self._url} changed while it was read: it has {size} bytes and version "
-                    f"{version!r}, before {file.size} and {file.version!r}"
+                    f"{version!r}, but had {file.size} and {file.version!r}"
                     + (". If its servers differ, give --sha256" if size == file.size else "")
                 )
             at = _start_of(reply)

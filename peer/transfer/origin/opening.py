@@ -34,7 +34,8 @@ def open_origin(url: str, allowed: Sequence[str]) -> Origin:
         return HttpOrigin(url, Session(guarded=not listed), own_credentials(url) if listed else {})
     if not listed:
         raise OriginError(
-            f"{url} would be read with the rights of this user, who does not list it; nothing was "
+            f"{url} would be read with the rights of this user, and is not among the allowed "
+            f"origins; nothing was "
             f"read. To allow it: origins = [{url!r}] in p2p.toml, or P2P_ORIGINS"
         )
     if url.startswith("file://"):

@@ -187,6 +187,8 @@ def _refusal(url: str, reply: Reply) -> OriginRefused | Interrupted:
         text += f" ({code})"
     if reply.status in (401, 403):
         text += ". A machine with access can read it for the others (docs/origins.md)"
+    elif reply.status == 404:
+        text += ". To correct the URL, remove the name ('p2p-cluster rm') and publish it again"
     return OriginRefused(text, reply.status, reply.headers)
 
 

@@ -23,7 +23,7 @@ from peer.tasks.foreign import call_aside
 from peer.trackers import Trackers
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.checking import check_expected, damaged_file, digests_of
-from peer.transfer.origin.claims import LISTING_S, ClaimHolder
+from peer.transfer.origin.claims import LISTING_S, STALL_S, ClaimHolder
 from peer.transfer.origin.draft import PART_BYTES_MIN, Draft, draft_of
 from peer.transfer.origin.files import (
     Interrupted,
@@ -136,6 +136,12 @@ class OriginWork:
         # With trouble a little longer than `_give_up_alone`, whose error says more.
         patience_s = ALONE_S if self._trouble is None else (IN_COMPANY + 1) * ALONE_S
         return self._scope.now_s() - self._alive_at_s < patience_s
+
+    @property
+    def silent_s(self) -> float:
+        """The time since a reader of this peer or another one made progress. Any thread."""
+        own = (one.stalled_s + STALL_S for one in [*self._readers])
+        return min([self._scope.now_s() - self._alive_at_s, *own])
 
     def opened(self, manifest: Manifest) -> Manifest:
         draft = Draft.of(manifest)
@@ -309,7 +315,10 @@ class OriginWork:
         self._find_lost(update, now_s)
         stalled_s = min((one.stalled_s for one in [*self._readers]), default=0)
         if min(stalled_s, now_s - self._alive_at_s) > GIVE_UP_S:
-            raise OriginError(f"{self._state.url} has sent nothing for over {GIVE_UP_S:.0f} s")
+            raise OriginError(
+                f"{self._state.url} has sent nothing for over {GIVE_UP_S:.0f} s; fetch again to "
+                f"resume"
+            )
         if not (update.is_free or self._lost):
             return
         if self._trouble is not None:

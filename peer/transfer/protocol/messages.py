@@ -19,6 +19,7 @@ refused.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import field
 from typing import Any, ClassVar, NamedTuple
 
 from peer.content.pieces import HASH_BYTES, Run
@@ -226,7 +227,7 @@ class ShowTicket(Operation):
 
     op: ClassVar[str] = "ticket"
     content: bytes
-    ticket: bytes
+    ticket: bytes = field(repr=False)
 
     def __post_init__(self) -> None:
         check_content("content", self.content)
@@ -244,7 +245,7 @@ class Invited(Operation):
     """
 
     op: ClassVar[str] = "invited"
-    token: bytes
+    token: bytes = field(repr=False)
 
     def __post_init__(self) -> None:
         check_token(self.token)

@@ -1,0 +1,43 @@
+"""The progress line fits its terminal, whatever the names are."""
+
+import io
+from types import SimpleNamespace
+
+import pytest
+from rich.cells import cell_len
+from rich.console import Console
+from rich.progress import Progress
+
+from peer.cli.bar import Line, shortened
+from peer.cli.push import rollout_share
+from tracker_raft.protocol.placements import RolloutState
+
+
+@pytest.mark.parametrize("width", [30, 80, 200])
+@pytest.mark.parametrize("title", ["m", "pushing " + "models/llama-" * 20, "模型" * 60, "[red]x"])
+@pytest.mark.parametrize("note", ["", "gpu-node-01: fetching, 5 %; " * 10, "主机 " * 60])
+def test_the_bar_and_the_remaining_time_stay(width, title, note):
+    """Broken: a long title or note pushes them off the line."""
+    clock, out = [0.0], io.StringIO()
+    console = Console(file=out, width=width, color_system=None)
+    bars = Progress(Line(console), console=console, get_time=lambda: clock[0])
+    task = bars.add_task(title, total=1000, note=note)
+    for done in 400, 500:
+        clock[0] += 20
+        bars.update(task, completed=done)
+    console.print(bars.get_renderable())
+    [line] = out.getvalue().splitlines()
+    assert cell_len(line) <= width
+    assert "━━" in line
+    assert " 50 % 0:01:40" in line
+
+
+def test_a_title_keeps_its_end_and_a_note_its_start():
+    assert shortened("pushing models/llama-3.1-8b", 18, keep_end=True) == "pushi...ama-3.1-8b"
+    assert shortened("模型模型模型", 8) == "模型..."
+
+
+def test_a_rollout_is_half_done_when_its_hosts_have_only_fetched():
+    states = {RolloutState.HAS: 100, RolloutState.WAITING: 100, RolloutState.GONE: 0}
+    hosts = [SimpleNamespace(state=state, percent=percent) for state, percent in states.items()]
+    assert rollout_share([SimpleNamespace(hosts=hosts)]) == (300, 400, "1 of 2 hosts done")
