@@ -31,8 +31,8 @@ mkdir -p "$1/files" "$1/work" "$1/root"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$1/files,workdir=$1/work" "$1/root"
 for one in proc dev sys; do mount --rbind "/$one" "$1/root/$one"; done
 if ! test -e "$1/root$3/pyproject.toml"; then  # on another file system than /
-  mkdir -p "$1/root$3"
-  mount --bind "$3" "$1/root$3"
+  mkdir -p "$1/root$3" "$1/clone" "$1/clone-work"
+  mount -t overlay overlay -o "lowerdir=$3,upperdir=$1/clone,workdir=$1/clone-work" "$1/root$3"
 fi
 mount -t tmpfs tmpfs "$1/root/run"
 mkdir -p "$1/root/run/lock"
@@ -135,9 +135,9 @@ def network(
 
 
 def install_stand_in(machine: Machine) -> None:
-    """Put ``systemctl`` and ``journalctl`` into a machine."""
+    """Put ``systemctl`` and its companions into a machine."""
     source = Path(__file__).with_name("systemctl.py").read_text(encoding="utf-8")
-    for name in ("systemctl", "journalctl"):
+    for name in ("systemctl", "journalctl", "systemd-escape"):
         target = Path(f"/proc/{machine.pid}/root") / BIN / name
         target.write_text(f"#!/usr/bin/env python3\n{source}")
         target.chmod(0o755)

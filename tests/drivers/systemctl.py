@@ -1,15 +1,18 @@
-"""A stand-in for ``systemctl`` and ``journalctl``: starts and stops the programs of units.
+"""A stand-in for ``systemctl``, ``journalctl`` and ``systemd-escape``: starts and stops units.
 
-It reads what decides which program runs, as whom, and with which environment. It restarts nothing.
+It reads what decides which program runs, as whom, and with which environment. As systemd does, it
+waits for a service only if that has ``Type=notify``. It restarts nothing.
 """
 
 from __future__ import annotations
 
 import os
 import pwd
+import select
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -17,6 +20,7 @@ from pathlib import Path
 
 UNITS = Path("/etc/systemd/system")
 RUN = Path("/run")
+START_S = 120.0
 STOP_S = 60.0
 
 
@@ -49,7 +53,18 @@ class Unit:
         home = pwd.getpwnam(*self.values("User")).pw_dir
         return {"PATH": os.environ["PATH"], "HOME": home, **{key: value for key, _, value in pairs}}
 
+    def words(self, line: str) -> list[str]:
+        """Of a command. ``$NAME`` becomes any number of words."""
+        known = self.environment()
+        parts = (
+            shlex.split(known.get(word[1:], "")) if word.startswith("$") else [word]
+            for word in shlex.split(line)
+        )
+        return [word for part in parts for word in part]
+
     def start(self) -> None:
+        if self._pid.exists():
+            return
         (user,) = self.values("User")
         owner = pwd.getpwnam(user)
         for name in " ".join(self.values("StateDirectory")).split():
@@ -60,7 +75,12 @@ class Unit:
         for path in " ".join(self.values("ReadWritePaths")).split():
             assert Path(path).is_dir(), f"{path} is missing: systemd would not start {self.name}"
         *before, last = self.values("ExecStartPre") + self.values("ExecStart")
-        with self.log.open("ab") as log:
+        notifies = self.values("Type") == ["notify"]
+        place = RUN / f"{self.name}.notify"
+        with self.log.open("ab") as log, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as ear:
+            place.unlink(missing_ok=True)
+            ear.bind(str(place))
+            place.chmod(0o777)
             options = {
                 "env": self.environment(),
                 "user": owner.pw_uid,
@@ -74,11 +94,24 @@ class Unit:
                 "start_new_session": True,
             }
             for line in before:
-                subprocess.run(shlex.split(line), check=True, **options)  # type: ignore[call-overload]
-            process = subprocess.Popen(shlex.split(last), **options)  # type: ignore[call-overload]
-        self._pid.write_text(f"{process.pid}\n")
+                status = subprocess.call(self.words(line), **options)  # type: ignore[call-overload]
+                assert status == 0, f"{line} failed:\n{self.log.read_text()}"
+            if notifies:
+                options["env"] = {**self.environment(), "NOTIFY_SOCKET": str(place)}
+            process = subprocess.Popen(self.words(last), **options)  # type: ignore[call-overload]
+            self._pid.write_text(f"{process.pid}\n")
+            if notifies:
+                self._await_ready(ear, process)
+
+    def _await_ready(self, ear: socket.socket, process: subprocess.Popen[bytes]) -> None:
+        until_s = time.monotonic() + START_S
+        while not (select.select([ear], [], [], 0.1)[0] and ear.recv(4096) == b"READY=1"):
+            is_starting = process.poll() is None and time.monotonic() < until_s
+            assert is_starting, f"{self.name} did not get ready:\n{self.log.read_text()}"
 
     def stop(self) -> None:
+        if not self._pid.exists():
+            return
         pid = int(self._pid.read_text())
         os.kill(pid, signal.SIGTERM)
         until_s = time.monotonic() + STOP_S
@@ -93,12 +126,17 @@ def main(program: str, *arguments: str) -> None:
     if program == "journalctl":
         print(Unit(words[0]).log.read_text(encoding="utf-8"), end="")
         return
+    if program == "systemd-escape":
+        print(words[0].replace("-", "\\x2d").replace("/", "-"))
+        return
     command, *names = words
+    if "--now" in arguments:
+        command = {"enable": "start", "disable": "stop"}[command]
     for name in names:
         unit = Unit(name)
         if command in ("stop", "restart"):
             unit.stop()
-        if command in ("start", "restart", "enable"):
+        if command in ("start", "restart"):
             unit.start()
 
 

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from deploy_page import PageReader
 from machines import install_stand_in, network
+from page_reader import PEOPLE, ROOT_HOME, PageReader, sections
 from patient_status import patient_status  # noqa: F401 a fixture
 from processes import processes_naming
 
@@ -24,6 +24,13 @@ Command = Callable[..., "subprocess.CompletedProcess[str]"]
 OWN_PROCESS = {"up", "restart", "add-node", "replace-node", "node"}
 """Commands that leave trackers running, or set up the log of their process."""
 TIMEOUT_S = 60
+EMPTY = f"""
+for user in p2p-tracker p2p-peer carol {" ".join(PEOPLE)}; do userdel -f $user; groupdel $user; done
+rm -rf /opt/p2p-cluster /usr/local/bin/p2p-cluster /etc/systemd/system/p2p-* /etc/p2p-*.env
+rm -rf /var/lib/p2p-* /var/log/p2p-* /var/backups/p2p-cluster /home/carol /srv/homes
+mkdir -p /etc/systemd/system {ROOT_HOME}
+"""
+"""For a simulated machine, which begins with the files of one that may have followed the guide."""
 
 
 @pytest.fixture
@@ -51,7 +58,7 @@ def own_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pat
 
 @pytest.fixture(scope="session")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The files of a machine on which the program was installed as docs/deploy.md says, to copy.
+    """The files of a machine on which the program was installed as docs/fleet.md says, to copy.
 
     Processes that run tests side by side share one: the first of them installs it.
     """
@@ -64,10 +71,11 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
         if not files.exists():
             machine_of = tmp_path_factory.mktemp("installed") / "machine"
             with network({"all": "10.0.0.9"}, machine_of) as machines:
-                machine, reader = machines["all"], PageReader()
+                machine = machines["all"]
+                machine.run(EMPTY)
                 install_stand_in(machine)
-                for _, line in reader.typed("all"):
-                    reader.type(machine, line)
+                steps = sections("fleet.md")["Install"]
+                PageReader(machines).follow([step for step in steps if step.prompt == "all"])
             machine.files.rename(files)
     return files
 
