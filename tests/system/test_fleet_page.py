@@ -176,6 +176,7 @@ def secret_of(join_line: str) -> str:
 @pytest.mark.full
 @needs_machines
 @pytest.mark.seconds(100)
+@pytest.mark.timeout(1200)
 def test_the_guide_as_written(installed: Path, tmp_path: Path) -> None:
     """Broken: a line of the guide fails, races with the one before, prints something else, or does
     not have its effect."""

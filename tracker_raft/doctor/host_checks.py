@@ -1,6 +1,6 @@
 """Checks of one machine. Pure: facts in, findings out.
 
-The limits are those that ``docs/operations.md`` names.
+The limits follow ``docs/limits.md``, "Trackers", and ``docs/operations.md``, "What it costs".
 """
 
 from __future__ import annotations
