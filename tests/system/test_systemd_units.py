@@ -66,17 +66,18 @@ def test_no_unit_of_a_person_removes_shared_memory() -> None:
     assert texts and not any(re.search(r"^(RemoveIPC|DynamicUser)=", text, re.M) for text in texts)
 
 
-def settings_of(unit: Path) -> dict[str, list[str]]:
+def settings_of(name: str) -> dict[str, list[str]]:
+    unit = ROOT / "deploy" / "systemd" / name
     found: dict[str, list[str]] = {}
     for key, value in re.findall(r"^(\w+)=(.*)$", unit.read_text(), re.M):
         found.setdefault(key, []).extend(value.split())
     return found
 
 
-@pytest.mark.parametrize("unit", UNITS, ids=lambda unit: unit.name)
-def test_a_service_that_the_cluster_has_excluded_stays_down(unit: Path) -> None:
+@pytest.mark.parametrize("name", ["tracker", "agent", "agent@", "peer@"])
+def test_a_service_that_the_cluster_has_excluded_stays_down(name: str) -> None:
     """Broken: a removed tracker or a revoked host restarts for ever."""
-    found = settings_of(unit)
+    found = settings_of(f"p2p-{name}.service")
     assert found["RestartPreventExitStatus"] == [str(EXIT_REMOVED)]
     # Either one sets NOTIFY_SOCKET, without which a revocation has the status of any failure.
     assert found["Type"] == ["notify"] or found["NotifyAccess"] == ["main"]
@@ -85,7 +86,7 @@ def test_a_service_that_the_cluster_has_excluded_stays_down(unit: Path) -> None:
 @pytest.mark.parametrize("name", ["p2p-agent.service", "p2p-agent@.service"])
 def test_an_agent_takes_options_from_its_file_and_can_be_found(name: str) -> None:
     """Broken: labels need 'systemctl edit', or the socket is in a /tmp that only the agent sees."""
-    found = settings_of(ROOT / "deploy" / "systemd" / name)
+    found = settings_of(name)
     # Last, so that they override the unit's. With braces systemd would pass them as one word.
     assert found["ExecStart"][-1] == "$P2P_AGENT_OPTIONS"
     assert "PrivateTmp" not in found or found["RuntimeDirectory"] == [APP]
@@ -93,7 +94,7 @@ def test_an_agent_takes_options_from_its_file_and_can_be_found(name: str) -> Non
 
 def test_backups_wait_for_their_tracker_and_their_disk() -> None:
     """Broken: the first backup after a boot fails, or lands below the mount point."""
-    found = settings_of(ROOT / "deploy" / "systemd" / "p2p-backup.service")
+    found = settings_of("p2p-backup.service")
     assert "p2p-tracker.service" in found["After"]
     assert found["RequiresMountsFor"] == found["ReadWritePaths"]
 
