@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 from collections.abc import Callable, Iterator
@@ -22,7 +23,7 @@ from tracker_raft.cli.selection import (
 from tracker_raft.errors import LocalError
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import size
-from tracker_raft.system.own_files import require_own_directory
+from tracker_raft.system.own_files import user_name
 from tracker_raft.system.user_dirs import (
     user_cache,
     user_config,
@@ -79,7 +80,8 @@ def uninstall(
     from peer.cli.uninstalling.survey import survey
 
     for store in stores:
-        require_own_directory(store)
+        if store.exists() and (owner := store.stat().st_uid) != os.geteuid():
+            raise LocalError(f"{store} belongs to user {user_name(owner)}; run this as that user")
         if not (layouts.is_store(store) or layouts.store(store).trees):
             raise click.BadParameter(f"there is no store in {store}", param_hint="--store")
     data_dir, agent, identity = data_dir_given(), None, None
@@ -88,9 +90,7 @@ def uninstall(
     found = survey(agent, stores, [data_dir] if data_dir else [])
     counted = set[tuple[int, int]]()
     sizes = [one.measure(counted) for one in found.items]
-    warnings = [*_warnings(found)]
-    for store in found.stores:
-        warnings += warnings_for(store, lambda: cluster_meant(trackers))
+    warnings = [*_warnings(found), *warnings_for(found.stores, lambda: cluster_meant(trackers))]
     running = [("agent", one.pid, one.store) for one in found.agents]
     running += [("tracker", pid, place) for place, pids in found.clusters.items() for pid in pids]
     result: dict[str, Any] = {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -25,7 +25,16 @@ CHECK_S: Final = 20.0
 """For all versions of one store."""
 
 
-def warnings_for(store: Path, cluster: Callable[[], Settings]) -> Iterator[str]:
+def warnings_for(stores: Sequence[Path], cluster: Callable[[], Settings]) -> list[str]:
+    """A copy in another one of these ``stores`` does not count, because it goes too."""
+    leaving = set[str]()
+    for store in stores:
+        with suppress(P2PError):
+            leaving.update(holders_of(store))
+    return [*dict.fromkeys(text for one in stores for text in _of_store(one, leaving, cluster))]
+
+
+def _of_store(store: Path, leaving: set[str], cluster: Callable[[], Settings]) -> Iterator[str]:
     """Raises nothing: if the trackers cannot tell, that is a warning too."""
     only, needed, problem = list[str](), list[str](), ""
     try:
@@ -44,7 +53,7 @@ def warnings_for(store: Path, cluster: Callable[[], Settings]) -> Iterator[str]:
                 with suppress(NotFound):  # it is not published any more
                     names = [one.versioned for one in client.lookup_all(content, deadline_s=CALL_S)]
                     swarm = client.peers(content, limit=PEERS_ASKED, deadline_s=CALL_S).peers
-                    if not any(one.complete and one.peer not in holders for one in swarm):
+                    if not any(one.complete and one.peer not in leaving for one in swarm):
                         only += names
                     elif content in counted:
                         needed += names
