@@ -6,7 +6,6 @@ import os
 import random
 import re
 import shlex
-import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -14,7 +13,7 @@ from pathlib import Path
 import pytest
 from agent_world import socket_directory
 from processes import python
-from waiting import LIMIT_S, wait_until
+from waiting import LIMIT_S
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 README = (ROOT / "README.md").read_text(encoding="utf-8")
@@ -78,23 +77,18 @@ def test_the_console_lines_run_as_written(own_machine: Path, agent_socket: Path)
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=LIMIT_S,
         )
 
-    background: list[subprocess.Popen[bytes]] = []
+    printed = list[str]()
     try:
         for line in typed:
-            if line.endswith(" &"):
-                argv = shlex.split(line.removesuffix(" &"))
-                background.append(subprocess.Popen(argv, cwd=own_machine, env=environment))
-                # A person is slower than the agent's start.
-                wait_until(lambda: "live" in run("p2p-cluster agents").stdout, line)
-                continue
             done = run(line)
             assert done.returncode == 0, f"{line}: {done.stderr}"
+            printed += done.stdout.splitlines()
     finally:
-        for process in background:
-            process.send_signal(signal.SIGINT)
-            process.wait(LIMIT_S)
+        run("p2p-cluster agent --stop")
         run("p2p-cluster down")
+    shown = [line for line in console.splitlines() if not line.startswith("$ ")]
+    assert set(shown) <= set(printed)
     assert (own_machine / "copy.bin").read_bytes() == content
