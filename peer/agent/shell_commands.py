@@ -147,7 +147,7 @@ class ShellCommands:
         lock = open_own(self._locks / name, os.O_RDWR | os.O_CREAT)
         try:
             if not lock_within(lock, 0):
-                log(["waiting for another run of this command to end"])
+                log(["waiting for another run of this command"])
                 while not cancel.wait(LOOK_S) and not lock_within(lock, 0):
                     pass
             if cancel.is_set():

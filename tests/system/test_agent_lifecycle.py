@@ -31,6 +31,8 @@ def run(own_machine, monkeypatch):
         monkeypatch.setenv("P2P_AGENT", str(directory / "agent.sock"))
         monkeypatch.setenv("XDG_RUNTIME_DIR", str(directory))
         yield finished
+        if (own_machine / "data" / "p2p-cluster").exists():  # the test has failed
+            finished("uninstall", "--yes")
 
 
 def started(said):

@@ -160,7 +160,7 @@ def _confirm(as_json: bool) -> None:
     if as_json or not sys.stdin.isatty():
         why = "--json does not ask" if as_json else "there is no terminal to ask on"
         raise LocalError(f"nothing was removed, because {why}; add --yes, or --dry-run to list")
-    click.echo("Stop and remove all of this? [y/N] ", nl=False, err=True)
+    echo("Stop and remove all of this? [y/N]", err=True)
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):
         raise LocalError("you did not answer 'y'; nothing was removed")
 
