@@ -48,13 +48,9 @@ def _bar(what: str) -> Iterator[Update]:
     from peer.cli.bar import bars_on_stderr  # only a terminal pays for importing rich
 
     with bars_on_stderr() as bars:
-        task, last = bars.add_task(shown(what), total=None, note=""), 0
+        task = bars.add_task(shown(what), total=None, note="")
 
         def update(done: int, total: int, note: str) -> None:
-            nonlocal last
-            if done < last:  # another step begins, and the old rate says nothing about it
-                bars.reset(task, completed=done)
-            last = done
             bars.update(task, completed=done, total=total or None, note=shown(note))
 
         yield update

@@ -20,9 +20,10 @@ from peer.cli.options import (
     signed_by_option,
     timeout_option,
 )
+from peer.cli.status_files import StatusFile, place_of
 from peer.progress import Progress
 from peer.transfer.download.latest_version import check_followed
-from tracker_raft.cli.common import check_no_path, emit_json, error_text, json_option
+from tracker_raft.cli.common import check_no_path, downloads_dir, emit_json, error_text, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import P2PError
@@ -88,14 +89,17 @@ def follow(
         make_peer(trackers, **settings) as peer,
         TrackerClient(settings=cluster_meant(trackers)) as client,
     ):
-        bar = ExitStack()  # shown only while a version arrives
+        bar = ExitStack()  # the bar and the row in `downloads`, only while a version arrives
         displays: list[Callable[[Progress], None]] = []
 
         def show(moment: Progress) -> None:
             if not displays:
-                displays.append(bar.enter_context(ProgressDisplay(name, as_json)))
                 bar.callback(displays.clear)
-            displays[0](moment)
+                status = StatusFile(downloads_dir(), name, place_of(name, output))
+                displays.append(bar.enter_context(status).update)
+                displays.append(bar.enter_context(ProgressDisplay(name, as_json)))
+            for display in displays:
+                display(moment)
 
         def show_wait(here: FileRecord | None) -> None:
             if here is None and not as_json:

@@ -20,6 +20,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Self
 
+from peer.files.destination import place_in
 from peer.progress import Progress
 from tracker_raft.errors import LocalError
 from tracker_raft.structs import dataclass
@@ -50,6 +51,12 @@ class Running:
     pid: int
     born_s: float
     """Start time of the process on the wall clock, in seconds."""
+
+
+def place_of(name: str, output: str | None) -> str:
+    """Where a fetch of ``name`` with this ``--output`` writes, for the listing."""
+    last = name.rpartition("/")[2]
+    return os.path.abspath(last if output is None else place_in(output, last))  # noqa: PTH100
 
 
 class StatusFile:

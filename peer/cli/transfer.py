@@ -3,7 +3,6 @@ ones."""
 
 from __future__ import annotations
 
-import os
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -33,7 +32,7 @@ from peer.cli.publishing import print_listing, selection_options
 from peer.cli.served import ServedContents
 from peer.cli.status_files import StatusFile
 from peer.content.file_filter import PATTERNS_MAX, compile_patterns
-from peer.files.destination import partials_of_others, place_in
+from peer.files.destination import partials_of_others
 from peer.files.listing import list_path
 from peer.files.partial import is_held
 from peer.files.selection import Selection
@@ -312,8 +311,7 @@ def get(
 ) -> None:
     _check_include(include, seed)
     served, started = ServedContents(), list[Download]()
-    last = name_or_id.rpartition("/")[2]
-    place = os.path.abspath(last if output is None else place_in(output, last))  # noqa: PTH100
+    place = status_files.place_of(name_or_id, output)
     with (
         stopped_by_signals(),
         make_peer(trackers, **settings) as peer,

@@ -102,7 +102,7 @@ def _cure_for(failure: str) -> str:
         return ADMIT
     if "no room" in failure or "No space" in failure:
         return MORE_ROOM
-    return REACHABLE if "peer" in failure else SEE_HOSTS
+    return REACHABLE if "no peer" in failure else SEE_HOSTS
 
 
 def takers(agents: Iterable[AgentRecord], on: str | None) -> list[AgentRecord]:

@@ -225,7 +225,8 @@ class Push:
     @contextmanager
     def _until_late(self) -> Iterator[Cancel]:
         """Calls to the trackers in this block raise :class:`LocalError` at the time limit."""
-        left_s = self._limit and max(self._limit.left_s(), time_limits.TRACKERS_MIN_S)
+        limit = self._limit
+        left_s = None if limit is None else max(limit.left_s(), time_limits.TRACKERS_MIN_S)
         with cancelled_after(left_s, *filter(None, [interrupting()])) as late, interrupted_by(late):
             yield late
 

@@ -25,6 +25,7 @@ from peer.gateways.fsspec.errors import as_os_errors, os_error
 from peer.gateways.fsspec.file import P2PFile
 from peer.gateways.fsspec.names import Info, Names, Place
 from peer.node import Peer
+from tracker_raft.arguments import Duration, checked, in_seconds
 
 EXPIRY_S: Final = 10.0
 """A name keeps its version for this long, unless ``listings_expiry_time`` says otherwise."""
@@ -44,13 +45,14 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
     protocol = "p2p"
     root_marker = ""
 
+    @checked
     def __init__(
         self,
         *,
         signed_by: str | Sequence[str] = (),
-        stall_timeout_s: float | None = None,
+        stall_timeout_s: Duration | None = None,
         use_listings_cache: bool = True,
-        listings_expiry_time: float | None = EXPIRY_S,
+        listings_expiry_time: Duration | None = EXPIRY_S,
         **settings: Any,
     ) -> None:
         super().__init__()
@@ -60,8 +62,8 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         if isinstance(trackers := settings.get("trackers"), str):
             settings["trackers"] = [one.strip() for one in trackers.split(",")]
         self._settings = {**settings, "signed_by": signed_by}
-        self._stall_timeout_s = stall_timeout_s
-        expiry_s = math.inf if listings_expiry_time is None else listings_expiry_time
+        self._stall_timeout_s = in_seconds(stall_timeout_s)
+        expiry_s = math.inf if listings_expiry_time is None else in_seconds(listings_expiry_time)
         self._expiry_s = expiry_s if use_listings_cache else 0.0
         self._by_process: dict[int, Names] = {}
 

@@ -8,7 +8,7 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.progress import Progress
 
-from peer.cli.bar import Line, shortened
+from peer.cli.bar import Line, Remaining, shortened
 from peer.cli.push import rollout_share
 from tracker_raft.protocol.placements import RolloutState
 
@@ -25,11 +25,18 @@ def test_the_bar_and_the_remaining_time_stay(width, title, note):
     for done in 400, 500:
         clock[0] += 20
         bars.update(task, completed=done)
-    console.print(bars.get_renderable())
-    [line] = out.getvalue().splitlines()
+        console.print(bars.get_renderable())
+    [_, line] = out.getvalue().splitlines()
     assert cell_len(line) <= width
     assert "━━" in line
     assert " 50 % 0:01:40" in line
+
+
+def test_the_remaining_time_is_known_after_one_report_and_grows_in_a_pause():
+    remaining = Remaining()
+    moments = (0, 0), (5, 25), (10, 25), (50, 25), (51, 0), (52, 50), (53, 100)
+    shown = [remaining.text(now_s, done, 100) for now_s, done in moments]
+    assert shown == ["-:--:--", "0:00:15", "0:00:30", "-:--:--", "-:--:--", "0:00:01", "0:00:00"]
 
 
 def test_a_title_keeps_its_end_and_a_note_its_start():

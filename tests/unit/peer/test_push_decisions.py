@@ -29,6 +29,7 @@ WAITING = copies(RolloutState.WAITING)
         ("no room for 4 GB", decisions.MORE_ROOM),
         (f"{UNTRUSTED}: to admit it, run this", decisions.ADMIT),
         ("no peer sent anything for 60 s", decisions.REACHABLE),
+        ("internal error in agent-fetch on this peer", decisions.SEE_HOSTS),
         ("Input/output error", decisions.SEE_HOSTS),
     ],
 )
