@@ -5,40 +5,65 @@ All of them also take the settings of that peer: :class:`PeerSettings`.
 
 from __future__ import annotations
 
+import inspect
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
 from pathlib import Path
-from typing import BinaryIO, TypedDict, Unpack
+from typing import Any, BinaryIO, TypedDict, TypeVar, Unpack, cast
 
 from peer import following
 from peer.content.manifest import Manifest
 from peer.node import Peer
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.publishing import Shared
+from tracker_raft.arguments import (
+    Duration,
+    Rate,
+    checked,
+    in_seconds,
+)
+from tracker_raft.config import Address
 from tracker_raft.settings import Settings
+from tracker_raft.unused import must_enter, must_iterate
+
+_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 class PeerSettings(TypedDict, total=False):
     """See :class:`~peer.node.Peer`. Missing values come from ``settings``, else from the
     environment and ``p2p.toml``."""
 
-    trackers: Sequence[str] | None
+    trackers: Sequence[str | Address] | None
     settings: Settings | None
     identity: str | os.PathLike[str] | None
     bind: str | None
     advertise: str | None
     insecure: bool | None
     zone: str | None
-    up_bytes_s: int | None
-    down_bytes_s: int | None
+    up_bytes_s: Rate | None
+    down_bytes_s: Rate | None
     pieces: str | None
     agent: str | bool | None
     origins: Sequence[str] | None
 
 
-@contextmanager
+def with_peer_settings(function: _Function) -> _Function:
+    """Check the arguments of a function that makes a peer, and list the settings in its signature,
+    for ``help()`` and notebooks."""
+    call: Any = checked(function, forwards_to=Peer)
+    signature, of_peer = inspect.signature(function), inspect.unwrap(Peer.__init__).__annotations__
+    *given, own = signature.parameters.values()
+    settings = (
+        inspect.Parameter(name, own.KEYWORD_ONLY, default=None, annotation=of_peer[name])
+        for name in PeerSettings.__annotations__
+    )
+    call.__signature__ = signature.replace(parameters=[*given, *settings, own])
+    return cast(_Function, call)
+
+
+@with_peer_settings
+@must_enter
 def share(
     path: str | os.PathLike[str],
     name: str | None = None,
@@ -46,11 +71,43 @@ def share(
     replace: bool = False,
     follow_links: bool = False,
     rehash: bool = False,
-    include: Sequence[str] = (),
-    exclude: Sequence[str] = (),
+    include: str | Sequence[str] = (),
+    exclude: str | Sequence[str] = (),
     **own: Unpack[PeerSettings],
 ) -> Iterator[Shared]:
-    """Share a file or a directory while the ``with`` block runs. See :meth:`Peer.share`."""
+    """Publish a file or directory, and serve it while the ``with`` block runs.
+
+    The call does nothing without ``with``, and warns. Use :func:`push` to publish a version that
+    stays available after the program ends.
+
+    Args:
+        path: The file or directory.
+        name: The name to publish. The default is the last segment of the path. ``NAME@vN`` or
+            ``NAME@TAG`` serves an existing version again, if the path has the same files.
+        replace: Publish a new version if the name already has other files.
+        follow_links: Publish the targets of symbolic links instead of the links.
+        rehash: Hash every file again, and ignore the hash cache.
+        include: Take only the matching files of a directory. One pattern or a list, such as
+            ``"*.json"``.
+        exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
+        **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
+            ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
+            ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
+
+    Returns:
+        A context manager that gives a :class:`Shared`.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        Conflict: The name has other files, and ``replace`` is not set.
+        LocalError: The files cannot be read, or the peer cannot listen.
+        Unavailable: No tracker answered, or the cluster has no leader.
+        OutcomeUnknown: The reply was lost, so the change may have happened.
+
+    Example:
+        >>> with peer.share("model.bin", "models/b") as shared:
+        ...     print(shared.record.versioned, shared.content)
+    """
     with Peer(**own) as peer:
         yield peer.share(
             path,
@@ -63,6 +120,7 @@ def share(
         )
 
 
+@with_peer_settings
 def fetch(
     name_or_id: str | bytes,
     dest: str | os.PathLike[str] | None = None,
@@ -70,19 +128,65 @@ def fetch(
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,
     offline: bool | None = None,
-    include: Sequence[str] = (),
+    include: str | Sequence[str] | None = (),
     update: bool = False,
     link: bool = False,
     verify: bool = False,
     progress: Callable[[Progress], None] | None = None,
     durable: bool = False,
-    stall_timeout_s: float | None = None,
-    deadline_s: float | None = None,
-    timeout_s: float | None = None,
+    stall_timeout_s: Duration | None = None,
+    deadline_s: Duration | None = None,
+    timeout_s: Duration | None = None,
     cancel: threading.Event | None = None,
     **own: Unpack[PeerSettings],
 ) -> Fetched:
-    """Download a name or a content id. See :meth:`Peer.fetch`."""
+    """Download a version to a file or directory, and verify it.
+
+    An interrupted fetch resumes where it stopped. If another process is fetching to the same
+    destination, the call waits for that process.
+
+    Args:
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version, the
+            first 16 digits of the id are enough.
+        dest: Where to write. The default is the last segment of the name, in the current directory.
+            A path that ends with a slash is the parent directory.
+        signed_by: The key or name of a publisher, or a list. One of them must have signed the
+            version. The default is the first signer that this user saw for the name.
+        fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
+            stored version that this host verified last.
+        offline: Ask no tracker, and use only the store of this host. None uses the setting.
+        include: Take only the matching files of a directory. One pattern or a list, such as
+            ``"*.json"``.
+        update: Replace other files at ``dest`` once the download is complete.
+        link: Make read-only hard links to the agent's store instead of copies.
+        verify: Hash all written or linked files again, even without a sign of change.
+        progress: Receives a :class:`Progress` about ten times a second.
+        durable: Sync the files to disk before they appear at ``dest``.
+        stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is 30
+            seconds.
+        deadline_s: Fail after this time in total. None sets no limit.
+        timeout_s: The former name of ``stall_timeout_s``.
+        cancel: Set this event from another thread to stop the call.
+        **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
+            ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
+            ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
+
+    Returns:
+        A :class:`Fetched`, with the ``path`` and the ``content`` id.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        NotFound: The name or version does not exist.
+        NotTrusted: No accepted publisher signed the version.
+        NoSource: No peer sent the missing data in time.
+        LocalError: ``dest`` holds other files, or cannot be written.
+        Cancelled: ``cancel`` was set.
+        Unavailable: No tracker answered, or the cluster has no leader.
+
+    Example:
+        >>> fetched = peer.fetch("models/a", "copy.bin", deadline_s="10m")
+        >>> print(fetched.path)
+    """
     with Peer(**own) as peer:
         return peer.fetch(
             name_or_id,
@@ -103,6 +207,7 @@ def fetch(
         )
 
 
+@with_peer_settings
 def open(  # meant to be used as ``peer.open``
     name_or_id: str | bytes,
     path: str = "",
@@ -110,13 +215,51 @@ def open(  # meant to be used as ``peer.open``
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,
     offline: bool | None = None,
-    stall_timeout_s: float | None = None,
-    deadline_s: float | None = None,
-    timeout_s: float | None = None,
+    stall_timeout_s: Duration | None = None,
+    deadline_s: Duration | None = None,
+    timeout_s: Duration | None = None,
     on_demand: bool = False,
     **own: Unpack[PeerSettings],
 ) -> BinaryIO:
-    """Open a content as a seekable file object. See :meth:`Peer.open`."""
+    """Open a version as a read-only, seekable binary file, without waiting for the download.
+
+    The pieces that the program reads arrive first. They stay in the directory for temporary files
+    while the file is open. Reads raise the same errors as this call.
+
+    Args:
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version, the
+            first 16 digits of the id are enough.
+        path: The file to open, if the version is a directory.
+        signed_by: The key or name of a publisher, or a list. One of them must have signed the
+            version. The default is the first signer that this user saw for the name.
+        fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
+            stored version that this host verified last.
+        offline: Ask no tracker, and use only the store of this host. None uses the setting.
+        stall_timeout_s: Fail after this time without progress, also in later reads. The default is
+            30 seconds.
+        deadline_s: Fail if the file is not open after this time. None sets no limit.
+        timeout_s: The former name of ``stall_timeout_s``.
+        on_demand: Fetch only the pieces that the program reads, and a few ahead of sequential
+            reads.
+        **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
+            ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
+            ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
+
+    Returns:
+        A file object. Close it, or use it in a ``with`` statement.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        NotFound: The name or version does not exist.
+        NotTrusted: No accepted publisher signed the version.
+        NoSource: No peer sent the missing data in time.
+        LocalError: The temporary file cannot be written.
+        Unavailable: No tracker answered, or the cluster has no leader.
+
+    Example:
+        >>> with peer.open("models/a", on_demand=True) as file:
+        ...     header = file.read(8)
+    """
     peer = Peer(**own)
     try:
         return peer.open(
@@ -136,30 +279,71 @@ def open(  # meant to be used as ``peer.open``
         raise
 
 
+@with_peer_settings
 def path(
     name_or_id: str | bytes,
     *,
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,
     offline: bool | None = None,
-    deadline_s: float | None = None,
+    stall_timeout_s: Duration | None = None,
+    deadline_s: Duration | None = None,
     progress: Callable[[Progress], None] | None = None,
     cancel: threading.Event | None = None,
     **own: Unpack[PeerSettings],
 ) -> Path:
-    """The stable, read-only path of a version on this host. See :meth:`Peer.path`."""
+    """Return the read-only path of a version in the store of this host.
+
+    The agent fetches the version if the store lacks it. The path stays the same when a tag moves,
+    and lasts until the store evicts the version.
+
+    Args:
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version, the
+            first 16 digits of the id are enough.
+        signed_by: The key or name of a publisher, or a list. One of them must have signed the
+            version. The default is the first signer that this user saw for the name.
+        fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
+            stored version that this host verified last.
+        offline: Ask no tracker, and use only the store of this host. None uses the setting.
+        stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is 30
+            seconds.
+        deadline_s: Fail after this time in total. None sets no limit.
+        progress: Receives a :class:`Progress` about ten times a second.
+        cancel: Set this event from another thread to stop the call.
+        **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
+            ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
+            ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
+
+    Returns:
+        The path of the file or directory.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        NotFound: The name or version does not exist.
+        NotTrusted: No accepted publisher signed the version.
+        NoSource: No peer sent the missing data in time.
+        LocalError: The store lacks the version, and no agent can fetch it.
+        Cancelled: ``cancel`` was set.
+        Unavailable: No tracker answered, or the cluster has no leader.
+
+    Example:
+        >>> weights = peer.path("models/a").read_bytes()
+    """
     with Peer(**own) as peer:
         return peer.path(
             name_or_id,
             signed_by=signed_by,
             fresh=fresh,
             offline=offline,
+            stall_timeout_s=stall_timeout_s,
             deadline_s=deadline_s,
             progress=progress,
             cancel=cancel,
         )
 
 
+@with_peer_settings
+@must_iterate
 def follow(
     name: str,
     dest: str | os.PathLike[str] | None = None,
@@ -170,13 +354,50 @@ def follow(
     link: bool = False,
     seed: bool = False,
     progress: Callable[[Progress], object] | None = None,
-    stall_timeout_s: float | None = None,
-    deadline_s: float | None = None,
+    stall_timeout_s: Duration | None = None,
+    deadline_s: Duration | None = None,
     cancel: threading.Event | None = None,
     **own: Unpack[PeerSettings],
 ) -> Iterator[Fetched]:
-    """Fetch ``name`` or ``name@tag``, then each version that replaces it, until ``cancel`` is set
-    or the iteration ends. See :func:`peer.following.follow`."""
+    """Download a name, and then each version that replaces it.
+
+    The call does nothing until the program iterates, and warns if it never does. It retries failed
+    downloads, and waits for a name that does not exist yet.
+
+    Args:
+        name: ``NAME`` or ``NAME@TAG``.
+        dest: Where to write. The default is the last segment of the name, in the current directory.
+            A path that ends with a slash is the parent directory.
+        signed_by: The key or name of a publisher, or a list. One of them must have signed the
+            version. The default is the first signer that this user saw for the name.
+        fresh: Ask the trackers for the first version too. By default, the stored version may come
+            first if no tracker answers.
+        offline: Ask no tracker, give only the stored version, and end. None uses the setting.
+        link: Make read-only hard links to the agent's store instead of copies.
+        seed: Serve each version to other peers.
+        progress: Receives a :class:`Progress` about ten times a second.
+        stall_timeout_s: Retry a download after this time without progress. The default is 30
+            seconds.
+        deadline_s: Fail when no tracker has answered for this time.
+        cancel: Set this event from another thread to end the iteration.
+        **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
+            ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
+            ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
+
+    Returns:
+        An iterator that gives a :class:`Fetched` for each complete version.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        NotTrusted: No accepted publisher signed the version.
+        LocalError: ``dest`` cannot be written.
+        Unavailable: No tracker answered for ``deadline_s``.
+
+    Example:
+        >>> for fetched in peer.follow("models/a", "current.bin"):
+        ...     print("now at", fetched.content)
+        ...     break
+    """
     with Peer(**own) as peer:
         yield from following.follow(
             name,
@@ -189,23 +410,54 @@ def follow(
             link=link,
             seed=seed,
             progress=progress,
-            stall_timeout_s=stall_timeout_s,
-            deadline_s=deadline_s,
+            stall_timeout_s=in_seconds(stall_timeout_s),
+            deadline_s=in_seconds(deadline_s),
             cancel=cancel,
         )
 
 
+@with_peer_settings
 def list_files(
     name_or_id: str | bytes,
     *,
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,
     offline: bool | None = None,
-    deadline_s: float | None = None,
-    stall_timeout_s: float | None = None,
+    deadline_s: Duration | None = None,
+    stall_timeout_s: Duration | None = None,
     **own: Unpack[PeerSettings],
 ) -> Manifest:
-    """List the files of a content without fetching them. See :meth:`Peer.list_files`."""
+    """List the files of a version without downloading them.
+
+    Args:
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version, the
+            first 16 digits of the id are enough.
+        signed_by: The key or name of a publisher, or a list. One of them must have signed the
+            version. The default is the first signer that this user saw for the name.
+        fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
+            stored version that this host verified last.
+        offline: Ask no tracker, and use only the store of this host. None uses the setting.
+        deadline_s: Fail after this time in total. None sets no limit.
+        stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is 30
+            seconds.
+        **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
+            ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
+            ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
+
+    Returns:
+        The :class:`Manifest`. Each entry of its ``files`` has a ``path`` and a ``size``.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        NotFound: The name or version does not exist.
+        NotTrusted: No accepted publisher signed the version.
+        NoSource: No peer sent the missing data in time.
+        Unavailable: No tracker answered, or the cluster has no leader.
+
+    Example:
+        >>> for file in peer.list_files("models/a").files:
+        ...     print(file.path, file.size)
+    """
     with Peer(**own) as peer:
         return peer.list_files(
             name_or_id,

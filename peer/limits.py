@@ -11,6 +11,9 @@ from typing import Any
 
 from peer.former_limits import Former, with_former_fields
 from tracker_raft import deprecated
+from tracker_raft.arguments import (
+    check_fields,
+)
 from tracker_raft.config import KIB, MIB
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN
 from tracker_raft.structs import dataclass
@@ -50,7 +53,8 @@ class ManifestLimits:
 @with_former_fields
 @dataclass(frozen=True, slots=True)
 class PeerLimits:
-    """How one peer serves and fetches. Times are in seconds."""
+    """How one peer serves and fetches. Times, sizes and rates may be given as text, such as
+    ``"30s"`` or ``"50M"``. The fields hold seconds and bytes."""
 
     up_bytes_s: int | None = None
     """Upload rate over all connections; None: unlimited."""
@@ -83,6 +87,9 @@ class PeerLimits:
     former_fields: tuple[tuple[str, Any], ...] = field(default=(), repr=False, kw_only=True)
     """Internal: the deprecated fields that were given (:mod:`peer.former_limits`)."""
     patience_s = deprecated.attribute("patience_s", "stall_timeout_s")
+
+    def __post_init__(self) -> None:
+        check_fields(self)
 
     @property
     def former(self) -> Former:

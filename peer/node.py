@@ -51,6 +51,12 @@ from peer.transfer.fetcher.resolver import Resolved, Resolver
 from peer.transfer.fetcher.sources import Sources
 from peer.transfer.protocol.replies import asked_text
 from peer.transfer.protocol.tls import PeerTls
+from tracker_raft.arguments import (
+    Duration,
+    Rate,
+    checked_methods,
+    in_seconds,
+)
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
@@ -76,46 +82,58 @@ if TYPE_CHECKING:
     from tracker_raft.http.port import Handler
 
 
+@checked_methods
 class Peer:
-    """Shares and fetches. A context manager; any thread may use it.
+    """A peer that shares and fetches any number of versions.
 
-    Arguments that are missing or None come from ``settings``, which default to the environment and
-    ``p2p.toml`` (:mod:`tracker_raft.settings`).
+    Use it in a ``with`` statement, or call :meth:`close`. Any thread may use it. An argument that
+    is missing or None comes from ``settings``. With an identity, the peer serves other machines,
+    but only peers of its cluster.
 
-    * ``trackers``: addresses as ``host:port``. The peer uses the first one that answers.
-    * ``identity``: the directory with its certificate, or ``none``. With a certificate it serves
-      other machines, and only peers of its cluster.
-    * ``bind``: the address to serve on, ``host:port``; port 0 picks a free one. With local trackers
-      the default is loopback. With remote trackers and ``insecure`` it is the address that reaches
-      them; without ``insecure`` the peer cannot share, and serves only this machine while it
-      fetches.
-    * ``advertise``: the address announced to other peers, ``host`` or ``host:port``; None:
-      ``bind``.
-    * ``peer_id``: the name of this peer in every swarm; None generates one. With a certificate, the
-      start of the key's id is appended, and only this key can use the name.
-    * ``zone``: a label. Peers with the same zone are preferred.
-    * ``insecure``: serve other machines, without authentication or encryption.
-    * ``up_bytes_s``, ``down_bytes_s``: rate limits for pieces.
-    * ``pieces``: with a certificate, ``tls`` encrypts connections to other peers, ``clear`` does
-      not, and ``auto`` encrypts those between machines. Of two peers, the stricter one decides.
-    * ``http``: where to serve metrics and health, ``host:port``; None: nowhere. Port 0 picks a free
-      one, which :attr:`http` has.
-    * ``agent``: False: fetch without the agent of this machine (:mod:`peer.agent.client`); a text:
-      the path of its socket. Default: the user's agent, if one runs.
-    * ``origins``: beginnings of URLs that it may read with the rights of this user, to fetch names
-      that are bound to them (:mod:`peer.transfer.origin.opening`).
-    * ``signed_by``: as for :meth:`fetch`, for all names that are looked up without it.
-    * ``client``: an object to use instead of ``trackers`` (:mod:`peer.trackers`). The caller closes
-      it.
+    Args:
+        trackers: A list of addresses, such as ``["10.0.0.1:7001"]``. One live tracker is enough.
+        settings: The :class:`Settings` that supply missing arguments. The default reads the
+            environment and ``p2p.toml``.
+        identity: The directory with the credentials, or ``"none"`` to connect without them.
+        bind: The ``host:port`` to serve on; port 0 picks a free port. With local trackers, the
+            default is loopback. With remote trackers, it is the address that reaches them, and
+            sharing needs an identity or ``insecure``.
+        advertise: The ``host`` or ``host:port`` that other peers connect to. The default is
+            ``bind``.
+        peer_id: The name of this peer in swarms. None generates one. With an identity, the peer
+            appends the start of its key id, and only that key can use the name.
+        zone: A label for the location. Peers prefer peers in the same zone.
+        insecure: Serve other machines without authentication or encryption.
+        client: A client to use instead of ``trackers`` (:mod:`peer.trackers`). The caller closes
+            it.
+        limits: Connection limits and time-outs, as :class:`PeerLimits`.
+        lease_s: How long the trackers list this peer after its last heartbeat.
+        watch_s: The time between two checks for changes of shared files.
+        up_bytes_s: The upload limit, in bytes per second or as text such as ``"50M"``.
+        down_bytes_s: The download limit of each fetch, in the same forms.
+        pieces: With an identity, ``"tls"`` encrypts connections to peers, ``"clear"`` does not, and
+            ``"auto"`` encrypts those between machines. The stricter of two peers decides.
+        http: The ``host:port`` for metrics and health. Port 0 picks a free port; see :attr:`http`.
+        agent: The path of an agent's socket, or False to fetch without an agent. The default is
+            this user's agent, if one runs.
+        origins: Prefixes of the origin URLs that this peer may read with this user's rights.
+        signed_by: The default of ``signed_by`` for all calls; see :meth:`fetch`.
 
-    Raises :class:`BadRequest` for invalid arguments; nothing was started.
+    Raises:
+        BadRequest: An argument is invalid, or no trackers are known. Nothing was started.
+        NotFound: ``identity`` has no credentials.
+
+    Example:
+        >>> with peer.Peer(["127.0.0.1:7001"], down_bytes_s="50M") as one:
+        ...     one.share("model.bin", "models/b")
+        ...     one.fetch("models/a", "copy.bin")
     """
 
     _lingering: Lingering | None = None
 
     def __init__(
         self,
-        trackers: Sequence[str] | None = None,
+        trackers: Sequence[str | Address] | None = None,
         *,
         settings: Settings | None = None,
         identity: str | os.PathLike[str] | None = None,
@@ -126,10 +144,10 @@ class Peer:
         insecure: bool | None = None,
         client: object | None = None,
         limits: PeerLimits | None = None,
-        lease_s: float = LEASE_S,
-        watch_s: float = INTERVAL_S,
-        up_bytes_s: int | None = None,
-        down_bytes_s: int | None = None,
+        lease_s: Duration = LEASE_S,
+        watch_s: Duration = INTERVAL_S,
+        up_bytes_s: Rate | None = None,
+        down_bytes_s: Rate | None = None,
         pieces: str | None = None,
         http: str | None = None,
         agent: str | bool | None = None,
@@ -172,8 +190,8 @@ class Peer:
                 location,
                 self.scope,
                 limits=limits,
-                lease_s=lease_s,
-                watch_s=watch_s,
+                lease_s=in_seconds(lease_s),
+                watch_s=in_seconds(watch_s),
                 tls=tls,
             )
             self._monitoring = None if http is None else self._serve_http(http)
@@ -214,24 +232,43 @@ class Peer:
         replace: bool = False,
         follow_links: bool = False,
         rehash: bool = False,
-        include: Sequence[str] = (),
-        exclude: Sequence[str] = (),
+        include: str | Sequence[str] = (),
+        exclude: str | Sequence[str] = (),
         progress: scan.HashProgress | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
     ) -> Shared:
-        """Hash ``path``, serve it until :meth:`close`, and publish it as ``name``.
+        """Publish a file or directory, and serve it until this peer closes.
 
-        ``name`` defaults to the last segment of the path. With ``@vN`` or ``@tag`` an existing
-        version is served again, if the path holds the same content. ``replace``: publish a new
-        version if the name is bound to other content. ``rehash``: ignore the hash cache
-        (:mod:`peer.files.hash_cache`). ``progress`` gets the hashed and the total bytes.
-        ``on_withdrawn`` is called in another thread, with the reason, when a shared file has
-        changed and this peer has left the swarm. ``include``, ``exclude``: patterns as for
-        :meth:`fetch`, for the files of a directory. What a ``.p2pignore`` names is left out too.
+        After an error, the files are neither served nor published, unless the outcome is unknown.
 
-        Raises :class:`BadRequest`, :class:`LocalError` (see :func:`peer.files.scan.scan`),
-        :class:`~tracker_raft.errors.Conflict`, and what the trackers raise. After an error the
-        content is neither served nor published, unless the outcome is unknown.
+        Args:
+            path: The file or directory.
+            name: The name to publish. The default is the last segment of the path. ``NAME@vN`` or
+                ``NAME@TAG`` serves an existing version again, if the path has the same files.
+            replace: Publish a new version if the name already has other files.
+            follow_links: Publish the targets of symbolic links instead of the links.
+            rehash: Hash every file again, and ignore the hash cache.
+            include: Take only the matching files of a directory. One pattern or a list, such as
+                ``"*.json"``.
+            exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
+            progress: Receives the number of hashed bytes and the total.
+            on_withdrawn: Receives the reason, in another thread, when a served file has changed and
+                this peer has stopped serving it.
+
+        Returns:
+            A :class:`Shared`. Its ``close()`` stops serving these files.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Conflict: The name has other files, and ``replace`` is not set.
+            LocalError: The files cannot be read, or the peer cannot listen.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     shared = one.share("model.bin", "models/b")
+            ...     one.wait_for_copies(shared.content, 1, deadline_s="1s")
         """
         name = check_new_name(scan.share_name(path)) if name is None else name
         version = version_meant(self.trackers, name)
@@ -250,16 +287,42 @@ class Peer:
         replace: bool = False,
         follow_links: bool = False,
         rehash: bool = False,
-        include: Sequence[str] = (),
-        exclude: Sequence[str] = (),
+        include: str | Sequence[str] = (),
+        exclude: str | Sequence[str] = (),
         progress: scan.HashProgress | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
     ) -> list[Shared]:
-        """Share each file of ``directory`` as a content of its own, named ``prefix`` and its path
-        inside. One operation publishes all of them, 1,000 at most, or none.
+        """Publish each file of a directory under its own name, and serve them all.
 
-        The other arguments are those of :meth:`share`; ``on_withdrawn`` is called for each
-        withdrawn file. Raises :class:`~tracker_raft.errors.Unsupported` at cluster version 1.
+        One operation publishes all files or none. The limit is 1,000 files.
+
+        Args:
+            directory: The directory.
+            prefix: The start of each name. The file's path inside the directory follows it.
+            replace: Publish a new version if the name already has other files.
+            follow_links: Publish the targets of symbolic links instead of the links.
+            rehash: Hash every file again, and ignore the hash cache.
+            include: Take only the matching files of a directory. One pattern or a list, such as
+                ``"*.json"``.
+            exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
+            progress: Receives the number of hashed bytes and the total.
+            on_withdrawn: Receives the reason, in another thread, when a served file has changed and
+                this peer has stopped serving it.
+
+        Returns:
+            One :class:`Shared` for each file.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Conflict: The name has other files, and ``replace`` is not set.
+            LocalError: The files cannot be read, or the peer cannot listen.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+            Unsupported: The cluster is at version 1.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     shards = one.share_each("shards", "data/")
         """
         address = self._service.start().address
         listing = list_path(directory, follow_links, Selection(include, exclude))
@@ -302,24 +365,39 @@ class Peer:
         content: bytes | str,
         copies: int,
         *,
-        poll_s: float = COPIES_POLL_S,
-        deadline_s: float | None = None,
+        poll_s: Duration = COPIES_POLL_S,
+        deadline_s: Duration | None = None,
         stop: Callable[[float], bool] | None = None,
     ) -> bool:
-        """Wait until ``copies`` other peers have had a complete copy of ``content``.
+        """Wait until other peers have downloaded a version completely.
 
-        A peer counts even if it has left since. Returns False after ``deadline_s`` seconds (None:
-        no limit), or when ``stop`` returns True; ``stop`` waits for the given number of seconds.
-        Trackers that do not answer are asked again. Raises :class:`BadRequest` for an invalid
-        content id.
+        A peer counts even if it has left since. The call keeps asking trackers that do not answer.
+
+        Args:
+            content: The content id, as bytes or hexadecimal text.
+            copies: How many other peers to wait for.
+            poll_s: The time between two requests to the trackers.
+            deadline_s: Give up after this time. None sets no limit.
+            stop: Waits for the given seconds and returns True to give up, as ``Event.wait`` does.
+
+        Returns:
+            True once enough peers have a copy. False after the deadline or a stop.
+
+        Raises:
+            BadRequest: An argument is invalid.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     shared = one.share("model.bin", "models/b")
+            ...     one.wait_for_copies(shared.content, 2, deadline_s="1h")
         """
         return wait_for_copies(
             self.trackers,
             self.id,
             content_bytes(content),
             copies,
-            poll_s=poll_s,
-            deadline_s=deadline_s,
+            poll_s=in_seconds(poll_s),
+            deadline_s=in_seconds(deadline_s),
             wait=stop or threading.Event().wait,
         )
 
@@ -331,15 +409,15 @@ class Peer:
         signed_by: str | Sequence[str] = (),
         fresh: bool = False,
         offline: bool | None = None,
-        include: Sequence[str] = (),
+        include: str | Sequence[str] | None = (),
         update: bool = False,
         sequential: bool = False,
         seed: bool = False,
         progress: Callable[[Progress], None] | None = None,
         durable: bool = False,
-        stall_timeout_s: float | None = None,
-        deadline_s: float | None = None,
-        timeout_s: float | None = None,
+        stall_timeout_s: Duration | None = None,
+        deadline_s: Duration | None = None,
+        timeout_s: Duration | None = None,
         cancel: threading.Event | None = None,
         link: bool = False,
         verify: bool = False,
@@ -349,34 +427,60 @@ class Peer:
         on_manifest: Callable[[Manifest], object] | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
     ) -> Fetched:
-        """Download a name, ``name@vN``, ``name@tag`` or content id to ``dest``.
+        """Download a version to a file or directory, and verify it.
 
-        ``dest`` defaults to the last segment of the name, in the current directory; with a slash at
-        its end it is the directory for that. An interrupted fetch is resumed, a running one is
-        waited for. Other content there is an error, unless ``update`` replaces it at the end.
+        An interrupted fetch resumes where it stopped. If another process is fetching to the same
+        destination, the call waits for that process.
 
-        ``signed_by``: keys or names of publishers, of which one must have signed the name; default:
-        who signed it first (:mod:`~client.trust.decision`). ``include``: patterns for the files
-        of a directory (:mod:`peer.content.file_filter`). ``sequential``: fetch the pieces in order.
-        ``seed``: serve the content until :meth:`close`; ``on_withdrawn`` as in :meth:`share`.
-        ``progress`` is called in this thread. ``durable``: sync to disk before the content gets its
-        name. ``stall_timeout_s`` (once ``timeout_s``): fail after this time without a byte from any
-        peer. ``deadline_s``: fail after this time. ``cancel``: once it is set, raise
-        :class:`Cancelled`. ``link``: make hard links to the store of this machine's agent.
-        ``verify``: hash the written files again, or the linked ones, also without sign of a change.
-        ``local``: what need not be fetched. ``previous``: the base of deltas, in place of what
-        ``update`` replaces. ``on_start`` gets the download, and ``on_manifest`` the manifest,
-        before anything is written.
+        Args:
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version,
+                the first 16 digits of the id are enough.
+            dest: Where to write. The default is the last segment of the name, in the current
+                directory. A path that ends with a slash is the parent directory.
+            signed_by: The key or name of a publisher, or a list. One of them must have signed the
+                version. The default is the first signer that this user saw for the name.
+            fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
+                stored version that this host verified last.
+            offline: Ask no tracker, and use only the store of this host. None uses the setting.
+            include: Take only the matching files of a directory. One pattern or a list, such as
+                ``"*.json"``.
+            update: Replace other files at ``dest`` once the download is complete.
+            sequential: Fetch the pieces in order.
+            seed: Serve the files to other peers until this peer closes.
+            progress: Receives a :class:`Progress` about ten times a second.
+            durable: Sync the files to disk before they appear at ``dest``.
+            stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
+                30 seconds.
+            deadline_s: Fail after this time in total. None sets no limit.
+            timeout_s: The former name of ``stall_timeout_s``.
+            cancel: Set this event from another thread to stop the call.
+            link: Make read-only hard links to the agent's store instead of copies.
+            verify: Hash all written or linked files again, even without a sign of change.
+            local: Pieces that this host already has. The agent uses it.
+            previous: The base for deltas, instead of the files that ``update`` replaces.
+            on_start: Receives the :class:`Download` when it starts.
+            on_manifest: Receives the :class:`Manifest` before the call writes anything.
+            on_withdrawn: Receives the reason, in another thread, when a served file has changed and
+                this peer has stopped serving it.
 
-        If no tracker answers, a name means the version that this host verified last, provided that
-        its store has it; a warning is logged. ``fresh``: fail instead. ``offline``: ask no tracker;
-        None: as in the settings. A stored content id needs no tracker. Its first 16 or more digits
-        are enough.
+        Returns:
+            A :class:`Fetched`, with the ``path`` and the ``content`` id.
 
-        Raises :class:`NotFound`, :class:`NotTrusted`, :class:`LocalError`, :class:`NoSource`, and
-        what trackers raise.
+        Raises:
+            BadRequest: An argument is invalid.
+            NotFound: The name or version does not exist.
+            NotTrusted: No accepted publisher signed the version.
+            NoSource: No peer sent the missing data in time.
+            LocalError: ``dest`` holds other files, or cannot be written.
+            Cancelled: ``cancel`` was set.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     fetched = one.fetch("models/a", "copy.bin", deadline_s="10m")
+            ...     print(fetched.path)
         """
-        include = (include,) if isinstance(include, str) else include
+        include = (include,) if isinstance(include, str) else include or ()
         if seed and include:
             raise BadRequest("a part of a directory cannot be seeded; fetch all of it")
         until_s = _until(deadline_s)
@@ -397,7 +501,7 @@ class Peer:
             link=link,
             verify=verify,
             seed=seed,
-            stall_timeout_s=timeout_s if stall_timeout_s is None else stall_timeout_s,
+            stall_timeout_s=in_seconds(timeout_s if stall_timeout_s is None else stall_timeout_s),
             on_start=on_start,
             on_withdrawn=on_withdrawn,
             fresh=fresh,
@@ -414,21 +518,49 @@ class Peer:
         signed_by: str | Sequence[str] = (),
         fresh: bool = False,
         offline: bool | None = None,
-        stall_timeout_s: float | None = None,
-        deadline_s: float | None = None,
-        timeout_s: float | None = None,
+        stall_timeout_s: Duration | None = None,
+        deadline_s: Duration | None = None,
+        timeout_s: Duration | None = None,
         on_close: Callable[[], object] | None = None,
         on_demand: bool = False,
     ) -> BinaryIO:
-        """Open a content as a seekable file object. Pieces that are read first are fetched first.
+        """Open a version as a read-only, seekable binary file, without waiting for the download.
 
-        ``path``: a file of a directory. ``signed_by``, ``fresh`` and ``offline`` as in
-        :meth:`fetch`. ``deadline_s`` limits the time until the file is open; ``stall_timeout_s``
-        also applies to its reads. ``on_close`` is called when the file is closed. Until then the
-        fetched data is in the directory for temporary files; that of a directory stays for some
-        seconds more, unless the peer is closed. ``on_demand``: fetch only the pieces that are read,
-        and some ahead of sequential reads. This method and the reads raise what :meth:`fetch`
-        raises.
+        The pieces that the program reads arrive first. They stay in the directory for temporary
+        files while the file is open. Reads raise the same errors as this call.
+
+        Args:
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version,
+                the first 16 digits of the id are enough.
+            path: The file to open, if the version is a directory.
+            signed_by: The key or name of a publisher, or a list. One of them must have signed the
+                version. The default is the first signer that this user saw for the name.
+            fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
+                stored version that this host verified last.
+            offline: Ask no tracker, and use only the store of this host. None uses the setting.
+            stall_timeout_s: Fail after this time without progress, also in later reads. The default
+                is 30 seconds.
+            deadline_s: Fail if the file is not open after this time. None sets no limit.
+            timeout_s: The former name of ``stall_timeout_s``.
+            on_close: Runs when the file closes.
+            on_demand: Fetch only the pieces that the program reads, and a few ahead of sequential
+                reads.
+
+        Returns:
+            A file object. Close it, or use it in a ``with`` statement.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            NotFound: The name or version does not exist.
+            NotTrusted: No accepted publisher signed the version.
+            NoSource: No peer sent the missing data in time.
+            LocalError: The temporary file cannot be written.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     with one.open("models/a", on_demand=True) as file:
+            ...         header = file.read(8)
         """
         include = (f"/{glob.escape(path)}",) if path else ()
         request = FetchRequest(
@@ -436,7 +568,7 @@ class Peer:
             DownloadOptions(include, until_s=_until(deadline_s)),
             cancel=interrupting(),
             signed_by=signed_by,
-            stall_timeout_s=timeout_s if stall_timeout_s is None else stall_timeout_s,
+            stall_timeout_s=in_seconds(timeout_s if stall_timeout_s is None else stall_timeout_s),
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
         )
@@ -482,15 +614,43 @@ class Peer:
         signed_by: str | Sequence[str] = (),
         fresh: bool = False,
         offline: bool | None = None,
-        deadline_s: float | None = None,
-        stall_timeout_s: float | None = None,
+        deadline_s: Duration | None = None,
+        stall_timeout_s: Duration | None = None,
     ) -> Manifest:
-        """The manifest of a content, with the path and size of each file in
-        :attr:`~peer.content.manifest.Manifest.files`. Nothing else is fetched. Raises what
-        :meth:`fetch` raises."""
+        """List the files of a version without downloading them.
+
+        Args:
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version,
+                the first 16 digits of the id are enough.
+            signed_by: The key or name of a publisher, or a list. One of them must have signed the
+                version. The default is the first signer that this user saw for the name.
+            fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
+                stored version that this host verified last.
+            offline: Ask no tracker, and use only the store of this host. None uses the setting.
+            deadline_s: Fail after this time in total. None sets no limit.
+            stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
+                30 seconds.
+
+        Returns:
+            The :class:`Manifest`. Each entry of its ``files`` has a ``path`` and a ``size``.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            NotFound: The name or version does not exist.
+            NotTrusted: No accepted publisher signed the version.
+            NoSource: No peer sent the missing data in time.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     for file in one.list_files("models/a").files:
+            ...         print(file.path, file.size)
+        """
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
         return self._fetcher.list_files(
-            dataclasses.replace(request, stall_timeout_s=stall_timeout_s, cancel=interrupting())
+            dataclasses.replace(
+                request, stall_timeout_s=in_seconds(stall_timeout_s), cancel=interrupting()
+            )
         )
 
     def path(
@@ -500,14 +660,48 @@ class Peer:
         signed_by: str | Sequence[str] = (),
         fresh: bool = False,
         offline: bool | None = None,
-        deadline_s: float | None = None,
+        stall_timeout_s: Duration | None = None,
+        deadline_s: Duration | None = None,
         progress: Callable[[Progress], None] | None = None,
         cancel: threading.Event | None = None,
     ) -> Path:
-        """The read-only path of a version on this host. The agent fetches it if the store does not
-        have it. The path stays the same when a tag moves, and lasts until the store evicts the
-        content. Arguments and errors are those of :meth:`fetch`."""
+        """Return the read-only path of a version in the store of this host.
+
+        The agent fetches the version if the store lacks it. The path stays the same when a tag
+        moves, and lasts until the store evicts the version.
+
+        Args:
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version,
+                the first 16 digits of the id are enough.
+            signed_by: The key or name of a publisher, or a list. One of them must have signed the
+                version. The default is the first signer that this user saw for the name.
+            fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
+                stored version that this host verified last.
+            offline: Ask no tracker, and use only the store of this host. None uses the setting.
+            stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
+                30 seconds.
+            deadline_s: Fail after this time in total. None sets no limit.
+            progress: Receives a :class:`Progress` about ten times a second.
+            cancel: Set this event from another thread to stop the call.
+
+        Returns:
+            The path of the file or directory.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            NotFound: The name or version does not exist.
+            NotTrusted: No accepted publisher signed the version.
+            NoSource: No peer sent the missing data in time.
+            LocalError: The store lacks the version, and no agent can fetch it.
+            Cancelled: ``cancel`` was set.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     weights = one.path("models/a").read_bytes()
+        """
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
+        request = dataclasses.replace(request, stall_timeout_s=in_seconds(stall_timeout_s))
         with cancellable(cancel, progress) as (token, report):
             return self._fetcher.path(dataclasses.replace(request, cancel=token, progress=report))
 
@@ -518,9 +712,33 @@ class Peer:
         signed_by: str | Sequence[str] = (),
         fresh: bool = False,
         offline: bool | None = None,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> Resolved:
-        """What :meth:`fetch` would fetch. Arguments and errors are the same."""
+        """Find the version that :meth:`fetch` would download, and check its signature.
+
+        Args:
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version,
+                the first 16 digits of the id are enough.
+            signed_by: The key or name of a publisher, or a list. One of them must have signed the
+                version. The default is the first signer that this user saw for the name.
+            fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
+                stored version that this host verified last.
+            offline: Ask no tracker, and use only the store of this host. None uses the setting.
+            deadline_s: Fail after this time in total. None sets no limit.
+
+        Returns:
+            An object with the ``content`` id, and the ``record`` of the version if it has one.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            NotFound: The name or version does not exist.
+            NotTrusted: No accepted publisher signed the version.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     print(one.resolve("models/a").content)
+        """
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
         return self._resolver.resolve(request)
 
@@ -550,7 +768,7 @@ class Peer:
         signed_by: str | Sequence[str],
         fresh: bool,
         offline: bool | None,
-        deadline_s: float | None,
+        deadline_s: Duration | None,
     ) -> FetchRequest:
         return FetchRequest(
             asked_text(name_or_id),
@@ -674,9 +892,11 @@ class Peer:
         return self._resolver.verified(record, asked, signed_by)
 
 
-def _until(deadline_s: float | None) -> float | None:
+def _until(deadline_s: Duration | None) -> float | None:
     """Raises :class:`BadRequest` unless it is a time above 0."""
-    return None if deadline_s is None else time.monotonic() + Deadline(deadline_s).seconds
+    return (
+        None if deadline_s is None else time.monotonic() + Deadline(in_seconds(deadline_s)).seconds
+    )
 
 
 def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:

@@ -88,6 +88,7 @@ EXCEPTIONS = {
         "time.monotonic",
     ),  # the default of a handed-in clock
     ("tracker_raft/client/transport/call.py", "random.getrandbits"),  # numbers a call for logs
+    ("tracker_raft/raft/engine/library.py", "socket.inet_ntop"),  # put back, never called
 }
 
 

@@ -13,6 +13,7 @@ The map, in the order to read it:
 * :mod:`tracker_raft.config`, :mod:`tracker_raft.settings`: limits and timing; settings of the user
 * :mod:`tracker_raft.switch_settings`: the commands that an agent runs for a switch. Pure
 * :mod:`tracker_raft.values`: sizes, rates, durations, hashes and labels as people type them. Pure
+* :mod:`tracker_raft.arguments`, :mod:`tracker_raft.unused`: check the calls of the public API
 * :mod:`tracker_raft.wire`: frames; :mod:`tracker_raft.protocol`: operations, replies and log
   entries
 * :mod:`tracker_raft.machine`: the replicated state machine. Pure
@@ -71,6 +72,7 @@ if TYPE_CHECKING:
     from tracker_raft.cluster import Cluster as Cluster
     from tracker_raft.config import Address as Address
     from tracker_raft.config import ClientConfig as ClientConfig
+    from tracker_raft.errors import BadArgument as BadArgument
     from tracker_raft.errors import BadRequest as BadRequest
     from tracker_raft.errors import Busy as Busy
     from tracker_raft.errors import Compacted as Compacted
@@ -124,7 +126,8 @@ else:
             "client.rollout_wait": "RolloutFailed",
             "cluster": "Cluster",
             "config": "Address ClientConfig",
-            "errors": "BadRequest Busy Compacted Conflict Damaged Forbidden Internal LimitReached "
+            "errors": "BadArgument BadRequest Busy Compacted Conflict Damaged Forbidden Internal "
+            "LimitReached "
             "LocalError NoLeader NoTracker NotFound NotTrusted OutcomeUnknown Outdated P2PError "
             "Refused Removed SessionExpired ShuttingDown TooFewHosts TooLarge Unavailable "
             "UnknownOperation Unsupported",

@@ -13,6 +13,9 @@ import re
 from dataclasses import field
 from pathlib import Path
 
+from tracker_raft.arguments import (
+    check_fields,
+)
 from tracker_raft.errors import BadRequest
 from tracker_raft.structs import dataclass
 
@@ -380,7 +383,8 @@ class NodeConfig:
 
 @dataclass(frozen=True, slots=True)
 class ClientConfig:
-    """How a :class:`~tracker_raft.client.TrackerClient` behaves. Times in seconds."""
+    """How a :class:`~tracker_raft.client.TrackerClient` behaves. Times and sizes may be given as
+    text, such as ``"30s"`` or ``"1MiB"``. The fields hold seconds and bytes."""
 
     deadline_s: float = 10.0
     """Default for a whole call, including retries and failovers."""
@@ -403,3 +407,6 @@ class ClientConfig:
     idle_connections_max: int = 8
     """Connections kept per endpoint for reuse."""
     frame_bytes_max: int = 1 * MIB
+
+    def __post_init__(self) -> None:
+        check_fields(self)

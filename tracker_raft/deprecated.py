@@ -4,17 +4,30 @@ from __future__ import annotations
 
 import functools
 import inspect
+import sys
 import warnings
 from collections.abc import Callable
+from types import FrameType
 from typing import Any, TypeVar, cast
 
 _Callable = TypeVar("_Callable", bound=Callable[..., Any])
+_WRAPPERS = (__name__, "tracker_raft.arguments", "tracker_raft.unused")
 
 
 def warn(old: str, new: str | None, stacklevel: int = 2) -> None:
     """Warn the caller of the calling function that ``old`` is ``new`` now; None: it is ignored."""
     advice = " and has no effect" if new is None else f"; use {new}"
-    warnings.warn(f"{old} is deprecated{advice}", DeprecationWarning, stacklevel=stacklevel + 1)
+    _, level = caller(stacklevel)
+    warnings.warn(f"{old} is deprecated{advice}", DeprecationWarning, stacklevel=level)
+
+
+def caller(depth: int) -> tuple[FrameType, int]:
+    """The frame ``depth`` calls above the calling function, or the next one outside the wrappers of
+    the public API. The number is its ``stacklevel`` for the calling function."""
+    frame, level = sys._getframe(1), 1
+    while frame.f_back and (level <= depth or frame.f_globals.get("__name__") in _WRAPPERS):
+        frame, level = frame.f_back, level + 1
+    return frame, level
 
 
 def attribute(old: str, new: str) -> Any:

@@ -5,6 +5,7 @@
     P2PError                        base of all errors that this project raises
     ├── Refused                     the operation did not happen; a retry will not help
     │   ├── BadRequest              bad_request        the request is malformed or out of range
+    │   │   ├── BadArgument         bad_request        a Python argument has a wrong type or form
     │   │   ├── UnknownOperation    unknown_op         this tracker does not know the operation
     │   │   ├── TooLarge            too_large          a frame or field is over its limit
     │   │   └── Unsupported         unsupported        protocol version or feature not supported
@@ -85,6 +86,13 @@ class Refused(P2PError):
 
 class BadRequest(Refused):
     code = "bad_request"
+
+
+class BadArgument(BadRequest, TypeError, ValueError, AttributeError):
+    """An argument of a Python call has a wrong type or form. The call did nothing.
+
+    It is also each of the built-in errors that earlier releases raised for such an argument.
+    """
 
 
 class UnknownOperation(BadRequest):

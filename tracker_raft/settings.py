@@ -17,6 +17,10 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final, Self
 
+from tracker_raft.arguments import (
+    check_fields,
+    checked,
+)
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity import own_clusters
@@ -59,7 +63,8 @@ class PieceEncryption(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """Settings of a peer, and of a client of trackers."""
+    """Settings of a peer, and of a client of trackers. Rates and times may be given as text, such
+    as ``"50M"`` or ``"10m"``. The ``repr`` omits origins and commands, which may hold secrets."""
 
     trackers: tuple[str, ...] = ()
     """Tracker addresses as ``host:port``; one reachable tracker is enough."""
@@ -78,7 +83,7 @@ class Settings:
     """Download limit for pieces; None: unlimited."""
     pieces: PieceEncryption = PieceEncryption.AUTO
     """Whether pieces are encrypted, if this peer has an identity."""
-    origins: tuple[str, ...] = ()
+    origins: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     """Beginnings of URLs that this machine may read with its own rights, to fetch names that are
     bound to them (:mod:`peer.transfer.origin.opening`)."""
     identity: str | None = None
@@ -92,7 +97,7 @@ class Settings:
     bind_is_shared: bool = dataclasses.field(default=False, compare=False)
     """``bind`` comes from the environment or the file, which other processes of this host read too.
     If its port is in use, the peer takes one of the next ones."""
-    on_switch: str | None = None
+    on_switch: str | None = dataclasses.field(default=None, repr=False)
     """The shell command that an agent runs when a placed name switches to a version."""
     switch_timeout_s: float = SWITCH_TIMEOUT_S
     """The time limit of that command."""
@@ -101,11 +106,24 @@ class Settings:
     commands_file: Path | None = dataclasses.field(default=None, compare=False)
     """The file that has set commands. An agent checks who can write to it."""
 
+    def __post_init__(self) -> None:
+        given: object = self.trackers
+        if isinstance(given, list | tuple):
+            texts = (str(one) if isinstance(one, Address) else one for one in given)
+            object.__setattr__(self, "trackers", tuple(texts))
+        check_fields(self)
+
     @classmethod
-    def load(cls, file: Path | None = None, environment: Mapping[str, str] = os.environ) -> Self:
+    @checked
+    def load(
+        cls,
+        file: str | os.PathLike[str] | None = None,
+        environment: Mapping[str, str] | None = None,
+    ) -> Self:
         """Read the environment and the file. Raises :class:`BadRequest` for an invalid value, with
         its source, and for a ``file`` that cannot be read."""
-        found = _from_file(file, environment)
+        environment = os.environ if environment is None else environment
+        found = _from_file(None if file is None else Path(file), environment)
         for variable, (name, read) in _VARIABLES.items():
             text = environment.get(variable, "").strip()
             if text:
@@ -194,7 +212,7 @@ def trackers_meant(
     Raises :class:`BadRequest` when there are none.
     """
     if isinstance(given, str):
-        raise BadRequest(f"trackers is the text {given!r}, expected a list of host:port")
+        raise BadRequest(f"trackers is the text {brief(given)}, expected a list of host:port")
     if given is not None:
         return list(given)
     if settings.trackers:
@@ -234,8 +252,9 @@ def addresses_among(
     return list(found)
 
 
-def config_file(named: Path | None, environment: Mapping[str, str] = os.environ) -> Path | None:
+def config_file(named: Path | None, environment: Mapping[str, str] | None = None) -> Path | None:
     """The path of the settings file, which may not exist. None: the user has no home directory."""
+    environment = os.environ if environment is None else environment
     if named is None and environment.get(CONFIG_ENV):
         named = Path(environment[CONFIG_ENV].rstrip("\r\n"))
     if named is not None:
@@ -303,7 +322,7 @@ def _urls(value: object) -> tuple[str, ...]:
     if isinstance(value, str):
         value = value.split()
     if not isinstance(value, list) or not all("://" in str(one) for one in value):
-        raise BadRequest(f"{value!a}: expected beginnings of URLs, such as s3://bucket/models/")
+        raise BadRequest("expected beginnings of URLs, such as s3://bucket/models/")
     return tuple(map(str, value))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import field
 from typing import Final, Literal
 
 from tracker_raft.errors import BadRequest
@@ -24,7 +25,7 @@ class NameCommand:
 
     name: str
     """A reference, or a bare name for all its references."""
-    command: str | Literal[False] | None = None
+    command: str | Literal[False] | None = field(default=None, repr=False)
     """False: run none."""
     timeout_s: float | None = None
 

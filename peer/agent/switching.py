@@ -63,6 +63,9 @@ class Name(NamedTuple):
     """A local fault has ended the last turn, and the pause after it lasts."""
     is_saved: bool = True
 
+    def __repr__(self) -> str:
+        return f"<Name {self.reference} entry={self.entry} wanted={self.wanted}>"
+
 
 def is_same(one: FileRecord | Turn | None, other: FileRecord | None) -> bool:
     """Whether both mean one version."""

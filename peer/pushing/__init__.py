@@ -18,65 +18,94 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Unpack
 
-from peer.api import PeerSettings
+from peer.api import PeerSettings, with_peer_settings
 from peer.files.scan import share_name
 from peer.files.selection import Selection
 from peer.node import Peer
 from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.run import Push
+from tracker_raft.arguments import Duration, Selector, as_text, in_seconds
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.settings import NO_AGENT, Settings
 
 __all__ = ["NotPushed", "NotRolledOut", "Push", "PushRequest", "Pushed", "push"]
 
 
+@with_peer_settings
 def push(
     path: str | os.PathLike[str],
     name: str | None = None,
     *,
     tag: str | Sequence[str] | None = None,
     copies: int | None = None,
-    on: str | None = None,
+    on: Selector | None = None,
     follow_links: bool = False,
     rehash: bool = False,
-    include: Sequence[str] = (),
-    exclude: Sequence[str] = (),
+    include: str | Sequence[str] = (),
+    exclude: str | Sequence[str] = (),
     allow_empty: bool = False,
     anew: bool = False,
     ask_hosts: bool = False,
     wait: bool = False,
     progress: Callable[[VersionCopies], object] | None = None,
-    deadline_s: float | None = None,
+    deadline_s: Duration | None = None,
     cancel: threading.Event | None = None,
     **own: Unpack[PeerSettings],
 ) -> Pushed:
-    """Make ``path`` the newest version of ``name`` once agents hold it verified and synced, and
-    move ``tag``, one or several, in the same step. The trackers replace copies that are lost later.
+    """Publish a file or directory as a new version that agents keep.
 
-    ``name`` defaults to the last segment of the path; ``name@vN`` restores the copies of that
-    version. ``copies``: how many agents keep it; None: two on other hosts, or as many as there are,
-    or else the agent of this machine. ``on``: labels that they must have, as in ``zone=a``.
-    ``allow_empty``: a directory without files may replace a placed version. ``anew``: push these
-    files although a later push has overtaken them. ``ask_hosts``: let the hosts decide on a signer
-    that they are expected to refuse. ``progress`` is called with the state of the copies.
-    ``deadline_s``: fail after this time. ``cancel``: once it is set, raise :class:`Cancelled`. The
-    other arguments are those of :meth:`Peer.share` and of :class:`Peer`.
+    The version appears, and its tags move, only after the agents have verified and synced their
+    copies. The trackers replace copies that are lost later.
 
-    ``wait``: then wait until the hosts of all placements that the push has moved run this version,
-    as :meth:`TrackerClient.wait_for_rollout` does. ``deadline_s`` covers both steps. If they do
-    not, :class:`NotRolledOut` is raised, and the push stands.
+    Args:
+        path: The file or directory.
+        name: The name to publish. The default is the last segment of the path. ``NAME@vN`` restores
+            the copies of that version.
+        tag: A tag to move to the version, or a list of tags.
+        copies: How many agents keep the version. None means two on other hosts, or as many as
+            exist, or else the agent of this machine.
+        on: Labels that those agents must have, as ``{"zone": "a"}`` or ``"zone=a"``.
+        follow_links: Publish the targets of symbolic links instead of the links.
+        rehash: Hash every file again, and ignore the hash cache.
+        include: Take only the matching files of a directory. One pattern or a list, such as
+            ``"*.json"``.
+        exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
+        allow_empty: Let a directory without files replace a placed version.
+        anew: Push these files even though a later push has overtaken them.
+        ask_hosts: Push even if the hosts are expected to refuse the signer, and let them decide.
+        wait: Also wait until the hosts of each placement that the push moved run the version.
+        progress: Receives the state of the copies.
+        deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
+        cancel: Set this event from another thread to stop the call.
+        **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
+            ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
+            ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
 
-    Raises :class:`NotPushed` if agents are missing, fail or take too long, the files change, or
-    ``wait`` has no placement to wait for; :class:`Conflict` if a later push has overtaken this one;
-    and what :meth:`Peer.share` raises.
+    Returns:
+        A :class:`Pushed`, with the ``record`` of the version and its ``holders``.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        NotPushed: Agents are missing, failed or took too long; the files changed; or ``wait`` has
+            no placement to wait for. No tag has moved.
+        NotRolledOut: The push succeeded, but not all hosts run the version.
+        Conflict: A later push has overtaken this one.
+        LocalError: The files cannot be read, or the peer cannot listen.
+        Cancelled: ``cancel`` was set.
+        Unavailable: No tracker answered, or the cluster has no leader.
+        OutcomeUnknown: The reply was lost, so the change may have happened.
+
+    Example:
+        >>> pushed = peer.push("model.bin", "models/c", tag="stable", deadline_s="10m")
+        >>> print(pushed.record.versioned)
     """
     name = share_name(path) if name is None else name
     how = follow_links, rehash, Selection(include, exclude), allow_empty, anew, ask_hosts
-    request = PushRequest(path, name, tag, copies, on, *how, wait)
+    request = PushRequest(path, name, tag, copies, None if on is None else as_text(on), *how, wait)
     agent = own.get("agent")
     if not isinstance(agent, str):
         agent = NO_AGENT if agent is False else (own.get("settings") or Settings.load()).agent
     with Peer(**own) as peer:
-        job = Push(peer, request, agent, deadline_s, cancel)
+        job = Push(peer, request, agent, in_seconds(deadline_s), cancel)
         pushed = job.run(on_copies=progress)
         return job.wait(pushed) if wait else pushed

@@ -6,6 +6,7 @@ once. Connecting, and the answer of a tracker that gives one, take no time howev
 
 from __future__ import annotations
 
+import inspect
 import threading
 import time
 from typing import Any
@@ -59,7 +60,7 @@ class SimulatedTime:
                     return False
             raise AssertionError(f"{own.address} neither answers nor is mute")
 
-        defaults = TrackerClient.__init__.__kwdefaults__
+        defaults = inspect.unwrap(TrackerClient.__init__).__kwdefaults__
         assert defaults is not None
         patch.setitem(defaults, "clock", lambda: self.now_s)
         patch.setattr(Requester, "__init__", init_with_pause)

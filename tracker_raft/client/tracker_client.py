@@ -38,6 +38,11 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, Self
 
+from tracker_raft.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
 from tracker_raft.client.calls import leadership
 from tracker_raft.client.calls.authorities import AuthorityCalls
 from tracker_raft.client.calls.copies import CopyCalls
@@ -91,6 +96,7 @@ _log = logging.getLogger(__name__)
 FileList = list[FileRecord]  # inside the class, ``list`` is a method
 
 
+@checked_methods
 class TrackerClient(
     PublishingCalls,
     MemberCalls,
@@ -105,13 +111,37 @@ class TrackerClient(
     CopyCalls,
     StagingCalls,
 ):
-    """A client of a tracker cluster. Use it as a context manager, or call :meth:`close`.
+    """A client of a tracker cluster. It fails over to any live tracker.
 
-    ``trackers``: one or more addresses as ``"host:port"`` or :class:`Address`. One live tracker is
-    enough; the client learns the others from it. It connects on the first call. Thread-safe.
+    Use it in a ``with`` statement, or call :meth:`close`. It connects on the first call, and any
+    thread may use it. Times, sizes and rates may be text as in ``p2p.toml``, and labels may be a
+    dict.
 
-    ``deadline_s`` of each method is the time for the whole call with all its retries. The docstring
-    of :mod:`tracker_raft.client.tracker_client` lists the errors that all methods may raise.
+    Every method may raise :class:`BadRequest` for an invalid argument, :class:`Forbidden` if the
+    caller's role is too low, :class:`Unavailable` if no tracker or leader answers, and
+    :class:`LocalError` if the client is closed. A write may raise :class:`OutcomeUnknown`.
+
+    Args:
+        trackers: A list of addresses, such as ``["10.0.0.1:7001"]``. One live tracker is enough.
+            None uses the settings. The client logs and ignores invalid addresses, unless all are
+            invalid.
+        identity: The directory with the credentials, or ``"none"`` to connect without them. None
+            uses the settings. The client uses a :class:`Credentials` object with any trackers.
+        settings: The :class:`Settings` that supply missing arguments. The default reads the
+            environment and ``p2p.toml``.
+        config: Time-outs and retries, as :class:`ClientConfig`.
+        random: The source of random back-off times, for tests.
+        clock: A monotonic clock in seconds, for tests.
+
+    Raises:
+        BadRequest: An argument is invalid, or no trackers are known.
+        NotFound: ``identity`` has no credentials.
+        LocalError: The credentials cannot be read.
+        Damaged: The credentials are corrupt.
+
+    Example:
+        >>> with TrackerClient(["127.0.0.1:7001"]) as client:
+        ...     print(client.lookup("models/a").version)
     """
 
     def __init__(
@@ -124,14 +154,6 @@ class TrackerClient(
         random: random_module.Random | None = None,
         clock: Clock = time.monotonic,
     ) -> None:
-        """``trackers``: as ``host:port``; None: those in the settings. Invalid addresses are
-        ignored with a warning in the log, unless all are. ``identity``: a directory with
-        credentials, or ``none``; None: as in the settings. A :class:`Credentials` object is used
-        whatever the trackers are. ``settings`` default to the environment and ``p2p.toml``.
-
-        Raises :class:`BadRequest` without any tracker, and :class:`NotFound`, :class:`LocalError`
-        or :class:`~tracker_raft.errors.Damaged` for credentials that cannot be used.
-        """
         self.config = config or ClientConfig()
         self._clock = clock
         meant = settings or Settings.load()
@@ -166,13 +188,29 @@ class TrackerClient(
         name_or_content: str | bytes,
         *,
         level: Level = Level.LINEARIZABLE,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> FileRecord:
-        """One file by name (``a``, ``a@v3`` for a version, ``a@stable`` for a tag) or by content
-        id.
+        """Find one version by its reference or content id.
 
-        If several names have the content, returns the first by name, in its newest version with
-        that content. Raises :class:`NotFound`.
+        If several names have the content id, the call returns the first name, in its newest version
+        with that id.
+
+        Args:
+            name_or_content: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id.
+            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The :class:`FileRecord` of the version.
+
+        Raises:
+            NotFound: The name or version does not exist.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> record = client.lookup("models/a@stable")
         """
         operation = lookup_of(name_or_content)
         try:
@@ -187,7 +225,7 @@ class TrackerClient(
         return newest_first(files)[0]
 
     def lookup_at(
-        self, tracker: str | Address, name: str, *, deadline_s: float | None = None
+        self, tracker: str | Address, name: str, *, deadline_s: Duration | None = None
     ) -> FileRecord:
         """As a linearizable :meth:`lookup`, but only this tracker is asked, once."""
         operation, deadline = lookup_of(name), self._deadline(deadline_s)
@@ -201,7 +239,7 @@ class TrackerClient(
         content: bytes | str,
         *,
         level: Level = Level.LINEARIZABLE,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> FileList:
         """Every name and version with ``content``, by name, newest version first.
 
@@ -218,12 +256,27 @@ class TrackerClient(
         after: str = "",
         limit: int = 100,
         level: Level = Level.LINEARIZABLE,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> Page:
-        """One page of the names that start with ``prefix``, in byte order, each in its newest
-        version.
+        """List one page of names in byte order. :meth:`files` reads all pages.
 
-        ``limit``: 1 to 1000. The next page has ``after`` = the last name; :meth:`files` does that.
+        Args:
+            prefix: Take only names that start with this text.
+            after: Start after this name, which is the last name of the previous page.
+            limit: The size of the page, from 1 to 1000.
+            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            A :class:`Page` with the newest version of each name.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> page = client.list("models/", limit=10)
         """
         operation = commands.List(prefix, after, limit)
         reply = self.call(operation, level=level, deadline_s=deadline_s)
@@ -236,12 +289,27 @@ class TrackerClient(
         prefix: str = "",
         *,
         level: Level = Level.LINEARIZABLE,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> Iterator[FileRecord]:
-        """All files whose names start with ``prefix``. ``deadline_s`` applies to each page.
+        """Iterate over all names that start with a prefix.
 
-        Pages reflect different times: a file published during the iteration may be missing. A file
-        that exists all the time is returned exactly once.
+        A name that exists during the whole iteration appears exactly once. A name that is published
+        meanwhile may be missing.
+
+        Args:
+            prefix: Take only names that start with this text.
+            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
+            deadline_s: The time for each page of the answer. None uses the default of the client.
+
+        Returns:
+            An iterator over the newest :class:`FileRecord` of each name.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> names = [file.name for file in client.files("models/")]
         """
         call = partial(self.call, level=level, deadline_s=deadline_s)
         make = partial(commands.List, prefix, limit=FILES_PAGE)
@@ -249,10 +317,25 @@ class TrackerClient(
         for _, page in pages(call, make, "files", read, lambda one: (one.name,)):
             yield from page
 
-    def remove(self, name: str, *, deadline_s: float | None = None) -> tuple[FileRecord, ...]:
-        """Remove a name with all its versions, or one version (``a@v3``).
+    def remove(self, name: str, *, deadline_s: Duration | None = None) -> tuple[FileRecord, ...]:
+        """Remove a name with all its versions, or remove one version.
 
-        Returns the removed versions, oldest first. Raises :class:`NotFound`.
+        Args:
+            name: ``NAME`` or ``NAME@vN``.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The removed versions, oldest first.
+
+        Raises:
+            NotFound: The name or version does not exist.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> removed = client.remove("models/a@v3")
         """
         operation = commands.Remove(name)
         reply = self._write(operation, deadline_s)
@@ -264,17 +347,33 @@ class TrackerClient(
         *,
         from_index: int | None = None,
         from_position: int = 0,
-        idle_s: float | None = None,
-        deadline_s: float | None = None,
+        idle_s: Duration | None = None,
+        deadline_s: Duration | None = None,
     ) -> Watch:
-        """Iterate over changes of names that start with ``prefix``, in log order, as they happen.
+        """Iterate over the changes of names as they happen, in log order.
 
-        ``from_index``, ``from_position``: the log position to start from; None: now. Use the
-        ``index`` of a listing + 1 to see all changes after it, or the ``place`` of a watch to
-        continue it. ``idle_s``: end after this time without a change; None: never. ``deadline_s``:
-        fail after this time without an answer from any tracker. Close the returned
-        :class:`~tracker_raft.client.calls.watch.Watch` or use it as a context manager. Closing this
-        client closes it too.
+        Args:
+            prefix: Take only names that start with this text.
+            from_index: The log index to start from. None starts now. The ``index`` of a listing
+                plus 1 gives all changes after that listing.
+            from_position: The position within that index. The ``place`` of a watch has both
+                numbers.
+            idle_s: End after this time without a change. None never ends.
+            deadline_s: Fail when no tracker has answered for this time.
+
+        Returns:
+            A :class:`Watch` that gives each :class:`Change` once. Close it, or use it in a ``with``
+            statement. Closing the client closes it too.
+
+        Raises:
+            Compacted: The trackers no longer keep the changes from that position.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> with client.watch("models/", idle_s="1m") as changes:
+            ...     for change in changes:
+            ...         print(change)
         """
         if from_index is None:
             if from_position:
@@ -285,8 +384,8 @@ class TrackerClient(
             prefix,
             (from_index, from_position),
             config=self.config,
-            idle_s=idle_s,
-            deadline_s=self.config.deadline_s if deadline_s is None else deadline_s,
+            idle_s=in_seconds(idle_s),
+            deadline_s=self.config.deadline_s if deadline_s is None else in_seconds(deadline_s),
             clock=self._clock,
         )
 
@@ -300,8 +399,8 @@ class TrackerClient(
         *,
         complete: bool = False,
         zone: str = "",
-        lease_s: float = 60.0,
-        deadline_s: float | None = None,
+        lease_s: Duration = 60.0,
+        deadline_s: Duration | None = None,
     ) -> float:
         """Announce that ``peer`` serves ``content`` at ``address``; returns the seconds until its
         lease expires.
@@ -322,12 +421,14 @@ class TrackerClient(
         )
         return self._lease(operation, deadline_s)
 
-    def complete(self, peer: str, content: bytes | str, *, deadline_s: float | None = None) -> None:
+    def complete(
+        self, peer: str, content: bytes | str, *, deadline_s: Duration | None = None
+    ) -> None:
         """Announce that ``peer`` has all of ``content``. Raises :class:`NotFound`: join first."""
         self.call(commands.Complete(peer, content_bytes(content)), deadline_s=deadline_s)
 
     def leave(
-        self, peer: str, content: bytes | str = b"", *, deadline_s: float | None = None
+        self, peer: str, content: bytes | str = b"", *, deadline_s: Duration | None = None
     ) -> int:
         """Remove ``peer`` from the swarm of ``content``, or from all; returns the number of
         swarms."""
@@ -335,14 +436,16 @@ class TrackerClient(
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: count_of(body, "left"))
 
-    def renew(self, peer: str, *, deadline_s: float | None = None) -> float:
+    def renew(self, peer: str, *, deadline_s: Duration | None = None) -> float:
         """Renew the lease of ``peer``; returns the seconds until it expires.
 
         Raises :class:`NotFound` if there is no lease: join again.
         """
         return self._lease(commands.Renew(peer), deadline_s)
 
-    def _lease(self, operation: commands.Join | commands.Renew, deadline_s: float | None) -> float:
+    def _lease(
+        self, operation: commands.Join | commands.Renew, deadline_s: Duration | None
+    ) -> float:
         reply = self.call(operation, deadline_s=deadline_s)
         if self.tickets is not None:
             read_reply(operation, reply, partial(learn_tickets, self.tickets))
@@ -355,7 +458,7 @@ class TrackerClient(
         limit: int = 50,
         skip: int = 0,
         level: Level = Level.LOCAL,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> PeerPage:
         """The peers that serve ``content``, complete ones first. An unknown content has none.
 
@@ -376,19 +479,31 @@ class TrackerClient(
     # -- the cluster ------------------------------------------------------------------------------
 
     def status(
-        self, tracker: str | Address | None = None, *, deadline_s: float | None = None
+        self, tracker: str | Address | None = None, *, deadline_s: Duration | None = None
     ) -> dict[str, Any]:
-        """The status of a tracker (fields: ``docs/protocol.md``).
+        """Read the status of one tracker.
 
-        ``tracker``: ask only this one, once; :class:`NoTracker` has the reason if it does not
-        answer. None: the one in use, or the next live one.
+        Args:
+            tracker: Ask only this ``host:port``, once. None asks any live tracker.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            A dict with the fields that ``docs/protocol.md`` lists.
+
+        Raises:
+            NoTracker: The tracker did not answer.
+            BadRequest: An argument is invalid.
+
+        Example:
+            >>> status = client.status()
         """
         operation = commands.Status()
         if tracker is None:
             return self.call(operation, deadline_s=deadline_s).body
         return self._requester.ask(address_of(tracker), operation, self._deadline(deadline_s)).body
 
-    def stats(self, *, deadline_s: float | None = None) -> dict[str, Any]:
+    def stats(self, *, deadline_s: Duration | None = None) -> dict[str, Any]:
         """All trackers, the busiest files and who lacks them, as one tracker sees them (fields:
         ``docs/metrics.md``). Raises :class:`~tracker_raft.errors.UnknownOperation` if that tracker
         is older than 0.2.0."""
@@ -396,7 +511,9 @@ class TrackerClient(
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: dict(json.loads(body["json"])))
 
-    def transfer_leadership(self, to: str | None = None, *, deadline_s: float | None = None) -> str:
+    def transfer_leadership(
+        self, to: str | None = None, *, deadline_s: Duration | None = None
+    ) -> str:
         """Transfer leadership to tracker ``to``, None: to the most up-to-date one; returns the id
         of the new leader.
 
@@ -410,7 +527,7 @@ class TrackerClient(
         operation: Operation,
         *,
         level: Level | None = None,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> Reply:
         """Run any operation. ``level`` is for reads (None: linearizable)."""
         reply = self._requester.call(operation, self._deadline(deadline_s), level)
@@ -418,7 +535,7 @@ class TrackerClient(
             self._renewal.after_call()
         return reply
 
-    def _write(self, operation: Write, deadline_s: float | None) -> Reply:
+    def _write(self, operation: Write, deadline_s: Duration | None) -> Reply:
         """:meth:`call` for a change of names, signed if this client has a certificate."""
         if self._signed is None:
             return self.call(operation, deadline_s=deadline_s)
@@ -456,6 +573,6 @@ class TrackerClient(
     def __repr__(self) -> str:
         return f"<TrackerClient endpoint={self.endpoint} of {len(self.endpoints)} seen={self.seen}>"
 
-    def _deadline(self, deadline_s: float | None) -> Deadline:
-        seconds = self.config.deadline_s if deadline_s is None else deadline_s
+    def _deadline(self, deadline_s: Duration | None) -> Deadline:
+        seconds = self.config.deadline_s if deadline_s is None else in_seconds(deadline_s)
         return Deadline(seconds, self._clock)

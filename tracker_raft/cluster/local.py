@@ -22,6 +22,11 @@ from types import TracebackType
 from typing import Any, ParamSpec, Self, TypeVar
 
 from tracker_raft import deprecated
+from tracker_raft.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
 from tracker_raft.client.calls.membership import CHANGE_S
 from tracker_raft.cluster import growth, ports, status
 from tracker_raft.cluster.launch import (
@@ -80,12 +85,17 @@ def _directory(data_dir: Path | str) -> Path:
     return Path(data_dir).expanduser().absolute()
 
 
+@checked_methods
 class Cluster:
     """The tracker processes of one data directory. Made by :meth:`up` or :meth:`attach`.
 
     A context manager: leaving it stops a cluster of :meth:`up` and removes its temporary directory.
     A detached or attached cluster keeps running. Not thread-safe, except that ``leader`` and
     ``status`` may be called at any time. In a forked child, leaving the block stops nothing.
+
+    Example:
+        >>> with Cluster.up(3) as cluster:
+        ...     print(cluster.endpoints, cluster.leader())
     """
 
     def __init__(
@@ -118,40 +128,55 @@ class Cluster:
         *,
         data_dir: Path | str | None = None,
         base_port: int | None = None,
-        deadline_s: float = 30.0,
+        deadline_s: Duration = 30.0,
         detach: bool = False,
         log_level: str = "info",
         log_format: str = "text",
         command: Sequence[str] = NODE_COMMAND,
-        election_timeout_s: float | None = None,
+        election_timeout_s: Duration | None = None,
         secure: bool | None = None,
         trust: SignerTrust | str | None = None,
     ) -> Cluster:
-        """Start ``nodes`` trackers (odd, 1 to 9) and wait until they serve.
+        """Start trackers on this machine, and wait until they serve.
 
-        ``data_dir``: directory for their data; a cluster found there is started again with its data
-        and addresses. None: a temporary directory, removed by :meth:`down`.
-        ``base_port`` P: node i listens on P + 2(i-1) for clients and on the next port for the other
-        nodes. None: free ports.
-        ``deadline_s``: time for the whole start.
-        ``detach``: they keep running after this process. Otherwise they end with it, even if it is
-        killed.
-        ``log_level``, ``log_format``: as for ``p2p-cluster node``.
-        ``command``: command to run instead of ``python -m tracker_raft node``.
-        ``election_timeout_s``: replace a leader that is silent for this long; None: 0.25.
-        ``docs/operations.md`` says when to set it.
-        ``secure``: whether the cluster has an identity. Then only this user can use it, or somebody
-        with an invitation; clients of this user find :attr:`identity` by themselves. None: a new
-        cluster has one, an older one stays as it is. True: an older one also gets one. False: every
-        user of this machine can do everything.
-        ``trust``: whose signatures its operator and the hosts that join accept. ``pinned``: the
-        first signer of each name. ``cluster``: every publisher whom the cluster admits. None:
-        ``pinned`` for a new cluster, an older one stays as it is.
+        After an error, nothing runs and no new files remain.
 
-        Raises :class:`BadRequest` for invalid arguments, or if they do not match the cluster in
-        ``data_dir``. Raises :class:`LocalError` for a problem with ports, directory or processes.
-        After an error nothing runs, and new files are removed again.
+        Args:
+            nodes: The number of trackers: odd, from 1 to 9.
+            data_dir: The directory for their data. A cluster that is already there starts again
+                with its data and addresses. None uses a temporary directory, which :meth:`down`
+                removes.
+            base_port: The first port. Each tracker takes two consecutive ports, the first for
+                clients. None picks free ports.
+            deadline_s: Fail after this time, such as ``"30s"``.
+            detach: Keep the trackers running after this process. Otherwise they end with it, even
+                after SIGKILL.
+            log_level: The log level, as for ``p2p-cluster node``.
+            log_format: The log format, as for ``p2p-cluster node``.
+            command: The program and its arguments, instead of ``python -m tracker_raft node``.
+            election_timeout_s: Replace a leader that is silent for this time. None means 0.25
+                seconds.
+            secure: Whether the cluster has an identity, so that only this user and invited users
+                can connect. None gives a new cluster one, and leaves an existing cluster as it is.
+                False lets every user of this machine do everything.
+            trust: Whose signatures the operator and joining hosts accept. ``"pinned"`` accepts the
+                first signer of each name, and ``"cluster"`` accepts every publisher. None means
+                ``"pinned"`` for a new cluster, and leaves an existing cluster as it is.
+
+        Returns:
+            The cluster. Use it in a ``with`` statement, or call :meth:`down`.
+
+        Raises:
+            BadRequest: An argument is invalid, or does not match the cluster in ``data_dir``.
+            LocalError: A port, the directory or a process failed.
+
+        Example:
+            >>> with Cluster.up(3) as cluster, TrackerClient(cluster.endpoints) as client:
+            ...     cluster.kill("leader")
+            ...     page = client.list()
         """
+        deadline_s = in_seconds(deadline_s)
+        election_timeout_s = in_seconds(election_timeout_s)
         if data_dir is None:
             check_nodes(nodes)
         choice = None if trust is None else SignerTrust.parse(trust)
@@ -182,10 +207,21 @@ class Cluster:
 
     @classmethod
     def attach(cls, data_dir: Path | str) -> Cluster:
-        """The cluster in ``data_dir``, running or not. Nodes restarted by it are detached.
+        """Take control of an existing cluster, whether it runs or not.
 
-        Raises :class:`NotFound` if there is none, :class:`Damaged` if its description is corrupt,
-        :class:`LocalError` if it belongs to another user or other users may write to it.
+        Args:
+            data_dir: The data directory of the cluster.
+
+        Returns:
+            The cluster. Trackers that it restarts keep running after this process.
+
+        Raises:
+            NotFound: The directory has no cluster.
+            Damaged: The description of the cluster is corrupt.
+            LocalError: Another user owns the directory, or may write to it.
+
+        Example:
+            >>> cluster = Cluster.attach("trackers")
         """
         directory = _directory(data_dir)
         require_own_directory(directory)
@@ -248,11 +284,22 @@ class Cluster:
         return status.to_json(self.reports())
 
     @_timeout_s_too
-    def leader(self, deadline_s: float = 10.0) -> str:
-        """The node that a majority follows. Waits for one.
+    def leader(self, deadline_s: Duration = 10.0) -> str:
+        """Wait until a majority follows one tracker.
 
-        Raises :class:`LocalError` with the state of each node if there is none in time.
+        Args:
+            deadline_s: Fail after this time, such as ``"30s"``.
+
+        Returns:
+            The id of the leader.
+
+        Raises:
+            LocalError: No leader appeared in time. The message has the state of each tracker.
+
+        Example:
+            >>> leader = cluster.leader(deadline_s="5s")
         """
+        deadline_s = in_seconds(deadline_s)
         until = time.monotonic() + deadline_s
         while True:
             reports = self.reports()
@@ -281,12 +328,22 @@ class Cluster:
         return self.leader()
 
     @_timeout_s_too
-    def wait_ready(self, deadline_s: float = 30.0) -> str:
-        """Wait until every running node knows the leader, and return the leader. Ignores paused
-        nodes.
+    def wait_ready(self, deadline_s: Duration = 30.0) -> str:
+        """Wait until every running tracker knows the leader. Paused trackers do not count.
 
-        Raises :class:`LocalError` with the state of each node after the deadline.
+        Args:
+            deadline_s: Fail after this time, such as ``"30s"``.
+
+        Returns:
+            The id of the leader.
+
+        Raises:
+            LocalError: The deadline passed. The message has the state of each tracker.
+
+        Example:
+            >>> leader = cluster.wait_ready()
         """
+        deadline_s = in_seconds(deadline_s)
         until = time.monotonic() + deadline_s
         while True:
             reports = self.reports()
@@ -299,7 +356,9 @@ class Cluster:
                 raise LocalError(f"the cluster is not ready within {deadline_s} s: {said}")
             time.sleep(POLL_S)
 
-    def transfer_leadership(self, to: str | None = None, *, deadline_s: float | None = None) -> str:
+    def transfer_leadership(
+        self, to: str | None = None, *, deadline_s: Duration | None = None
+    ) -> str:
         """Transfer leadership to ``to``, None: to the most up-to-date node; returns the new leader.
 
         Raises as :meth:`TrackerClient.transfer_leadership`.
@@ -312,7 +371,7 @@ class Cluster:
         self,
         node: str | None = None,
         *,
-        deadline_s: float = CHANGE_S,
+        deadline_s: Duration = CHANGE_S,
         progress: Callable[[str], None] = lambda text: None,
     ) -> str:
         """Start another node with this id, or the next free one. Returns its id once it votes.
@@ -320,6 +379,7 @@ class Cluster:
         Raises :class:`BadRequest`, :class:`LocalError`, and as :meth:`TrackerClient.add_node`.
         Calling it again with the id continues.
         """
+        deadline_s = in_seconds(deadline_s)
         return growth.add(self._group, node, deadline_s, progress)
 
     @_timeout_s_too
@@ -327,13 +387,14 @@ class Cluster:
         self,
         node: str,
         *,
-        deadline_s: float = CHANGE_S,
+        deadline_s: Duration = CHANGE_S,
         progress: Callable[[str], None] = lambda text: None,
     ) -> None:
         """Remove ``node`` from the cluster. Returns when it has stopped. Its data stays.
 
         Raises as :meth:`TrackerClient.remove_node`.
         """
+        deadline_s = in_seconds(deadline_s)
         growth.remove(self._group, node, deadline_s, progress)
 
     @_timeout_s_too
@@ -342,10 +403,11 @@ class Cluster:
         node: str,
         new: str | None = None,
         *,
-        deadline_s: float = CHANGE_S,
+        deadline_s: Duration = CHANGE_S,
         progress: Callable[[str], None] = lambda text: None,
     ) -> str:
         """Add a node as :meth:`add_node`, then remove ``node``. Returns the id of the new node."""
+        deadline_s = in_seconds(deadline_s)
         until = time.monotonic() + deadline_s
         node = self.pick(node)
         added = growth.add(self._group, new, deadline_s, progress)
@@ -359,36 +421,89 @@ class Cluster:
     # -- faults -----------------------------------------------------------------------------------
 
     def kill(self, node: str) -> None:
-        """Send SIGKILL and wait until the process has ended. No effect if it does not run."""
+        """Send SIGKILL to a tracker, and wait until it has ended. A stopped tracker is no error.
+
+        Args:
+            node: The id of a tracker, such as ``"n2"``, or ``"leader"``.
+
+        Raises:
+            BadRequest: The cluster has no such node.
+
+        Example:
+            >>> cluster.kill("leader")
+        """
         self._processes.kill(self._place(node).node)
 
     def pause(self, node: str) -> None:
-        """Send SIGSTOP and wait until the process has stopped. Its connections stay open.
+        """Send SIGSTOP to a tracker, and wait until it has stopped. Its connections stay open.
 
-        Raises :class:`LocalError` if it does not run.
+        Args:
+            node: The id of a tracker, such as ``"n2"``, or ``"leader"``.
+
+        Raises:
+            BadRequest: The cluster has no such node.
+            LocalError: The tracker is not running.
+
+        Example:
+            >>> cluster.pause("n2")
         """
         if not self._processes.pause(self._place(node).node):
             raise LocalError(f"{node} is not running; nothing was done")
 
     def resume(self, node: str) -> None:
-        """Send SIGCONT to continue a paused node. Raises :class:`LocalError` if it does not run."""
+        """Send SIGCONT to a paused tracker.
+
+        Args:
+            node: The id of a tracker, such as ``"n2"``, or ``"leader"``.
+
+        Raises:
+            BadRequest: The cluster has no such node.
+            LocalError: The tracker is not running.
+
+        Example:
+            >>> cluster.resume("n2")
+        """
         if not self._processes.signal(self._place(node).node, signal.SIGCONT):
             raise LocalError(f"{node} is not running; nothing was done")
 
-    def terminate(self, node: str, grace_s: float = STOP_GRACE_S) -> None:
-        """Send SIGTERM and wait until the process has ended. A leader transfers leadership first.
+    def terminate(self, node: str, grace_s: Duration = STOP_GRACE_S) -> None:
+        """Send SIGTERM to a tracker, and wait until it has ended.
 
-        A paused node is continued. SIGKILL follows after ``grace_s``. No effect if it does not run.
+        A leader transfers its leadership first. A paused tracker resumes, and a stopped tracker is
+        no error.
+
+        Args:
+            node: The id of a tracker, such as ``"n2"``, or ``"leader"``.
+            grace_s: Send SIGKILL after this time.
+
+        Raises:
+            BadRequest: The cluster has no such node.
+
+        Example:
+            >>> cluster.terminate("n2", grace_s="5s")
         """
+        grace_s = in_seconds(grace_s)
         self._processes.terminate([self._place(node).node], grace_s)
 
     @_timeout_s_too
-    def restart(self, node: str, wait: bool = True, deadline_s: float = RESTART_TIMEOUT_S) -> None:
-        """Start ``node`` with its data; a running one is killed first.
+    def restart(
+        self, node: str, wait: bool = True, deadline_s: Duration = RESTART_TIMEOUT_S
+    ) -> None:
+        """Start a tracker with its data. If it is running, kill it first.
 
-        ``wait``: return when it serves, and knows the leader if a majority runs. Raises
-        :class:`LocalError` if it does not start.
+        Args:
+            node: The id of a tracker, such as ``"n2"``, or ``"leader"``.
+            wait: Return only when the tracker serves and, if a majority runs, knows the leader.
+            deadline_s: Fail after this time, such as ``"30s"``.
+
+        Raises:
+            BadRequest: The cluster has no such node.
+            LocalError: The tracker did not start.
+
+        Example:
+            >>> cluster.restart("n2")
         """
+        deadline_s = in_seconds(deadline_s)
         place = self._place(node)
         until = time.monotonic() + deadline_s
         with locked(self.data_dir, deadline_s):
@@ -411,11 +526,22 @@ class Cluster:
             self._group.start(place)
         return True
 
-    def down(self, grace_s: float = STOP_GRACE_S) -> list[str]:
-        """Stop all nodes, including paused ones: SIGTERM, then SIGKILL after ``grace_s``.
+    def down(self, grace_s: Duration = STOP_GRACE_S) -> list[str]:
+        """Stop all trackers with SIGTERM. Remove the data only if its directory is temporary.
 
-        Returns the nodes that were running. Removes a temporary directory; other data stays.
+        Args:
+            grace_s: Send SIGKILL after this time.
+
+        Returns:
+            The ids of the trackers that were running.
+
+        Raises:
+            BadRequest: An argument is invalid.
+
+        Example:
+            >>> stopped = cluster.down()
         """
+        grace_s = in_seconds(grace_s)
         ran = self._group.running()
         try:
             with self._nobody_starts():

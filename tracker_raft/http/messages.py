@@ -40,7 +40,7 @@ class Request:
     """One request."""
 
     path: str
-    query: Mapping[str, list[str]] = field(default_factory=dict)
+    query: Mapping[str, list[str]] = field(default_factory=dict, repr=False)
     host: str = ""
     """The name or address that the client used for this server, without the port."""
     origin: str = ""
@@ -50,7 +50,7 @@ class Request:
     range: str = ""
     """The part of the document that is wanted; see :func:`part_of`."""
     method: str = "GET"
-    target: str = ""
+    target: str = field(default="", repr=False)
     """The path and the query as they were sent, still percent-encoded."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """By lower-case name; repeated ones are joined with commas. They may hold a token."""
@@ -84,9 +84,9 @@ class Response:
     these, as they are made; ``length`` is their size, if that is known."""
 
     status: int
-    body: bytes = b""
+    body: bytes = field(default=b"", repr=False)
     kind: str = TEXT
-    headers: tuple[tuple[str, str], ...] = ()
+    headers: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     stream: EventStream | None = None
     parts: AsyncGenerator[Part, None] | None = None
     length: int | None = None

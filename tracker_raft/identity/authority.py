@@ -16,6 +16,7 @@ import hashlib
 import ipaddress
 import re
 from collections.abc import Iterable
+from dataclasses import field
 from typing import Self
 
 from cryptography import x509
@@ -73,7 +74,7 @@ class Authority:
     """One of the two authorities."""
 
     certificate: bytes
-    key: bytes
+    key: bytes = field(repr=False)
     links: bytes = b""
     """Certificates of its own key by earlier authorities. All three are PEM."""
 

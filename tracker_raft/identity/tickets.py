@@ -74,6 +74,9 @@ class _Own(NamedTuple):
     """When to ask for another one."""
     ends_s: float
 
+    def __repr__(self) -> str:
+        return f"<_Own ticket until {self.ends_s}>"
+
 
 class Tickets:
     """The tickets of one peer, and what it needs to check those of others. Thread-safe.

@@ -14,6 +14,7 @@ and distribute the hashes of the pieces that were read (``docs/origins.md``).
 from __future__ import annotations
 
 import re
+from dataclasses import field
 from typing import Final
 
 from tracker_raft.errors import BadRequest
@@ -91,7 +92,7 @@ class BindOrigin(Operation):
     """
 
     name: str
-    url: str
+    url: str = field(repr=False)
     sha256: bytes = b""
     """Of the file there; empty: not known."""
     readers: int = READERS

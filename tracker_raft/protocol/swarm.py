@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from dataclasses import field
 
 from tracker_raft.config import Address, MachineLimits
 from tracker_raft.errors import BadRequest
@@ -131,7 +132,7 @@ class Invite(Operation):
 
     peers: tuple[str, ...]
     address: str
-    token: bytes
+    token: bytes = field(repr=False)
 
     def __post_init__(self) -> None:
         if not isinstance(self.peers, list | tuple) or not 1 <= len(self.peers) <= INVITED_MAX:

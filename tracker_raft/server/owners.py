@@ -45,6 +45,9 @@ class User(NamedTuple):
     key: str
     """Of its certificate; empty: it has none."""
 
+    def __repr__(self) -> str:
+        return f"<User {self.key!r}>"
+
 
 def check_secret(message: Message) -> bytes:
     """The secret in a write, empty for none. Raises :class:`BadRequest`."""

@@ -14,13 +14,15 @@ import stat
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
 
+from tracker_raft import arguments
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.testing.agents import POLL_S, PUBLISHER, START_S, STORE_BYTES, Agents
 from tracker_raft.testing.cluster import ChaosCluster
+from tracker_raft.unused import must_enter
 
 FILLER_SHARES = 2, 4, 8, 16, 32, 64
 """The contents that fill a store have its size, divided by each of these."""
@@ -42,9 +44,26 @@ def _files(agents: Agents, name: str) -> list[Path]:
     return [*agents.store(name).glob("files/*/*")]
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def kill_agent(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
-    """SIGKILL; at the end it is started again with its store."""
+    """Kill an agent with SIGKILL, and restart it with its store after the block.
+
+    Args:
+        cluster: A :class:`ChaosCluster` with agents.
+        who: An agent such as ``"a2"``, or ``"holder"`` for the agent that stores most.
+
+    Returns:
+        A context manager that gives the ids of the affected agents.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: Copies are still missing after the block.
+
+    Example:
+        >>> with kill_agent(cluster) as agents:
+        ...     record = client.lookup("models/a")
+    """
     name = _chosen(cluster.agents, who)
     cluster.agents.kill(name)
     try:
@@ -53,10 +72,28 @@ def kill_agent(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
         cluster.agents.wait_whole()
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def rot_store(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
-    """Flip a bit in each stored file, and keep its times. At the end ``store verify`` runs there,
-    in the place of the agent's monthly pass."""
+    """Flip a bit in each file that an agent stores, and keep the times of the files.
+
+    After the block, ``store verify`` runs there instead of the agent's monthly check.
+
+    Args:
+        cluster: A :class:`ChaosCluster` with agents.
+        who: An agent such as ``"a2"``, or ``"holder"`` for the agent that stores most.
+
+    Returns:
+        A context manager that gives the ids of the affected agents.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: Copies are still missing after the block.
+
+    Example:
+        >>> with rot_store(cluster) as agents:
+        ...     record = client.lookup("models/a")
+    """
     agents = cluster.agents
     name = _chosen(agents, who)
     for file in _files(agents, name):
@@ -86,9 +123,26 @@ def _rot(file: Path) -> None:
     os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def wipe_store(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
-    """Delete the whole store while the agent runs. If it exits, it is started again at the end."""
+    """Delete the store of a running agent. If the agent exits, restart it after the block.
+
+    Args:
+        cluster: A :class:`ChaosCluster` with agents.
+        who: An agent such as ``"a2"``, or ``"holder"`` for the agent that stores most.
+
+    Returns:
+        A context manager that gives the ids of the affected agents.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: Copies are still missing after the block.
+
+    Example:
+        >>> with wipe_store(cluster) as agents:
+        ...     record = client.lookup("models/a")
+    """
     name = _chosen(cluster.agents, who)
     store = cluster.agents.store(name)
     shutil.rmtree(store.rename(store.with_name(f"wiped-{secrets.token_hex(4)}")), True)
@@ -98,10 +152,28 @@ def wipe_store(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
         cluster.agents.wait_whole()
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def fill_store(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
-    """Place other contents there until the store is full, so that it evicts all that it may. At the
-    end they are removed."""
+    """Place filler files on an agent until its store is full and evicts all that it may.
+
+    The filler files are removed after the block.
+
+    Args:
+        cluster: A :class:`ChaosCluster` with agents.
+        who: An agent such as ``"a2"``, or ``"holder"`` for the agent that stores most.
+
+    Returns:
+        A context manager that gives the ids of the affected agents.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: Copies are still missing after the block.
+
+    Example:
+        >>> with fill_store(cluster) as agents:
+        ...     record = client.lookup("models/a")
+    """
     agents = cluster.agents
     name, prefix = _chosen(agents, who), f"filler-{secrets.token_hex(4)}/"
     with ExitStack() as ends:

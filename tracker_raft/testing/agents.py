@@ -12,6 +12,11 @@ from pathlib import Path
 from shutil import rmtree
 from tempfile import mkdtemp
 
+from tracker_raft.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
 from tracker_raft.client import RolloutHost, TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.command_process import CommandProcess
@@ -30,6 +35,7 @@ WHOLE_S = 180.0
 POLL_S = 0.1
 
 
+@checked_methods
 class Agents:
     """The agents ``a1``, ``a2``... of a :class:`~tracker_raft.testing.ChaosCluster`.
 
@@ -160,9 +166,10 @@ class Agents:
             elif host.state is not RolloutState.GONE:
                 yield f"{name}: {agent or host.peer} {host.state} {host.message}".rstrip()
 
-    def wait_whole(self, deadline_s: float = WHOLE_S) -> None:
+    def wait_whole(self, deadline_s: Duration = WHOLE_S) -> None:
         """Start the agents that have ended, and wait until each has on its disk what is placed or
         pushed there. Raises :class:`LocalError` with what is missing."""
+        deadline_s = in_seconds(deadline_s)
         until = time.monotonic() + deadline_s
         with TrackerClient(self._cluster.endpoints, identity=self._cluster.identity) as client:
             while True:

@@ -10,10 +10,16 @@ from itertools import count
 from types import TracebackType
 from typing import Self
 
+from tracker_raft.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
 from tracker_raft.testing.cluster import ChaosCluster
 from tracker_raft.testing.linearizability.history import History
 from tracker_raft.testing.nemeses import by_name, checked, possible
 from tracker_raft.testing.schedule import Step, schedule
+from tracker_raft.unused import until_entered
 
 SEED_MAX = 1_000_000
 FAULTS_S = 300.0
@@ -25,6 +31,7 @@ def new_seed() -> int:
     return random.SystemRandom().randrange(SEED_MAX)
 
 
+@checked_methods
 class Chaos:
     """Faults on ``cluster`` during a ``with`` block, chosen by a seed.
 
@@ -65,10 +72,12 @@ class Chaos:
         self._error: BaseException | None = None
         self._current: Step | None = None
         self._thread = threading.Thread(target=self._run, name="chaos")
+        self._reminder = until_entered("Chaos")
 
-    def wait_for(self, faults: int, deadline_s: float = FAULTS_S) -> None:
+    def wait_for(self, faults: int, deadline_s: Duration = FAULTS_S) -> None:
         """Return when ``faults`` faults have ended. Raises :class:`TimeoutError`, or what ended
         the schedule."""
+        deadline_s = in_seconds(deadline_s)
         with self._changed:
             enough = self._changed.wait_for(
                 lambda: len(self.done) >= faults or self._error is not None, deadline_s
@@ -88,8 +97,9 @@ class Chaos:
                 return
             yield number
 
-    def wait(self, seconds: float) -> None:
+    def wait(self, seconds: Duration) -> None:
         """Let faults come for ``seconds``. Raises what ended the schedule."""
+        seconds = in_seconds(seconds)
         with self._changed:
             self._changed.wait_for(lambda: self._error is not None, seconds)
         if self._error is not None:
@@ -100,6 +110,7 @@ class Chaos:
         return f"chaos seed {self.seed}: {', '.join(steps) or 'no fault yet'}"
 
     def __enter__(self) -> Self:
+        self._reminder.cancel()
         self._thread.start()
         return self
 

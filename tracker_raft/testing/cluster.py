@@ -5,13 +5,18 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
 import psutil
 
+from tracker_raft.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.launch import Launch, bring_up
@@ -21,6 +26,7 @@ from tracker_raft.testing.directories import RunDirectory
 from tracker_raft.testing.namespaces import NamespaceNetwork
 from tracker_raft.testing.network import Network, ProxyNetwork
 from tracker_raft.testing.switches import UNDISTURBED, Switches, path_of
+from tracker_raft.unused import must_enter
 
 FILES_MAX = 1_000
 """A cluster with more names than this is replaced by a new one, which is faster than :meth:`reset`
@@ -37,6 +43,7 @@ NETWORKS: dict[str, Callable[[Path], Network]] = {
 """By the name that a test gives; the argument is the directory of the run."""
 
 
+@checked_methods
 class ChaosCluster(Cluster):
     """Trackers on this machine for the faults of :mod:`tracker_raft.testing.nemeses`.
 
@@ -63,15 +70,30 @@ class ChaosCluster(Cluster):
         agents: int = 0,
         **settings: Any,
     ) -> Self:
-        """Start ``nodes`` trackers and wait until they serve.
+        """Start trackers whose network, disks and clocks a test can disturb.
 
-        ``network``: what a fault of the network does. ``"proxy"``: what trackers send each other
-        waits. ``"namespaces"``: each tracker has a machine of its own, and packets are lost; needs
-        root.
-        ``agents``: how many to start beside them (:mod:`tracker_raft.testing.agents`).
-        ``secure``: as for :meth:`Cluster.up <tracker_raft.Cluster.up>`.
-        ``settings``: ``election_timeout_s``, ``deadline_s``, ``log_level`` and ``log_format`` as
-        for :meth:`Cluster.up <tracker_raft.Cluster.up>`, which also says what is raised.
+        Args:
+            nodes: The number of trackers: odd, from 1 to 9.
+            network: How network faults work. ``"proxy"`` holds back the traffic between trackers.
+                ``"namespaces"`` gives each tracker a network namespace and drops packets; it needs
+                root.
+            secure: Whether the cluster has an identity, so that only this user and invited users
+                can connect. None gives a new cluster one, and leaves an existing cluster as it is.
+                False lets every user of this machine do everything.
+            agents: How many agents to start beside the trackers.
+            **settings: ``election_timeout_s``, ``deadline_s``, ``log_level`` and ``log_format``, as
+                for :meth:`Cluster.up <tracker_raft.Cluster.up>`.
+
+        Returns:
+            The cluster. Use it in a ``with`` statement, or call :meth:`down`.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            LocalError: A port, the directory or a process failed.
+
+        Example:
+            >>> with ChaosCluster.up(3) as cluster, isolate(cluster, "leader"):
+            ...     print(cluster.leader())
         """
         unknown = settings.keys() - {"election_timeout_s", "deadline_s", "log_level", "log_format"}
         if unknown:
@@ -80,7 +102,7 @@ class ChaosCluster(Cluster):
             raise BadRequest(f"no network {network!r}; expected one of {', '.join(NETWORKS)}")
         if type(agents) is not int or not 0 <= agents <= AGENTS_MAX:
             raise BadRequest(f"agents is {agents!r}, expected 0 to {AGENTS_MAX}")
-        until = time.monotonic() + settings.pop("deadline_s", START_S)
+        until = time.monotonic() + in_seconds(settings.pop("deadline_s", START_S))
         directory = RunDirectory()
         between = None
         try:
@@ -107,7 +129,7 @@ class ChaosCluster(Cluster):
 
     # -- disturbing -------------------------------------------------------------------------------
 
-    @contextmanager
+    @must_enter
     def disturbed(self, nodes: Sequence[str], **changes: Any) -> Iterator[None]:
         """Disk and clock of ``nodes`` are like this during the block, and as before after it.
 
@@ -125,7 +147,7 @@ class ChaosCluster(Cluster):
     def _switches(self, node: str) -> Switches:
         return Switches(path_of(self._directory.path, node))
 
-    def heal(self, deadline_s: float = 30.0) -> str:
+    def heal(self, deadline_s: Duration = 30.0) -> str:
         """End all faults: the network is whole, disks and clocks are healthy, every node runs and
         follows the leader. Returns the leader. Raises :class:`~tracker_raft.errors.LocalError`
         when that is not so in time."""
@@ -177,7 +199,7 @@ class ChaosCluster(Cluster):
         self._directory.keep()
         return str(self._directory.path)
 
-    def down(self, grace_s: float = 10.0) -> list[str]:
+    def down(self, grace_s: Duration = 10.0) -> list[str]:
         """Stop everything and remove the directory, unless it is to be kept.
 
         Raises :class:`AssertionError` when a process is left: then the directory stays, too.

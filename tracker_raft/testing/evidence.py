@@ -13,6 +13,11 @@ from dataclasses import asdict, field
 from itertools import pairwise
 from typing import Any, NamedTuple, Self
 
+from tracker_raft.arguments import (
+    Duration,
+    checked,
+    in_seconds,
+)
 from tracker_raft.config import ClientConfig
 from tracker_raft.output.units import first_few
 from tracker_raft.protocol.changes import NOWHERE, Place
@@ -141,12 +146,30 @@ class Outage:
     """The same from the moment on when the cluster had to take writes."""
 
 
+@checked
 def judge(
-    history: History, evidence: Observations, *, recovers_s: float = RECOVERS_S
+    history: History, evidence: Observations, *, recovers_s: Duration = RECOVERS_S
 ) -> list[Finding]:
-    """Every promise with its verdict. A promise that the run did not put to the test is not kept.
-    Left out are recovery in a run without faults, transfers in one without peers, releases in
-    one without agents, and growth in one that is too short for it."""
+    """Decide which promises of the cluster a run has kept.
+
+    A promise that the run did not test counts as not kept. The result omits recovery for a run
+    without faults, transfers without peers, releases without agents, and growth for a short run.
+
+    Args:
+        history: The operations and faults of the run.
+        evidence: What the run observed, as :meth:`Workload.evidence` returns it.
+        recovers_s: The time within which the cluster must serve again after a fault.
+
+    Returns:
+        One :class:`Finding` for each promise.
+
+    Raises:
+        BadRequest: An argument is invalid.
+
+    Example:
+        >>> findings = judge(load.history, load.evidence(), recovers_s="10s")
+    """
+    recovers_s = in_seconds(recovers_s)
     found, grown = outages(history), trends(evidence.samples)
     return [
         _present(evidence),

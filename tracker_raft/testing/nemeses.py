@@ -24,6 +24,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from functools import partial
 from pathlib import Path
 
+from tracker_raft import arguments
+from tracker_raft.arguments import Duration, in_seconds
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import LocalError
 from tracker_raft.raft.log import head
@@ -33,6 +35,7 @@ from tracker_raft.testing.agent_nemeses import AGENT_NEMESES
 from tracker_raft.testing.cluster import ChaosCluster
 from tracker_raft.testing.conditions import CUT, Conditions
 from tracker_raft.testing.network import CLIENTS, between
+from tracker_raft.unused import must_enter
 
 READY_S = 60.0
 """For a cluster to be whole again. Not a promise: machines that run tests are busy."""
@@ -75,9 +78,27 @@ def _healing(
 # -- processes ------------------------------------------------------------------------------------
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def kill(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
-    """SIGKILL, all at the same moment; at the end they are started again with their data."""
+    """Kill trackers at the same moment with SIGKILL, and restart them after the block.
+
+    Args:
+        cluster: Any :class:`~tracker_raft.Cluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with kill(cluster, "leader") as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
     with _healing(cluster, nodes):
         with ThreadPoolExecutor(len(nodes)) as pool:
@@ -85,9 +106,27 @@ def kill(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
         yield nodes
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def pause(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
-    """SIGSTOP: they keep their connections and do not answer, like a machine that hangs."""
+    """Stop trackers with SIGSTOP during the block. They keep their connections and do not answer.
+
+    Args:
+        cluster: Any :class:`~tracker_raft.Cluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with pause(cluster, "leader") as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
 
     def resume() -> None:
@@ -101,9 +140,27 @@ def pause(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
         yield nodes
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def restart(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
-    """SIGTERM, as an administrator does it; at the end they are started again."""
+    """Stop trackers with SIGTERM, and start them again after the block.
+
+    Args:
+        cluster: Any :class:`~tracker_raft.Cluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with restart(cluster, "follower") as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
     with _healing(cluster, nodes):
         for node in nodes:
@@ -111,10 +168,25 @@ def restart(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
         yield nodes
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def rolling_restart(cluster: Cluster) -> Iterator[Nodes]:
-    """A rolling restart: one node after the other, the leader last. All run again before the block
-    begins."""
+    """Restart the trackers one by one, the leader last, before the block begins.
+
+    Args:
+        cluster: Any :class:`~tracker_raft.Cluster`.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with rolling_restart(cluster) as trackers:
+        ...     record = client.lookup("models/a")
+    """
     leader = cluster.leader(deadline_s=READY_S)
     nodes = (*(node for node in cluster.nodes if node != leader), leader)
     with _healing(cluster):
@@ -128,14 +200,32 @@ def rolling_restart(cluster: Cluster) -> Iterator[Nodes]:
 # -- the network ----------------------------------------------------------------------------------
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def isolate(
     cluster: ChaosCluster, who: str = "leader", *, clients: bool = False
 ) -> Iterator[Nodes]:
-    """Cut them off from all other nodes, both ways. Several stay connected with each other.
+    """Cut trackers off from the other trackers, in both directions, during the block.
 
-    ``clients``: from clients as well, like a machine that has lost its power. Only for a cluster in
-    network namespaces; otherwise clients reach everyone."""
+    The chosen trackers stay connected with each other.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+        clients: Cut them off from clients too. This works only in network namespaces.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with isolate(cluster, "minority") as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
     others = [node for node in cluster.nodes if node not in nodes] + [CLIENTS] * clients
     cuts = dict.fromkeys(between(nodes, others), CUT)
@@ -143,9 +233,26 @@ def isolate(
         yield nodes
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def bridge(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
-    """Cut the others into two halves that only this one node reaches."""
+    """Split the other trackers into two halves that only the chosen tracker reaches.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"`` or ``"follower"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with bridge(cluster) as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
     others = [node for node in cluster.nodes if node not in nodes]
     half = len(others) // 2
@@ -154,9 +261,27 @@ def bridge(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
         yield nodes
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def mute(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
-    """A one-way cut: they hear the other nodes, and nothing that they send arrives."""
+    """Drop what trackers send to the other trackers during the block. They still receive.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with mute(cluster, "leader") as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
     others = [node for node in cluster.nodes if node not in nodes]
     cuts = {(node, other): CUT for node in nodes for other in others}
@@ -164,13 +289,30 @@ def mute(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
         yield nodes
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def slow_network(
-    cluster: ChaosCluster, delay_s: float = 0.03, loss: float = 0.0
+    cluster: ChaosCluster, delay_s: Duration = 0.03, loss: float = 0.0
 ) -> Iterator[Nodes]:
-    """Everything between nodes takes ``delay_s`` longer, one way. ``loss``: the share of packets
-    that must be sent again, 0.2 s later at least."""
-    conditions = Conditions(delay_s=delay_s, loss=loss)
+    """Delay all traffic between the trackers during the block.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        delay_s: The added delay in each direction.
+        loss: The share of packets, from 0 to 1, that must be sent again at least 0.2 seconds later.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with slow_network(cluster, delay_s="30ms") as trackers:
+        ...     record = client.lookup("models/a")
+    """
+    conditions = Conditions(delay_s=in_seconds(delay_s), loss=loss)
     everywhere = dict.fromkeys(between(cluster.nodes, cluster.nodes), conditions)
     with _healing(cluster), cluster.network.changed(everywhere):
         yield cluster.nodes
@@ -179,48 +321,145 @@ def slow_network(
 # -- disks ----------------------------------------------------------------------------------------
 
 
-@contextmanager
-def slow_disk(cluster: ChaosCluster, who: str = "leader", sync_s: float = 0.05) -> Iterator[Nodes]:
-    """Every sync takes ``sync_s`` longer."""
+@arguments.checked
+@must_enter
+def slow_disk(
+    cluster: ChaosCluster, who: str = "leader", sync_s: Duration = 0.05
+) -> Iterator[Nodes]:
+    """Slow down every disk sync of trackers during the block.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+        sync_s: The time that each sync takes longer.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with slow_disk(cluster, sync_s="50ms") as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
     with _healing(cluster), cluster.disturbed(nodes, sync_s=sync_s):
         yield nodes
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def full_disk(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
-    """No file can be made. A node goes on until its log needs the next one, some hundred KiB
-    later."""
+    """Keep trackers from creating files during the block.
+
+    A tracker continues until its log needs a new file, a few hundred KiB later.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with full_disk(cluster) as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
     with _healing(cluster), cluster.disturbed(nodes, full=True):
         yield nodes
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def failing_disk(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
-    """Every sync fails, so the nodes stop with their next write; at the end they are started
-    again."""
+    """Fail every disk sync of trackers, so that they stop at their next write.
+
+    The trackers start again after the block.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with failing_disk(cluster) as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
     with _healing(cluster, nodes), cluster.disturbed(nodes, fails=True):
         yield nodes
 
 
-def flip_bit(cluster: ChaosCluster, who: str = "follower") -> AbstractContextManager[Nodes]:
-    """Kill them, flip a bit in the log of each and start them. They refuse to start, and stay away
-    until the bit is flipped back.
+@arguments.checked
+@must_enter
+def flip_bit(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
+    """Kill trackers, flip a bit in the log of each, and check that they refuse to start.
 
-    Raises :class:`AssertionError` if one starts with the damaged log.
+    After the block, the bit is restored and the trackers start again.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+        AssertionError: A tracker started with the damaged log.
+
+    Example:
+        >>> with flip_bit(cluster) as trackers:
+        ...     record = client.lookup("models/a")
     """
-    return _refused(cluster, who, _flipped_bit)
+    with _refused(cluster, who, _flipped_bit) as nodes:
+        yield nodes
 
 
-def lose_file(cluster: ChaosCluster, who: str = "follower") -> AbstractContextManager[Nodes]:
-    """Kill them, take away the newest file of the log of each and start them. They refuse to start,
-    and stay away until the file is back.
+@arguments.checked
+@must_enter
+def lose_file(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
+    """Kill trackers, take away their newest log file, and check that they refuse to start.
 
-    Raises :class:`AssertionError` if one starts without it.
+    After the block, the file is restored and the trackers start again.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+        AssertionError: A tracker started without the file.
+
+    Example:
+        >>> with lose_file(cluster) as trackers:
+        ...     record = client.lookup("models/a")
     """
-    return _refused(cluster, who, _lost_file)
+    with _refused(cluster, who, _lost_file) as nodes:
+        yield nodes
 
 
 @contextmanager
@@ -280,10 +519,30 @@ def _lost_file(directory: Path) -> Iterator[str]:
     lost.rename(log)
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def lose_disk(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
-    """Kill them and start them with empty directories. The others refuse them, as they may have
-    voted; at the end they get their data back."""
+    """Kill trackers, and start them with empty directories.
+
+    The other trackers refuse them, because they may have voted before. They get their data back
+    after the block.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with lose_disk(cluster) as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
     aside = {node: cluster.data_dir / f"{node}.lost" for node in nodes}
 
@@ -305,9 +564,28 @@ def lose_disk(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
 # -- clocks ---------------------------------------------------------------------------------------
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def drift(cluster: ChaosCluster, who: str = "leader", rate: float = 2.0) -> Iterator[Nodes]:
-    """Their clocks run at ``rate`` times the speed of the others."""
+    """Change the speed of the clocks of trackers during the block.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
+            ``"all"``.
+        rate: The speed, as a multiple of the normal speed.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with drift(cluster, rate=2.0) as trackers:
+        ...     record = client.lookup("models/a")
+    """
     nodes = choose(cluster, who)
     with _healing(cluster), cluster.disturbed(nodes, clock_rate=rate):
         yield nodes
@@ -316,17 +594,50 @@ def drift(cluster: ChaosCluster, who: str = "leader", rate: float = 2.0) -> Iter
 # -- members --------------------------------------------------------------------------------------
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def add_member(cluster: Cluster) -> Iterator[Nodes]:
-    """One node more, which votes when the block begins; removed at the end."""
+    """Add a voting tracker before the block, and remove it after the block.
+
+    Args:
+        cluster: Any :class:`~tracker_raft.Cluster`.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with add_member(cluster) as trackers:
+        ...     record = client.lookup("models/a")
+    """
     node = cluster.add_node(deadline_s=READY_S)
     with _healing(cluster, mend=partial(cluster.remove_node, node, deadline_s=READY_S)):
         yield (node,)
 
 
-@contextmanager
+@arguments.checked
+@must_enter
 def replace_member(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
-    """Another node in the place of one; it stays."""
+    """Replace one tracker with a new one, which stays after the block.
+
+    Args:
+        cluster: Any :class:`~tracker_raft.Cluster`.
+        who: A tracker's id, ``"leader"`` or ``"follower"``.
+
+    Returns:
+        A context manager that gives the ids of the affected trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with replace_member(cluster) as trackers:
+        ...     record = client.lookup("models/a")
+    """
     (node,) = choose(cluster, who)
     with _healing(cluster):
         yield (cluster.replace_node(node, deadline_s=READY_S),)

@@ -12,7 +12,6 @@ import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, ClassVar
@@ -21,6 +20,7 @@ from tracker_raft.cluster.ports import LOOPBACK, Hosts
 from tracker_raft.cluster.process import NEUTRAL, child_environment
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.testing.conditions import Conditions
+from tracker_raft.unused import must_enter
 
 CLIENTS = "clients"
 """Stands for all clients where a direction names nodes."""
@@ -48,7 +48,7 @@ class Network(ABC):
     def disturbed(self) -> bool:
         return bool(self._conditions)
 
-    @contextmanager
+    @must_enter
     def changed(self, conditions: Mapping[Direction, Conditions]) -> Iterator[None]:
         """These directions are like this during the block, and as before after it."""
         before = self._conditions

@@ -9,6 +9,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Any, Final
 
+from tracker_raft.arguments import (
+    checked,
+)
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.results import Published
 from tracker_raft.config import MachineLimits
@@ -55,9 +58,22 @@ LEASE_MS: Final = MachineLimits().lease_ttl_max_ms
 """So long that no lease ends: when one does is not judged."""
 
 
+@checked
 def placeholder(text: str) -> dict[str, Any]:
-    """What ``publish`` and :class:`~tracker_raft.protocol.commands.Publish` take beside a name, for
-    a test that needs no file: another content for another ``text``."""
+    """Make the arguments of ``publish`` for a test that needs no file.
+
+    Args:
+        text: Any text. Different texts give different content ids.
+
+    Returns:
+        A dict with ``content``, ``size``, ``manifest_bytes`` and ``piece_bytes``.
+
+    Raises:
+        BadRequest: An argument is invalid.
+
+    Example:
+        >>> published = client.publish("orders/1", **placeholder("tea"))
+    """
     content = hashlib.sha256(text.encode()).digest()
     return {"content": content, "size": len(text), "manifest_bytes": 100, "piece_bytes": 65536}
 

@@ -9,6 +9,11 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self
 
+from tracker_raft.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import P2PError
@@ -33,6 +38,7 @@ from tracker_raft.testing.replay import (
     name_of,
     value_of,
 )
+from tracker_raft.unused import until_entered
 
 CLIENTS = 4
 OPERATIONS_S = 200.0
@@ -57,6 +63,7 @@ SETTLES_S = 60.0
 POLL_S = 0.05
 
 
+@checked_methods
 class Workload:
     """Clients of ``cluster`` during a ``with`` block.
 
@@ -78,13 +85,14 @@ class Workload:
         *,
         clients: int = CLIENTS,
         operations_s: float = OPERATIONS_S,
-        deadline_s: float = DEADLINE_S,
+        deadline_s: Duration = DEADLINE_S,
         history: History | None = None,
         old_release: bool = False,
     ) -> None:
         """``operations_s``: how many are begun in a second, all clients together, while the cluster
         keeps up. ``deadline_s``: for each of them. ``old_release``: use only what trackers of
         release 0.1.0 know, without tags, versions and batches."""
+        deadline_s = in_seconds(deadline_s)
         self.history = History() if history is None else history
         self._record = LoadRecord(self.history)
         self._cluster = cluster
@@ -107,6 +115,7 @@ class Workload:
         self._changes = self._client.watch(self._prefix, deadline_s=2 * DEADLINE_S)
         own = self._client.identity
         self._peer_suffix = "" if own is None else own.principal.peer_suffix
+        self._reminder = until_entered("Workload")
 
     @property
     def acknowledged(self) -> int:
@@ -119,6 +128,7 @@ class Workload:
         return self._record.failed
 
     def __enter__(self) -> Self:
+        self._reminder.cancel()
         for thread in (self._watcher, *self._threads):
             thread.start()
         return self
@@ -139,9 +149,10 @@ class Workload:
         self._watcher.join()
         self._client.close()
 
-    def wait_for(self, more: int, deadline_s: float = SETTLES_S) -> None:
+    def wait_for(self, more: int, deadline_s: Duration = SETTLES_S) -> None:
         """Return when ``more`` operations are acknowledged from now on. Raises
         :class:`TimeoutError`."""
+        deadline_s = in_seconds(deadline_s)
         with self._record.changed:
             goal = self.acknowledged + more
             self._record.changed.wait_for(
@@ -152,7 +163,7 @@ class Workload:
             why = "; ".join(self._record.seen.problems) or f"within {deadline_s} s"
             raise TimeoutError(f"{more - left} of {more} operations were acknowledged: {why}")
 
-    def check(self, *, recovers_s: float = DEADLINE_S) -> None:
+    def check(self, *, recovers_s: Duration = DEADLINE_S) -> None:
         """Raise :class:`AssertionError` with each promise of the trackers that was broken. After
         the block; every node must run.
 

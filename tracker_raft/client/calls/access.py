@@ -7,6 +7,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+from tracker_raft.arguments import (
+    Duration,
+)
 from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, milliseconds, read_reply
 from tracker_raft.client.calls.pages import check_advance, pages
 from tracker_raft.client.results import AuditedChange, KeyState, OpenJoinLine
@@ -39,16 +42,34 @@ class AccessCalls:
         *,
         name: str = "",
         uses: int = 1,
-        valid_s: float = JOIN_LINE_S,
+        valid_s: Duration = JOIN_LINE_S,
         trust: SignerTrust | str | None = None,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> str:
-        """A line that lets ``uses`` others join with ``role``, for ``valid_s`` seconds. It has a
-        secret.
+        """Create a join line, with which another user or host gets an identity.
 
-        ``name``: their name in certificates; empty: they choose one. ``trust``: whose signatures
-        they accept, ``pinned`` or ``cluster``; None: as this client. Raises :class:`Unsupported` if
-        the cluster has no identity.
+        Args:
+            role: ``"reader"``, ``"publisher"`` or ``"operator"``.
+            name: The name in their certificates. If it is empty, they choose one.
+            uses: How many can join with the line.
+            valid_s: The line expires after this time.
+            trust: Whose signatures they accept: ``"pinned"`` or ``"cluster"``. None uses the choice
+                of this client.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The join line. It contains a secret, so keep it out of logs.
+
+        Raises:
+            Unsupported: The cluster has no identity.
+            Forbidden: The caller may not invite this role.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> line = client.join_line("reader", uses=20, valid_s="1h")
         """
         if self.identity is None:
             raise Unsupported(
@@ -59,24 +80,24 @@ class AccessCalls:
         choice = self.identity.signer_trust if trust is None else SignerTrust.parse(trust)
         secret = secrets.token_bytes(SECRET_BYTES)
         wanted = commands.AddToken(
-            token_of(secret), str(role), name, uses, milliseconds("time", valid_s)
+            token_of(secret), str(role), name, uses, milliseconds("valid_s", valid_s)
         )
         self.call(wanted, deadline_s=deadline_s)
         places = self._requester.rotation.addresses[:ADDRESSES_MAX]
         # Read last: the call may have brought new authorities.
         return str(JoinLine(places, self.identity.authority, secret, choice))
 
-    def open_join_lines(self, *, deadline_s: float | None = None) -> tuple[OpenJoinLine, ...]:
+    def open_join_lines(self, *, deadline_s: Duration | None = None) -> tuple[OpenJoinLine, ...]:
         """The join lines that can still be used, without their secrets."""
         operation = commands.Tokens()
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: tuple(map(_line_of, body["tokens"])))
 
-    def end_join_line(self, line: bytes, *, deadline_s: float | None = None) -> None:
+    def end_join_line(self, line: bytes, *, deadline_s: Duration | None = None) -> None:
         """End the join line with this :attr:`OpenJoinLine.id`. Raises :class:`NotFound`."""
         self.call(commands.RemoveToken(line), deadline_s=deadline_s)
 
-    def certificates(self, *, deadline_s: float | None = None) -> Iterator[KeyState]:
+    def certificates(self, *, deadline_s: Duration | None = None) -> Iterator[KeyState]:
         """All keys with a certificate, and the revoked ones. ``deadline_s`` applies to each
         page."""
         call = partial(self.call, deadline_s=deadline_s)
@@ -84,7 +105,7 @@ class AccessCalls:
         for _, page in pages(call, make, "keys", _key_of, lambda one: (one.key,)):
             yield from page
 
-    def revoke(self, key: str, *, deadline_s: float | None = None) -> None:
+    def revoke(self, key: str, *, deadline_s: Duration | None = None) -> None:
         """Refuse the key with this :attr:`KeyState.key` from now on, and end the join lines that it
         used or made. Idempotent."""
         self.call(commands.Revoke(key), deadline_s=deadline_s)
@@ -94,8 +115,8 @@ class AccessCalls:
         *,
         user: str = "",
         prefix: str = "",
-        within_s: float = 0.0,
-        deadline_s: float | None = None,
+        within_s: Duration = 0.0,
+        deadline_s: Duration | None = None,
     ) -> Iterator[AuditedChange]:
         """Who changed what, in the order of the log; the cluster keeps the newest 10,000 changes.
 
@@ -104,7 +125,7 @@ class AccessCalls:
         """
         place: tuple[int, int] | None = (0, 0)
         while place is not None:
-            operation = commands.Audit(*place, user, prefix, milliseconds("time", within_s))
+            operation = commands.Audit(*place, user, prefix, milliseconds("within_s", within_s))
             reply = self.call(operation, deadline_s=deadline_s)
             yield from read_reply(
                 operation, reply, lambda body: [*map(_change_of, body["changes"])]

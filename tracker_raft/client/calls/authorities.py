@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from tracker_raft.arguments import (
+    Duration,
+)
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.results import AuthorityState
 from tracker_raft.client.transport.call import Reply
@@ -28,9 +31,9 @@ class AuthorityCalls:
 
     call: Callable[..., Reply]
     _requester: Requester
-    _deadline: Callable[[float | None], Deadline]
+    _deadline: Callable[[Duration | None], Deadline]
 
-    def authorities(self, *, deadline_s: float | None = None) -> AuthorityState:
+    def authorities(self, *, deadline_s: Duration | None = None) -> AuthorityState:
         """The authorities of the cluster, as one tracker knows them. Raises :class:`Unsupported` if
         it has no identity."""
         operation = commands.Status()
@@ -41,7 +44,7 @@ class AuthorityCalls:
         self,
         mode: RotateMode | str = RotateMode.BEGIN,
         *,
-        deadline_s: float = ROTATE_S,
+        deadline_s: Duration = ROTATE_S,
         progress: Progress | None = None,
     ) -> AuthorityState:
         """Replace the authorities. Returns once all trackers that answer do what ``mode`` says.

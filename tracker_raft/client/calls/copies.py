@@ -7,6 +7,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from tracker_raft.arguments import (
+    Duration,
+    Selector,
+    Size,
+    in_bytes,
+)
 from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import check_advance, pages
@@ -105,30 +111,68 @@ class CopyCalls:
         self,
         name: str,
         copies: int = 2,
-        on: str = OMITTED,
+        on: Selector = OMITTED,
         *,
         apart: str = "",
         or_fewer: bool = False,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> VersionCopies:
-        """Make agents keep ``copies`` of the version that ``name`` refers to now, for as long as it
-        exists. Replaces what was asked for it before; 0 ends that.
+        """Tell agents to keep copies of one version for as long as it exists.
 
-        ``on``: labels that they must have. ``apart``: the peer id of an agent that gets a copy only
-        if no other can. ``or_fewer``: want only as many as there are agents now, at least one; the
-        others are made when agents come.
+        The call replaces earlier requests for that version.
+
+        Args:
+            name: ``NAME``, ``NAME@TAG`` or ``NAME@vN``. The request stays with the version that it
+                points at now.
+            copies: How many agents keep the version. 0 ends the request.
+            on: Labels that the agents must have, as ``{"gpu": "h200"}`` or ``"gpu=h200,zone=a"``.
+                Omit it for all agents.
+            apart: The peer id of an agent that gets a copy only if no other agent can.
+            or_fewer: Require only as many copies as there are agents now, and at least one. Agents
+                that join later get the other copies.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The wanted and the present copies of the version.
+
+        Raises:
+            NotFound: The name or version does not exist.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> kept = client.keep("models/a@v3", 3, on={"zone": "a"})
         """
         selector = ordered_selector(narrowing("on", on, "for any agents"))
         operation = commands.KeepVersion(name, copies, selector, apart, or_fewer)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
 
-    def copies(self, name: str, *, deadline_s: float | None = None) -> VersionCopies:
-        """Who holds the version that ``name`` refers to. Raises :class:`NotFound`."""
+    def copies(self, name: str, *, deadline_s: Duration | None = None) -> VersionCopies:
+        """Read which agents keep a version.
+
+        Args:
+            name: ``NAME``, ``NAME@TAG`` or ``NAME@vN``.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The wanted and the present copies of the version.
+
+        Raises:
+            NotFound: The name or version does not exist.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> print(client.copies("models/a@stable"))
+        """
         operation = commands.ReadCopies(name)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
 
     def missing_copies(
-        self, prefix: str = "", *, deadline_s: float | None = None
+        self, prefix: str = "", *, deadline_s: Duration | None = None
     ) -> Iterator[MissingCopies]:
         """The kept versions with too few copies. ``deadline_s`` applies to each page."""
         call = partial(self.call, deadline_s=deadline_s)
@@ -136,17 +180,35 @@ class CopyCalls:
         for _, page in pages(call, make, "versions", _missing, _key_of):
             yield from page
 
-    def drain(self, host: str, *, undo: bool = False, deadline_s: float | None = None) -> Draining:
-        """Move the needed copies of ``host``, a host name or peer id, to other agents, and give it
-        no new ones until ``undo``. Returns at once. Raises :class:`NotFound`.
+    def drain(
+        self, host: str, *, undo: bool = False, deadline_s: Duration | None = None
+    ) -> Draining:
+        """Move the needed copies from a host to other agents, and give the host no new copies.
 
-        ``deadline_s`` applies to each request.
+        The call does not wait for the move. :meth:`draining` shows the progress.
+
+        Args:
+            host: A host name or a peer id.
+            undo: End the drain, so that the host gets copies again.
+            deadline_s: The time for each request. None uses the default of the client.
+
+        Returns:
+            The state of the drain.
+
+        Raises:
+            NotFound: No agent has this host name or peer id.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> state = client.drain("gpu2")
         """
         self.call(commands.Drain(host, undo), deadline_s=deadline_s)
         return self.draining(host, rescue=not undo, deadline_s=deadline_s)
 
     def draining(
-        self, host: str, *, rescue: bool = False, deadline_s: float | None = None
+        self, host: str, *, rescue: bool = False, deadline_s: Duration | None = None
     ) -> Draining:
         """What the cluster still needs of ``host``. ``rescue``: :meth:`keep` one copy of each
         tagged or placed version that only this host has."""
@@ -164,7 +226,7 @@ class CopyCalls:
                     self.keep(name, 1, deadline_s=deadline_s)
         return Draining(host, peers, tuple(sorted(needed)), tuple(unknown))
 
-    def _needed(self, peer: str, deadline_s: float | None) -> Iterator[tuple[str, bool]]:
+    def _needed(self, peer: str, deadline_s: Duration | None) -> Iterator[tuple[str, bool]]:
         after = b""
         while True:
             operation = commands.ReadNeededCopies(peer, after)
@@ -177,7 +239,7 @@ class CopyCalls:
 
     # -- for agents -------------------------------------------------------------------------------
 
-    def held_copies(self, peer: str, *, deadline_s: float | None = None) -> HeldCopies:
+    def held_copies(self, peer: str, *, deadline_s: Duration | None = None) -> HeldCopies:
         """The copies of an agent of this user. Raises :class:`NotFound` unless it is registered."""
 
         def make(after: str = "") -> commands.ReadHeldCopies:
@@ -198,13 +260,14 @@ class CopyCalls:
         revision: int,
         held: Sequence[bytes],
         lost: Sequence[bytes],
-        room_bytes: int,
+        room_bytes: Size,
         ready: bytes,
         *,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> tuple[int, frozenset[bytes]]:
         """Returns the next revision, and those of ``held`` that are beyond a limit. Raises
         :class:`Conflict` at another revision, and :class:`NotFound`."""
+        room_bytes = in_bytes(room_bytes)
         fields = tuple(held), tuple(lost), room_bytes, ready
         operation = commands.ReportCopies(peer, revision, *fields)
         return read_reply(
@@ -214,7 +277,7 @@ class CopyCalls:
         )
 
     def report_failures(
-        self, peer: str, failures: Mapping[bytes, str], *, deadline_s: float | None = None
+        self, peer: str, failures: Mapping[bytes, str], *, deadline_s: Duration | None = None
     ) -> None:
         """Replace the list of the contents that agent ``peer`` cannot get, each with the reason.
 
@@ -224,7 +287,7 @@ class CopyCalls:
         self.call(operation, deadline_s=deadline_s)
 
     def release_copies(
-        self, peer: str, contents: Collection[bytes], *, deadline_s: float | None = None
+        self, peer: str, contents: Collection[bytes], *, deadline_s: Duration | None = None
     ) -> frozenset[bytes]:
         """Ask whether an agent may evict these contents. Returns those that must stay."""
         asked, needed = sorted(contents), set[bytes]()

@@ -6,6 +6,10 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from tracker_raft.arguments import (
+    Duration,
+    in_seconds,
+)
 from tracker_raft.client.results import PeerPage
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.config import Address
@@ -30,9 +34,9 @@ def address_of(tracker: str | Address) -> Address:
     return tracker if isinstance(tracker, Address) else Address.parse(tracker)
 
 
-def milliseconds(what: str, seconds: float) -> int:
+def milliseconds(what: str, seconds: Duration) -> int:
     try:
-        return round(seconds * 1000)
+        return round(in_seconds(seconds) * 1000)
     except (ValueError, OverflowError):  # NaN, infinity
         raise BadRequest(f"{what} is {seconds}, expected a number of seconds") from None
 

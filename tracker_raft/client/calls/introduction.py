@@ -14,6 +14,9 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
+from tracker_raft.arguments import (
+    Duration,
+)
 from tracker_raft.client.calls.leadership import find_leader
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -58,10 +61,10 @@ class IntroductionCalls:
 
     call: Callable[..., Reply]
     _requester: Requester
-    _deadline: Callable[[float | None], Deadline]
+    _deadline: Callable[[Duration | None], Deadline]
 
     def offer_identity(
-        self, *, deadline_s: float = INTRODUCTION_S, progress: Progress | None = None
+        self, *, deadline_s: Duration = INTRODUCTION_S, progress: Progress | None = None
     ) -> None:
         """Give each tracker a certificate. Then clients may join; others are still accepted.
 
@@ -96,7 +99,9 @@ class IntroductionCalls:
             self._requester.pause(PAUSE_S)
         report("all trackers have a certificate, and use TLS among themselves")
 
-    def require_identity(self, *, force: bool = False, deadline_s: float = INTRODUCTION_S) -> None:
+    def require_identity(
+        self, *, force: bool = False, deadline_s: Duration = INTRODUCTION_S
+    ) -> None:
         """Refuse everybody without a certificate from now on, also this client if it has none.
 
         Raises :class:`Conflict`, and changes nothing, while a tracker has no certificate or no TLS

@@ -6,6 +6,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from tracker_raft.arguments import (
+    Duration,
+)
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
@@ -28,6 +31,9 @@ class Invitation(NamedTuple):
     address: Address
     token: bytes
     """To be presented to the peer at ``address``."""
+
+    def __repr__(self) -> str:
+        return f"<Invitation to {self.address}>"
 
 
 class InvitationStream:
@@ -67,7 +73,7 @@ class InvitingCalls:
 
     config: ClientConfig
     _requester: Requester
-    _deadline: Callable[[float | None], Deadline]
+    _deadline: Callable[[Duration | None], Deadline]
 
     def invite(
         self,
@@ -75,7 +81,7 @@ class InvitingCalls:
         address: str | Address,
         token: bytes,
         *,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> tuple[str, ...]:
         """Ask up to 32 ``peers`` to connect to ``address`` and to present ``token``, 16 bytes.
 

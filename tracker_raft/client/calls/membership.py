@@ -9,6 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from tracker_raft.arguments import (
+    Duration,
+)
 from tracker_raft.client.calls.decode import address_of, count_of, flag_of
 from tracker_raft.client.calls.leadership import ASK_S, find_leader
 from tracker_raft.client.transport.deadline import Deadline
@@ -57,9 +60,9 @@ class MemberCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` for members."""
 
     _requester: Requester
-    _deadline: Callable[[float | None], Deadline]
+    _deadline: Callable[[Duration | None], Deadline]
 
-    def members(self, *, deadline_s: float | None = None) -> list[MemberState]:
+    def members(self, *, deadline_s: Duration | None = None) -> list[MemberState]:
         """All members by id, as reported by the leader. Raises :class:`NoLeader`."""
         return _members(find_leader(self._requester, self._deadline(deadline_s))[1])
 
@@ -67,7 +70,7 @@ class MemberCalls:
         self,
         endpoint: str | Address,
         *,
-        deadline_s: float = CHANGE_S,
+        deadline_s: Duration = CHANGE_S,
         progress: Progress | None = None,
     ) -> str:
         """Add the node at the client address ``endpoint``, started with ``node --join``.
@@ -81,7 +84,7 @@ class MemberCalls:
         return _add(self._requester, address, self._deadline(deadline_s), report)
 
     def remove_node(
-        self, node: str, *, deadline_s: float = CHANGE_S, progress: Progress | None = None
+        self, node: str, *, deadline_s: Duration = CHANGE_S, progress: Progress | None = None
     ) -> None:
         """Remove ``node`` from the cluster; it stops by itself. A leader first transfers
         leadership.
@@ -98,7 +101,7 @@ class MemberCalls:
         node: str,
         endpoint: str | Address,
         *,
-        deadline_s: float = CHANGE_S,
+        deadline_s: Duration = CHANGE_S,
         progress: Progress | None = None,
     ) -> str:
         """Replace ``node`` by the node at ``endpoint``, started with ``node --join``; returns its

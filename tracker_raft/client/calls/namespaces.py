@@ -6,6 +6,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+from tracker_raft.arguments import (
+    Duration,
+)
 from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.results import NamespaceMember, NamespaceState, RequestedRole
@@ -26,7 +29,7 @@ class NamespaceCalls:
     call: Callable[..., Reply]
 
     def create_namespace(
-        self, namespace: str, *, owner: str = "", deadline_s: float | None = None
+        self, namespace: str, *, owner: str = "", deadline_s: Duration | None = None
     ) -> str:
         """Make ``owner`` the owner of a namespace, by default this client. Others can then write
         its names only with a role. Returns the owner's key id.
@@ -43,24 +46,26 @@ class NamespaceCalls:
         user: str,
         role: NamespaceRole | str,
         *,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> str:
         """Give ``user`` a role in a namespace, in place of an earlier one. Returns the user's key
         id."""
         operation = commands.Grant(namespace, user, str(role))
         return _key_of(operation, self.call(operation, deadline_s=deadline_s))
 
-    def ungrant(self, namespace: str, user: str, *, deadline_s: float | None = None) -> str:
+    def ungrant(self, namespace: str, user: str, *, deadline_s: Duration | None = None) -> str:
         """Take the role of ``user`` away. Raises :class:`Conflict` for the last owner."""
         return self.grant(namespace, user, "", deadline_s=deadline_s)
 
-    def give_namespace(self, namespace: str, user: str, *, deadline_s: float | None = None) -> str:
+    def give_namespace(
+        self, namespace: str, user: str, *, deadline_s: Duration | None = None
+    ) -> str:
         """Make ``user`` an owner in place of this client, which becomes a publisher. Returns the
         user's key id."""
         operation = commands.GiveNamespace(namespace, user)
         return _key_of(operation, self.call(operation, deadline_s=deadline_s))
 
-    def leave_namespace(self, namespace: str, *, deadline_s: float | None = None) -> None:
+    def leave_namespace(self, namespace: str, *, deadline_s: Duration | None = None) -> None:
         """End the role of this client. Raises :class:`Conflict` for the last owner, and
         :class:`NotFound` without a role."""
         self.call(commands.LeaveNamespace(namespace), deadline_s=deadline_s)
@@ -71,7 +76,7 @@ class NamespaceCalls:
         role: NamespaceRole | str = NamespaceRole.PUBLISHER,
         *,
         message: str = "",
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> float:
         """Ask the owners of a namespace for a role. Returns the seconds that they have to answer.
 
@@ -84,7 +89,7 @@ class NamespaceCalls:
         return read_reply(operation, reply, lambda body: count_of(body, "ttl_ms") / 1000)
 
     def role_requests(
-        self, namespace: str = "", *, deadline_s: float | None = None
+        self, namespace: str = "", *, deadline_s: Duration | None = None
     ) -> Iterator[RequestedRole]:
         """The requests of this client with their outcome, and the open ones that it may answer.
         ``namespace``: only those to this one. ``deadline_s`` applies to each page."""
@@ -99,7 +104,7 @@ class NamespaceCalls:
         user: str,
         role: NamespaceRole | str = NamespaceRole.PUBLISHER,
         *,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> NamespaceMember:
         """Give ``user`` the role that they asked for. Raises :class:`Conflict` if that is more than
         ``role``, and :class:`NotFound` if they do not ask."""
@@ -107,26 +112,26 @@ class NamespaceCalls:
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _member_of)
 
     def refuse_request(
-        self, namespace: str, user: str, *, deadline_s: float | None = None
+        self, namespace: str, user: str, *, deadline_s: Duration | None = None
     ) -> NamespaceMember:
         """Refuse a request. ``user`` cannot repeat it before it ends. Returns who asked, and for
         which role."""
         operation = commands.AnswerRequest(namespace, user)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _member_of)
 
-    def close_namespace(self, namespace: str, *, deadline_s: float | None = None) -> None:
+    def close_namespace(self, namespace: str, *, deadline_s: Duration | None = None) -> None:
         """Show the names of a namespace only to those with a role there."""
         self.call(commands.CloseNamespace(namespace), deadline_s=deadline_s)
 
-    def open_namespace(self, namespace: str, *, deadline_s: float | None = None) -> None:
+    def open_namespace(self, namespace: str, *, deadline_s: Duration | None = None) -> None:
         """Show the names of a namespace to all."""
         self.call(commands.CloseNamespace(namespace, False), deadline_s=deadline_s)
 
-    def dissolve_namespace(self, namespace: str, *, deadline_s: float | None = None) -> None:
+    def dissolve_namespace(self, namespace: str, *, deadline_s: Duration | None = None) -> None:
         """End a namespace. Its names stay, and all may see them and publishers write them."""
         self.call(commands.DissolveNamespace(namespace), deadline_s=deadline_s)
 
-    def namespaces(self, *, deadline_s: float | None = None) -> Iterator[NamespaceState]:
+    def namespaces(self, *, deadline_s: Duration | None = None) -> Iterator[NamespaceState]:
         """The namespaces that somebody created and this client may see. ``deadline_s`` applies to
         each page."""
         call = partial(self.call, deadline_s=deadline_s)
@@ -135,7 +140,7 @@ class NamespaceCalls:
             yield from page
 
     def namespace_members(
-        self, namespace: str, *, deadline_s: float | None = None
+        self, namespace: str, *, deadline_s: Duration | None = None
     ) -> tuple[NamespaceMember, ...]:
         """Who has a role in a namespace. Raises :class:`NotFound` if nobody created it."""
         operation = commands.NamespaceMembers(namespace)

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from tracker_raft.arguments import (
+    Labels,
+    as_text,
+)
 from tracker_raft.errors import BadRequest
 
 
@@ -15,10 +19,10 @@ OMITTED: Final[str] = _Omitted()
 """The default of a text that narrows a write. It equals ``""``; compare it with ``is``."""
 
 
-def narrowing(argument: str, value: str, otherwise: str) -> str:
+def narrowing(argument: str, value: Labels, otherwise: str) -> str:
     """``value`` as plain text. Raises :class:`BadRequest` if it was given, but is empty or None."""
     if value is OMITTED:
         return ""
     if not value:
         raise BadRequest(f"{argument} is {value!r}; omit it {otherwise}. Nothing was done")
-    return value
+    return as_text(value)

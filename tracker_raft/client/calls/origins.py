@@ -6,6 +6,13 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+from tracker_raft.arguments import (
+    Duration,
+    Rate,
+    Size,
+    in_bytes,
+    in_bytes_s,
+)
 from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.results import OriginState, OriginUpdate, PartClaim
@@ -32,30 +39,48 @@ class OriginCalls:
         *,
         sha256: str | bytes | None = None,
         readers: int = READERS,
-        bytes_s: int = 0,
-        deadline_s: float | None = None,
+        bytes_s: Rate = 0,
+        deadline_s: Duration | None = None,
     ) -> bool:
-        """Bind ``name`` to the files at ``url``. The first peers that fetch the name read them,
-        each byte once, and publish it. Returns False if it was bound so already.
+        """Bind a name to the files at a URL.
 
-        ``sha256``: of the file there, in hexadecimal digits or bytes; None: not known.
-        ``readers``: parts that all peers together read at a time. ``bytes_s``: how fast all of them
-        together read; 0: no limit. Raises :class:`BadRequest` for a URL with credentials, and
-        :class:`Conflict` if the name is published, or bound to something else.
+        The first peers that fetch the name read each byte once from the origin, and publish the
+        version.
+
+        Args:
+            name: The name, without a tag or version.
+            url: The URL of a file or directory.
+            sha256: The expected hash of the file, as hexadecimal text or bytes. None checks none.
+            readers: How many parts all peers together read at a time.
+            bytes_s: The rate limit of all those reads together. 0 sets no limit.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            True, or False if the name already had this binding.
+
+        Raises:
+            BadRequest: An argument is invalid, or the URL contains credentials.
+            Conflict: The name is published, or bound to another origin.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> is_new = client.bind_origin("data/a", "s3://bucket/a/", bytes_s="200M")
         """
         sha256 = digest_of(sha256) if isinstance(sha256, str) else sha256
         digest = b"" if sha256 is None else content_bytes(sha256)
-        operation = commands.BindOrigin(name, url, digest, readers, bytes_s)
+        operation = commands.BindOrigin(name, url, digest, readers, in_bytes_s(bytes_s))
         commands.parse(operation.to_wire())  # credentials are not even sent
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: flag_of(body, "created"))
 
-    def unbind_origin(self, name: str, *, deadline_s: float | None = None) -> None:
+    def unbind_origin(self, name: str, *, deadline_s: Duration | None = None) -> None:
         """Forget the origin of a name that is not published. Raises :class:`NotFound`."""
         self.call(commands.UnbindOrigin(name), deadline_s=deadline_s)
 
     def origins(
-        self, prefix: str = "", *, level: Level | None = None, deadline_s: float | None = None
+        self, prefix: str = "", *, level: Level | None = None, deadline_s: Duration | None = None
     ) -> Iterator[OriginState]:
         """The names that are bound and not published. ``deadline_s`` applies to each page."""
         call = partial(self.call, level=level, deadline_s=deadline_s)
@@ -65,8 +90,9 @@ class OriginCalls:
 
     # -- for peers --------------------------------------------------------------------------------
 
-    def bind_hash(self, digest: bytes, size: int, *, deadline_s: float | None = None) -> str:
+    def bind_hash(self, digest: bytes, size: Size, *, deadline_s: Duration | None = None) -> str:
         """Bind a file that peers know by its hash, and return its name. A reader may do that."""
+        size = in_bytes(size)
         self.call(commands.BindHash(digest, size), deadline_s=deadline_s)
         return hashed_name(digest, size)
 
@@ -76,7 +102,7 @@ class OriginCalls:
         after: int = 0,
         *,
         level: Level | None = None,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> OriginUpdate:
         """The origin of a name, and which pieces were read after revision ``after``. Raises
         :class:`NotFound` if the name has none, or is published."""
@@ -91,7 +117,7 @@ class OriginCalls:
         *,
         draft: bytes = b"",
         lost: int = 0,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> PartClaim | None:
         """Claim the next part to read; None: there is none now, or the files are not those of
         ``draft`` any more. Without ``draft``: claim the description. ``lost``: read this part
@@ -107,15 +133,17 @@ class OriginCalls:
         fence: int,
         *,
         draft: bytes,
-        manifest_bytes: int,
-        size: int,
+        manifest_bytes: Size,
+        size: Size,
         pieces: int,
         part_pieces: int,
         in_order: bool = False,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> None:
         """Say what is at the origin, with a claim of part 0. Raises :class:`Conflict` if the claim
         is over."""
+        manifest_bytes = in_bytes(manifest_bytes)
+        size = in_bytes(size)
         numbers = manifest_bytes, size, pieces, part_pieces
         operation = commands.DescribeOrigin(name, peer, fence, draft, *numbers, in_order)
         self.call(operation, deadline_s=deadline_s)
@@ -127,7 +155,7 @@ class OriginCalls:
         claim: PartClaim,
         hashes: bytes = b"",
         *,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> PartClaim:
         """Report the hashes of the next pieces of the part, and renew the claim. Returns the claim
         for the next report. Raises :class:`Conflict` if it is over."""
@@ -145,7 +173,7 @@ class OriginCalls:
         *,
         reason: str = "",
         changed: bool = False,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> None:
         """Give a part back. ``reason``: why it was not read. ``changed``: the files at the origin
         are others than before, so that everything must be read anew."""

@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
 from tracker_raft import deprecated
+from tracker_raft.arguments import (
+    Duration,
+    Labels,
+    Selector,
+    Size,
+    as_text,
+    in_bytes,
+    in_seconds,
+)
 from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
@@ -52,26 +61,44 @@ class PlacementCalls:
     def place(
         self,
         name: str,
-        on: str = OMITTED,
+        on: Selector = OMITTED,
         copies: int | None = None,
-        ttl_s: float | None = None,
+        ttl_s: Duration | None = None,
         *,
         ahead: bool = False,
         at_once: int | str | None = None,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> Placement:
-        """Make the agents that match ``on`` have ``name``, now and after each new version.
+        """Tell agents to keep a reference, and to fetch each version that it points at later.
 
-        ``name``: as in ``models/a``, ``models/a@stable`` or ``models/a@v3``. ``on``: labels that an
-        agent must have, as in ``gpu=h200,zone=a``; omit it for all agents. ``copies``: on so many
-        of them; None: on all. ``ttl_s``: the placement ends after this time; None: never. Replaces
-        one of the same name on the same agents. Raises :class:`NotFound` if nothing has this name,
-        and :class:`Conflict` if that one has no end and this one would.
+        The placement replaces an earlier one with the same reference and labels.
 
-        ``ahead``: place it also if the name, tag or version is yet to come; the agents fetch it
-        once it is pushed. ``at_once``: up to this many hosts switch to a version at a time, or a
-        share of them such as ``"25%"``; the first failure halts the rollout. Both need cluster
-        version 5. Removing the limit of a halted rollout raises :class:`Conflict`.
+        Args:
+            name: ``NAME``, ``NAME@TAG`` or ``NAME@vN``.
+            on: Labels that the agents must have, as ``{"gpu": "h200"}`` or ``"gpu=h200,zone=a"``.
+                Omit it for all agents.
+            copies: How many of the matching agents keep it. None means all.
+            ttl_s: End the placement after this time. None keeps it.
+            ahead: Accept a reference that does not exist yet. Agents fetch it once it is pushed.
+            at_once: How many hosts switch to a version at a time: a number, or a share such as
+                ``"25%"``. The first failure halts the rollout.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The :class:`Placement`, with the number of its ``hosts``.
+
+        Raises:
+            NotFound: The reference does not exist, and ``ahead`` is not set.
+            Conflict: The call would give a permanent placement an end, or remove the ``at_once``
+                limit of a halted rollout.
+            Unsupported: ``ahead`` and ``at_once`` need cluster version 5.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> placed = client.place("models/a@stable", on={"gpu": "h200"}, ttl_s="7d")
         """
         ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
         if copies == 0:
@@ -92,19 +119,34 @@ class PlacementCalls:
             lambda body: _placement({**body["placement"], "hosts": body["hosts"]}),
         )
 
-    def _require_turns(self, deadline_s: float | None) -> None:
+    def _require_turns(self, deadline_s: Duration | None) -> None:
         """An older tracker would ignore ``at_once``, and all hosts would switch at once."""
         try:
             self.call(commands.ReadSwitches(limit=1), deadline_s=deadline_s)
         except UnknownOperation:
             raise turns_too_early("a tracker runs an older release") from None
 
-    def unplace(self, name: str, on: str = OMITTED, *, deadline_s: float | None = None) -> None:
-        """End the placements of ``name``, or with ``on`` the one with this selector.
+    def unplace(
+        self, name: str, on: Selector = OMITTED, *, deadline_s: Duration | None = None
+    ) -> None:
+        """End placements of a reference. Agents may then evict its version when they need room.
 
-        Agents may then remove it when they need room. Raises :class:`NotFound` if there is none.
-        An empty ``on`` is the selector of a placement on all agents. Trackers cannot end that one
-        alone, so it raises :class:`BadRequest` if ``name`` has placements with labels.
+        Args:
+            name: The reference, exactly as it was placed.
+            on: End only the placement with these labels. Omit it to end all. Empty text means the
+                placement on all agents, and is refused if the reference also has placements with
+                labels.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Raises:
+            NotFound: No such placement exists.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> client.unplace("models/a@stable", on={"gpu": "h200"})
         """
         if on == "" and on is not OMITTED:
             placed = self.placements(name.partition("@")[0], deadline_s=deadline_s)
@@ -114,26 +156,68 @@ class PlacementCalls:
         self.call(commands.EndPlacement(name, selector), deadline_s=deadline_s)
 
     def placements(
-        self, prefix: str = "", *, deadline_s: float | None = None
+        self, prefix: str = "", *, deadline_s: Duration | None = None
     ) -> Iterator[Placement]:
-        """The placements of names that start with ``prefix``. ``deadline_s`` applies to each
-        page."""
+        """Iterate over the placements.
+
+        Args:
+            prefix: Take only names that start with this text.
+            deadline_s: The time for each page of the answer. None uses the default of the client.
+
+        Returns:
+            An iterator over each :class:`Placement`.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> placed = [one.name for one in client.placements("models/")]
+        """
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadPlacements, prefix, limit=PAGE)
         for _, page in pages(call, make, "placements", _placement, _key_of):
             yield from page
 
-    def agents(self, *, deadline_s: float | None = None) -> Iterator[AgentRecord]:
-        """All agents, also those that went within the last hour. ``deadline_s`` applies to each
-        page."""
+    def agents(self, *, deadline_s: Duration | None = None) -> Iterator[AgentRecord]:
+        """Iterate over the agents, including those that left within the last hour.
+
+        Args:
+            deadline_s: The time for each page of the answer. None uses the default of the client.
+
+        Returns:
+            An iterator over each :class:`AgentRecord`.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> labels = {agent.host: agent.labels for agent in client.agents()}
+        """
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadAgents, limit=PAGE, with_keys=True)
         for _, page in pages(call, make, "agents", _agent, _peer_of):
             yield from page
 
-    def rollout(self, name: str, *, deadline_s: float | None = None) -> Rollout:
-        """How far the agents are that should have ``name``, which is given as it was placed.
-        ``deadline_s`` applies to each page. Raises :class:`NotFound` if it is not placed."""
+    def rollout(self, name: str, *, deadline_s: Duration | None = None) -> Rollout:
+        """Read how far the hosts of a placed reference are.
+
+        Args:
+            name: The reference, exactly as it was placed.
+            deadline_s: The time for each page of the answer. None uses the default of the client.
+
+        Returns:
+            A :class:`Rollout`, with the state of each host.
+
+        Raises:
+            NotFound: The reference is not placed.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> print(client.rollout("models/a@stable").is_complete)
+        """
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadRollout, name, limit=PAGE)
         hosts: list[RolloutHost] = []
@@ -152,13 +236,13 @@ class PlacementCalls:
         peer: str,
         *,
         host: str,
-        labels: Mapping[str, str] | None = None,
-        store_bytes: int = 0,
-        store_limit_bytes: int | None = None,
-        lease_s: float = 60.0,
+        labels: Labels | None = None,
+        store_bytes: Size = 0,
+        store_limit_bytes: Size | None = None,
+        lease_s: Duration = 60.0,
         reports: Sequence[AgentReport] = (),
         run: int = 0,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> float:
         """Say that agent ``peer`` is there, and how far it is; returns the duration of its lease in
         seconds.
@@ -172,20 +256,23 @@ class PlacementCalls:
         operation = make(
             peer,
             host,
-            ordered_selector(join_labels(labels or {})),
-            store_bytes,
-            store_limit_bytes or 0,
+            ordered_selector(as_text(labels or "")),
+            in_bytes(store_bytes),
+            in_bytes(store_limit_bytes) or 0,
             milliseconds("lease_s", lease_s),
             tuple(reports),
         )
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), lease_of)
 
-    def assignments(self, peer: str, seen: str | None = None, wait_s: float = 30.0) -> Assignments:
+    def assignments(
+        self, peer: str, seen: str | None = None, wait_s: Duration = 30.0
+    ) -> Assignments:
         """What agent ``peer`` should have.
 
         ``seen``: the revision that it knows. The call then waits up to ``wait_s`` for another one.
         Raises :class:`NotFound` if the agent has no lease: report it again, and keep what is there.
         """
+        wait_s = in_seconds(wait_s)
         wait_ms = milliseconds("wait_s", wait_s)
         operation = commands.AwaitAssignments(peer, seen or "", wait_ms)
         reply = self._requester.wait(

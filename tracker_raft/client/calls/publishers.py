@@ -8,6 +8,9 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
+from tracker_raft.arguments import (
+    Duration,
+)
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.results import NamespaceMember, Page
 from tracker_raft.client.transport.call import Reply
@@ -52,10 +55,10 @@ class PublisherCalls:
     namespace_members: Callable[..., tuple[NamespaceMember, ...]]
     identity: Credentials | None
     _signed: SignedWrites | None
-    _deadline: Callable[[float | None], Deadline]
+    _deadline: Callable[[Duration | None], Deadline]
 
     def publisher_lists(
-        self, namespace: str, *, deadline_s: float | None = None
+        self, namespace: str, *, deadline_s: Duration | None = None
     ) -> tuple[PublisherList, ...]:
         """The lists of a namespace as the trackers have them, the newest last. Not verified."""
         operation = commands.ReadPublishers(namespace)
@@ -75,7 +78,7 @@ class PublisherCalls:
         void: Keys = (),
         signed_by: Keys = (),
         anew: bool = False,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> PublisherList:
         """Sign the next list of a namespace that this client owns, and return it. Roles stay.
 
@@ -141,7 +144,9 @@ class PublisherCalls:
         pins.update(namespace, partial(_newer, Pinned(new, (*vouchers, own))))
         return new
 
-    def unlisted_keys(self, namespace: str, *, deadline_s: float | None = None) -> dict[str, str]:
+    def unlisted_keys(
+        self, namespace: str, *, deadline_s: Duration | None = None
+    ) -> dict[str, str]:
         """Keys that may write in a namespace, or signed a name or tag there, and that its list does
         not admit; each with the reason. It looks at the first 500 names and 100 tags."""
         end = self._deadline(deadline_s)
@@ -169,7 +174,7 @@ class PublisherCalls:
                 yield reference, self.lookup(reference, deadline_s=_left_s(end))
 
     def tag_warning(
-        self, name: str, tag: str, version: int, *, deadline_s: float | None = None
+        self, name: str, tag: str, version: int, *, deadline_s: Duration | None = None
     ) -> str:
         """Why hosts would refuse ``name@tag`` if this client moved it to ``version`` now; empty if
         they should accept it, or the trackers cannot tell. Some hosts may know more keys."""
@@ -198,7 +203,7 @@ class PublisherCalls:
         return listing.tag_warning(reference, new, before, chain, clusters, trusts_cluster)
 
     def signer_refusal(
-        self, name: str, tags: Sequence[str] = (), *, deadline_s: float | None = None
+        self, name: str, tags: str | Sequence[str] = (), *, deadline_s: Duration | None = None
     ) -> str | None:
         """Why hosts would refuse a new version of ``name`` with ``tags`` by this client, with the
         command that admits its key and who runs it; None: nothing suggests that.

@@ -6,6 +6,11 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from tracker_raft import deprecated
+from tracker_raft.arguments import (
+    Duration,
+    Size,
+    in_bytes,
+)
 from tracker_raft.client.calls.decode import flag_of, read_reply
 from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply
@@ -30,20 +35,46 @@ class PublishingCalls:
         name: str,
         *,
         content: bytes | str,
-        size: int,
-        manifest_bytes: int,
-        piece_bytes: int,
+        size: Size,
+        manifest_bytes: Size,
+        piece_bytes: Size,
         replace: bool = False,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
         owner: str = "",
         group: str = "",
     ) -> Published:
-        """Bind ``name`` to ``content``. Idempotent.
+        """Record a content id under a name. Repeating the call changes nothing.
 
-        ``size``: bytes of all files together. Raises :class:`Conflict` if the name is bound to
-        other content and ``replace`` is not set, :class:`LimitReached` if the tracker is full.
-        ``owner`` and ``group`` are deprecated: the record shows them, and they grant nothing.
+        The call moves no data. Most programs use ``peer.push`` or ``peer.share`` instead.
+
+        Args:
+            name: The name, without a tag or version.
+            content: The content id, as bytes or hexadecimal text.
+            size: The size of all files together.
+            manifest_bytes: The size of the encoded manifest.
+            piece_bytes: The size of a piece.
+            replace: Publish a new version if the name has another content id.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+            owner: Deprecated. The record shows it, and it grants nothing.
+            group: Deprecated, like ``owner``.
+
+        Returns:
+            A :class:`Published`, with the record of the version.
+
+        Raises:
+            Conflict: The name has another content id, and ``replace`` is not set.
+            LimitReached: The tracker is full.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> client.publish("a", content=id_, size=9, manifest_bytes=80, piece_bytes="64KiB")
         """
+        size = in_bytes(size)
+        manifest_bytes = in_bytes(manifest_bytes)
+        piece_bytes = in_bytes(piece_bytes)
         if owner or group:
             deprecated.warn("publish(owner=, group=)", "a namespace")
         operation = commands.Publish(
@@ -58,7 +89,7 @@ class PublishingCalls:
         return read_reply(operation, reply, read)
 
     def publish_many(
-        self, files: Sequence[NewFile], *, deadline_s: float | None = None
+        self, files: Sequence[NewFile], *, deadline_s: Duration | None = None
     ) -> tuple[Published, ...]:
         """Publish up to 1,000 files with different names by one operation: all of them, or none.
 

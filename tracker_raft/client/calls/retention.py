@@ -6,6 +6,9 @@ from collections.abc import Callable
 from typing import Any
 
 from tracker_raft import deprecated
+from tracker_raft.arguments import (
+    Duration,
+)
 from tracker_raft.client.calls.decode import count_of, files_of, flag_of, milliseconds, read_reply
 from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply
@@ -29,10 +32,28 @@ class RetentionCalls:
         name: str,
         *,
         level: Level = Level.LINEARIZABLE,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> tuple[FileRecord, ...]:
-        """All versions kept of ``name``, oldest first. Raises :class:`NotFound`, and
-        :class:`UnknownOperation` from a tracker of a release before 0.2.0."""
+        """List the versions that the trackers keep of a name.
+
+        Args:
+            name: The name, without a tag or version.
+            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The :class:`FileRecord` of each version, oldest first.
+
+        Raises:
+            NotFound: The name or version does not exist.
+            UnknownOperation: The tracker runs a release before 0.2.0.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> numbers = [one.version for one in client.versions("models/a")]
+        """
         operation = commands.Versions(name)
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return read_reply(operation, reply, files_of)
@@ -44,13 +65,32 @@ class RetentionCalls:
         version: int,
         *,
         expected: int | None = None,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> Tagged:
-        """Make ``name@tag`` refer to ``version`` of ``name``. Idempotent.
+        """Point a tag at a version. Repeating the call changes nothing.
 
-        ``expected``: the version that the tag must refer to now; 0: the tag must not exist; None:
-        not checked. Raises :class:`Conflict` if that differs, :class:`NotFound` if the version is
-        not kept, :class:`LimitReached` for more than eight tags of one name.
+        Args:
+            name: The name, without a tag or version.
+            tag: The tag.
+            version: The number of the version.
+            expected: Move the tag only if it points at this version now. 0 requires a new tag, and
+                None checks nothing.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            A :class:`Tagged`, with the version that the tag pointed at ``before``.
+
+        Raises:
+            NotFound: The name or version does not exist.
+            Conflict: The tag is not at ``expected``.
+            LimitReached: The name has too many tags.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> tagged = client.tag("models/a", "stable", 3, expected=2)
         """
         operation = commands.Tag(name, tag, version, expected)
         with explaining_older_trackers(operation):
@@ -63,19 +103,41 @@ class RetentionCalls:
         return read_reply(operation, reply, read)
 
     def untag(
-        self, name: str, tag: str, *, expected: int | None = None, deadline_s: float | None = None
+        self,
+        name: str,
+        tag: str,
+        *,
+        expected: int | None = None,
+        deadline_s: Duration | None = None,
     ) -> FileRecord:
-        """Remove a tag. Returns the version that it referred to, which stays.
+        """Remove a tag. Its version stays.
 
-        Raises :class:`NotFound` if there is no such tag, :class:`Conflict` if it is not at
-        ``expected``.
+        Args:
+            name: The name, without a tag or version.
+            tag: The tag.
+            expected: Remove the tag only if it points at this version. None checks nothing.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The :class:`FileRecord` of the version that had the tag.
+
+        Raises:
+            NotFound: The tag does not exist.
+            Conflict: The tag is not at ``expected``.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> record = client.untag("models/a", "canary")
         """
         operation = commands.Untag(name, tag, expected)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: FileRecord.from_wire(body["file"]))
 
     def retention(
-        self, *, level: Level = Level.LINEARIZABLE, deadline_s: float | None = None
+        self, *, level: Level = Level.LINEARIZABLE, deadline_s: Duration | None = None
     ) -> RetentionPolicy:
         """The retention policy of the cluster."""
         operation = commands.Retention()
@@ -89,16 +151,31 @@ class RetentionCalls:
         self,
         *,
         versions_kept: int | None = None,
-        unseeded_after_s: float | None = None,
-        remove_unseeded_after_s: float | None = None,
-        deadline_s: float | None = None,
+        unseeded_after_s: Duration | None = None,
+        remove_unseeded_after_s: Duration | None = None,
+        deadline_s: Duration | None = None,
     ) -> RetentionPolicy:
-        """Change the retention policy of the cluster, and return it. None leaves a value unchanged.
+        """Change the retention policy of the cluster. None leaves a value unchanged.
 
-        ``versions_kept``: versions kept of each name besides tagged ones, applied when the next one
-        is published; 0: the maximum. ``unseeded_after_s``: records report versions that no peer has
-        served for this long; 0: never. ``remove_unseeded_after_s``: versions without a tag are
-        removed after this time without a peer; 0: never.
+        Args:
+            versions_kept: How many versions of each name stay, besides tagged ones. The limit
+                applies when the next version is published. 0 means the maximum.
+            unseeded_after_s: Mark versions that no peer has served for this time. 0 means never.
+            remove_unseeded_after_s: Remove untagged versions that no peer has served for this time.
+                0 means never.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The new :class:`RetentionPolicy`.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> policy = client.set_retention(versions_kept=5, remove_unseeded_after_s="30d")
         """
         mark_ms, remove_ms = (
             None if seconds is None else milliseconds(what, seconds)

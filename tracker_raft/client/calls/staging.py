@@ -8,6 +8,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from tracker_raft.arguments import (
+    Duration,
+    Selector,
+    Size,
+    in_bytes,
+    in_seconds,
+)
 from tracker_raft.client.calls.decode import count_of, flag_of, milliseconds, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.placements import ordered_selector
@@ -91,12 +98,12 @@ class StagingCalls:
     def check_push(
         self,
         name: str,
-        tags: Sequence[str] = (),
+        tags: str | Sequence[str] = (),
         copies: int = 2,
-        on: str = OMITTED,
+        on: Selector = OMITTED,
         *,
         or_fewer: bool = False,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> int:
         """Begin a push: raise what :meth:`stage` would raise for any content. Returns ``began``
         for that call, the place of this push among others."""
@@ -109,18 +116,18 @@ class StagingCalls:
         name: str,
         *,
         content: bytes | str,
-        size: int,
-        manifest_bytes: int,
-        piece_bytes: int,
-        tags: Sequence[str] = (),
+        size: Size,
+        manifest_bytes: Size,
+        piece_bytes: Size,
+        tags: str | Sequence[str] = (),
         copies: int = 2,
-        on: str = OMITTED,
+        on: Selector = OMITTED,
         apart: str = "",
         or_fewer: bool = False,
         anew: bool = False,
         began: int = 0,
-        lease_s: float = STAGE_LEASE_MS / 1000,
-        deadline_s: float | None = None,
+        lease_s: Duration = STAGE_LEASE_MS / 1000,
+        deadline_s: Duration | None = None,
     ) -> Staged:
         """Have agents fetch ``content`` as the next version of ``name``, as :meth:`keep` does.
         :meth:`copies` tells how far they are. Call :meth:`renew_stage` well within ``lease_s``.
@@ -130,6 +137,10 @@ class StagingCalls:
         :class:`TooFewHosts`, :class:`Forbidden`, :class:`LimitReached`, and :class:`Conflict` for
         a push that would take a tag or the name from a later push.
         """
+        size = in_bytes(size)
+        manifest_bytes = in_bytes(manifest_bytes)
+        piece_bytes = in_bytes(piece_bytes)
+        lease_s = in_seconds(lease_s)
         push, deadline = 1 + secrets.randbelow(INTEGER_MAX), self._deadline(deadline_s)
         numbers, lease_ms = (size, manifest_bytes, piece_bytes), milliseconds("lease_s", lease_s)
         wish = _tags(tags), copies, _selector(on), apart, or_fewer, anew, began
@@ -154,11 +165,13 @@ class StagingCalls:
             raise Conflict(str(reply.body["overtaken"]))
         return read_reply(plain, reply, read)
 
-    def renew_stage(self, staged: Staged, *, deadline_s: float | None = None) -> None:
+    def renew_stage(self, staged: Staged, *, deadline_s: Duration | None = None) -> None:
         """Raises :class:`NotFound` if the lease has ended: :meth:`stage` it again."""
         self.call(commands.RenewStage(*_lease(staged)), deadline_s=deadline_s)
 
-    def commit_stage(self, staged: Staged, *, deadline_s: float | None = None) -> Committed | None:
+    def commit_stage(
+        self, staged: Staged, *, deadline_s: Duration | None = None
+    ) -> Committed | None:
         """Publish the version and move its tags, in one step. None: copies are missing.
 
         Raises :class:`Conflict` if a later push has one of the tags, :class:`NotFound` if the
@@ -188,7 +201,7 @@ class StagingCalls:
                 _log.info("another push of %s will count as a retry: %s", file.versioned, error)
         return done
 
-    def abort_stage(self, staged: Staged, *, deadline_s: float | None = None) -> bool:
+    def abort_stage(self, staged: Staged, *, deadline_s: Duration | None = None) -> bool:
         """End the lease now; no commit of it succeeds later. Idempotent. Returns whether it was
         committed before, which is not undone."""
         operation = commands.EndStage(*_lease(staged))
@@ -212,11 +225,11 @@ class StagingCalls:
                     raise
 
 
-def _tags(tags: Sequence[str]) -> tuple[str, ...]:
+def _tags(tags: str | Sequence[str]) -> tuple[str, ...]:
     return (tags,) if isinstance(tags, str) else tuple(dict.fromkeys(tags))
 
 
-def _selector(on: str) -> str:
+def _selector(on: Selector) -> str:
     return ordered_selector(narrowing("on", on, "for any agents"))
 
 

@@ -6,6 +6,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+from tracker_raft.arguments import (
+    Duration,
+)
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.results import Switches, SwitchFailure, Turn
@@ -33,7 +36,7 @@ class TurnCalls:
         *,
         previous: int = 0,
         serial: int = 0,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> Turn:
         """Ask for the turn of agent ``peer`` to switch ``name``, or report how the switch ended.
 
@@ -47,14 +50,31 @@ class TurnCalls:
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: turn_of(body["turn"]))
 
-    def retry_rollout(self, name: str, *, deadline_s: float | None = None) -> int:
-        """Let the hosts that failed to switch ``name`` try again, which ends a halt. Returns their
-        number. Raises :class:`NotFound` if it is not placed."""
+    def retry_rollout(self, name: str, *, deadline_s: Duration | None = None) -> int:
+        """Let the hosts whose switch failed try again. This ends a halt.
+
+        Args:
+            name: The reference, exactly as it was placed.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The number of those hosts.
+
+        Raises:
+            NotFound: The reference is not placed.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> hosts = client.retry_rollout("models/a@stable")
+        """
         operation = commands.RetryRollout(name)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: count_of(body, "cleared"))
 
-    def switches(self, *, deadline_s: float | None = None) -> Iterator[Switches]:
+    def switches(self, *, deadline_s: Duration | None = None) -> Iterator[Switches]:
         """The placed names with hosts that are queued, switch or have failed. ``deadline_s``
         applies to each page."""
         call = partial(self.call, deadline_s=deadline_s)

@@ -7,8 +7,13 @@ joins chooses the name, unless the join line fixes it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Literal
 
+from tracker_raft.arguments import (
+    Duration,
+    Size,
+    in_bytes,
+)
 from tracker_raft.client.calls.access import AccessCalls
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.namespaces import NamespaceCalls
@@ -25,7 +30,7 @@ from tracker_raft.protocol.quotas import KINDS
 class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for users."""
 
-    def users(self, *, deadline_s: float | None = None) -> tuple[UserState, ...]:
+    def users(self, *, deadline_s: Duration | None = None) -> tuple[UserState, ...]:
         """All users by name, without trackers and revoked keys. ``deadline_s`` applies to each
         request: there is one for each namespace."""
         keys: dict[str, list[KeyState]] = {}
@@ -45,7 +50,7 @@ class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
         )
 
     def revoke_user(
-        self, user: str, *, invited: bool = False, deadline_s: float | None = None
+        self, user: str, *, invited: bool = False, deadline_s: Duration | None = None
     ) -> tuple[KeyState, ...]:
         """Revoke the keys with this name, or the one whose id begins so, and end the join lines
         that they made. Returns what was revoked.
@@ -71,7 +76,7 @@ class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
             raise NotFound(f"nobody here has the name or key id {user!r}; nothing was done")
         return tuple(done)
 
-    def quota(self, key: str = "", *, deadline_s: float | None = None) -> QuotaUse:
+    def quota(self, key: str = "", *, deadline_s: Duration | None = None) -> QuotaUse:
         """What this client uses and may use, or for operators the key with this
         :attr:`KeyState.key`."""
         operation = commands.ReadQuota(key)
@@ -81,11 +86,11 @@ class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
         self,
         key: str = OMITTED,
         *,
-        names: int | None = None,
-        size: int | None = None,
-        sessions: int | None = None,
-        requests_s: int | None = None,
-        deadline_s: float | None = None,
+        names: int | Literal[-1] | None = None,
+        size: Size | Literal[-1] | None = None,
+        sessions: int | Literal[-1] | None = None,
+        requests_s: int | Literal[-1] | None = None,
+        deadline_s: Duration | None = None,
     ) -> QuotaUse:
         """Set how much a key may use; without ``key``, how much all may use that have no own
         quota.
@@ -94,7 +99,7 @@ class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
         describes the limits.
         """
         key = narrowing("key", key, "to set the common quota")
-        operation = commands.SetQuota(key, names, size, sessions, requests_s)
+        operation = commands.SetQuota(key, names, in_bytes(size), sessions, requests_s)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _quota_of)
 
     def may_revoke(self, invited: KeyState) -> bool:

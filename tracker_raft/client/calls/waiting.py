@@ -6,6 +6,10 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from tracker_raft.arguments import (
+    Duration,
+    in_seconds,
+)
 from tracker_raft.client.calls.placements import PlacementCalls
 from tracker_raft.client.results import Rollout
 from tracker_raft.client.rollout_wait import RolloutFailed, Wait, command
@@ -32,19 +36,34 @@ class WaitingCalls(PlacementCalls):
         *,
         version: int | None = None,
         progress: Callable[[Rollout], object] | None = None,
-        deadline_s: float | None = None,
+        deadline_s: Duration | None = None,
     ) -> Rollout:
-        """Wait until all live hosts on which ``name`` is placed have it, and their switch commands
-        have succeeded. It outlasts a change of the leader.
+        """Wait until all live hosts of a placed reference run its version.
 
-        ``version``: the one to wait for; None: the one that ``name`` refers to now. ``progress`` is
-        called with each state before the last. ``deadline_s``: for the whole wait; None: no limit.
-        Raises :class:`RolloutFailed` as soon as it cannot succeed or the time has passed, and
-        :class:`NotFound` if ``name`` is not placed.
+        A host runs the version once it has the files and its switch command has succeeded. The wait
+        survives a change of leader.
+
+        Args:
+            name: The reference, exactly as it was placed.
+            version: The version to wait for. None means the one that the reference points at now.
+            progress: Receives each :class:`Rollout` before the last.
+            deadline_s: The time for the whole wait. None sets no limit.
+
+        Returns:
+            The complete :class:`Rollout`.
+
+        Raises:
+            RolloutFailed: The rollout cannot succeed, or the deadline has passed.
+            NotFound: The reference is not placed.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> rollout = client.wait_for_rollout("models/a@stable", deadline_s="30m")
         """
         if version is not None:
             check_int("version", version, 1, VERSION_MAX)
-        limit = None if deadline_s is None else Deadline(deadline_s, self._clock)
+        limit = None if deadline_s is None else Deadline(in_seconds(deadline_s), self._clock)
         return Waiter(self, [name], limit, version=version).run(progress)[0]
 
 

@@ -40,7 +40,7 @@ NUMBER_MIN = 1 << 31
 class Reply:
     """The reply of a tracker. It reflects the log up to ``index`` and ``position``."""
 
-    body: dict[str, Any]
+    body: dict[str, Any] = field(repr=False)
     index: int
     position: int
     endpoint: Address

@@ -5,3 +5,6 @@
 * :mod:`library`: the engine's own instance of the library's module, which others do not see
 * :mod:`filters`: checks and corrects each message. Pure
 """
+
+# First, because it undoes what importing PySyncObj does to the module ``socket``.
+from tracker_raft.raft.engine import library as library

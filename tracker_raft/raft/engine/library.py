@@ -9,6 +9,7 @@ globals of that instance are replaced. They are set once, so engines may be made
 from __future__ import annotations
 
 import importlib.util
+import socket
 from typing import Any, NoReturn
 
 
@@ -40,7 +41,10 @@ class _NoResolver:
 
 
 def _load() -> Any:
-    spec = importlib.util.find_spec("pysyncobj.syncobj")
+    # Importing the library replaces socket.inet_ntop with a version that works only on Windows.
+    original = socket.inet_ntop
+    spec = importlib.util.find_spec("pysyncobj.syncobj")  # this imports the package
+    socket.inet_ntop = original
     if spec is None or spec.loader is None:
         raise ImportError("pysyncobj.syncobj is not installed")
     module = importlib.util.module_from_spec(spec)

@@ -7,6 +7,11 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from enum import StrEnum
 from typing import Final
 
+from tracker_raft.arguments import (
+    Duration,
+    checked,
+    in_seconds,
+)
 from tracker_raft.structs import dataclass
 from tracker_raft.testing.linearizability.counterexample import Counterexample, explain
 from tracker_raft.testing.linearizability.models import Model
@@ -108,15 +113,26 @@ def _smallest_first(
     return sorted(model.partition(operations).items(), key=lambda part: len(part[1]))
 
 
+@checked
 def assert_linearizable(
-    history: Iterable[TimedOperation], model: Model, *, time_limit_s: float = TIME_LIMIT_S
+    history: Iterable[TimedOperation], model: Model, *, time_limit_s: Duration = TIME_LIMIT_S
 ) -> None:
-    """Raise :class:`NotLinearizable`, with the counterexample in its text, unless a valid order is
-    found.
+    """Check that one order of the operations explains all their results.
 
-    An unknown result is a failure too. A history in which no operation returned proves nothing and
-    raises a plain :class:`AssertionError`.
+    Args:
+        history: The recorded operations, such as a :class:`History`.
+        model: The rules of the object, such as :class:`Register` or :class:`KeyValue`.
+        time_limit_s: The time for the search.
+
+    Raises:
+        NotLinearizable: No such order exists, or the search ran out of time. The message has the
+            counterexample.
+        AssertionError: No operation returned, so the history proves nothing.
+
+    Example:
+        >>> assert_linearizable(load.history, KeyValue(), time_limit_s="1m")
     """
+    time_limit_s = in_seconds(time_limit_s)
     operations = tuple(history)
     if all(operation.returned is None for operation in operations):
         raise AssertionError(

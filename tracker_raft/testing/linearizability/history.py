@@ -6,7 +6,6 @@ import json
 import threading
 import time
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from contextlib import contextmanager
 from math import isfinite
 from pathlib import Path
 from types import TracebackType
@@ -18,6 +17,7 @@ from tracker_raft.testing.linearizability.operations import (
     FaultInterval,
     TimedOperation,
 )
+from tracker_raft.unused import must_enter
 
 
 class OpenOperation:
@@ -106,7 +106,7 @@ class History:
         it."""
         return OpenOperation(self, client, input)
 
-    @contextmanager
+    @must_enter
     def fault(self, name: str) -> Iterator[None]:
         """Record a fault for the duration of the block. Pictures show it as a band."""
         began = self.now()
