@@ -196,6 +196,7 @@ def test_the_guide_as_written(installed: Path, tmp_path: Path) -> None:
 @pytest.mark.full
 @needs_machines
 @pytest.mark.seconds(30)
+@pytest.mark.timeout(1200)
 def test_trackers_without_systemd(installed: Path, tmp_path: Path) -> None:
     """Broken: the lines of docs/operations.md make no cluster, or a debug log has a secret."""
     with machines_of(TRACKERS, tmp_path, installed) as machines:
