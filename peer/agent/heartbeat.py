@@ -166,7 +166,9 @@ class Heartbeat:
         is_new, self._problem = self._problem != type(error).__name__, type(error).__name__
         level = logging.WARNING if is_new and not self._scope.cancel.is_set() else logging.INFO
         if isinstance(error, Forbidden) and not is_new:
-            self.fatal = Forbidden(f"the trackers refuse this agent: {error}")
+            fatal = Forbidden(f"the trackers refuse this agent: {error}")
+            fatal.__cause__ = error
+            self.fatal = fatal
         elif isinstance(error, Refused) and not isinstance(error, Forbidden):
             _log.log(level, "nothing can be placed on this host: %s", error)
             return LEASE_S / REPORTS_PER_LEASE

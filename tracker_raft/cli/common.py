@@ -34,6 +34,7 @@ from tracker_raft.errors import (
 from tracker_raft.output.escape import shown
 from tracker_raft.output.printing import echo, echo_json, print_traceback, set_up
 from tracker_raft.protocol.commands import BY_NAME, NAME_BYTES_MAX, check_text
+from tracker_raft.protocol.revocation import is_revocation
 from tracker_raft.system.readiness import SOCKET_ENV
 from tracker_raft.system.streams import as_text
 from tracker_raft.system.user_dirs import APP as APP
@@ -114,9 +115,8 @@ class Guarded(click.Group):
 
 def exit_status(error: Exception) -> int:
     """The exit status for ``error``. A service of systemd must not restart with a revoked key."""
-    # Other refusals have the same code, and may pass: a wrong clock causes one.
-    is_revoked = isinstance(error, Forbidden) and " was revoked" in error.message
-    is_final = isinstance(error, Removed) or (is_revoked and SOCKET_ENV in os.environ)
+    # Other refusals may pass: a wrong clock causes one.
+    is_final = isinstance(error, Removed) or (is_revocation(error) and SOCKET_ENV in os.environ)
     return EXIT_REMOVED if is_final else EXIT_FAILED
 
 

@@ -22,11 +22,12 @@ from tracker_raft.cli.selection import (
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.state import Layout, NodePlace
 from tracker_raft.config import Address
-from tracker_raft.errors import Busy, Conflict, NotFound, NoTracker
+from tracker_raft.errors import Busy, Conflict, Forbidden, NotFound, NoTracker
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.principal import AccessRole
+from tracker_raft.server.certificates import INVALID
 from tracker_raft.settings import Settings, trackers_meant
 
 
@@ -72,6 +73,29 @@ def test_a_failure_is_one_clear_line_and_status_1(error: Exception, line: str) -
     """Broken: a user's mistake is answered by a traceback, or a script takes it for success."""
     result = CliRunner().invoke(raising(error), ["go"])
     assert (result.exit_code, result.stdout, result.stderr) == (1, "", f"error: {line}\n")
+
+
+@pytest.mark.parametrize("is_wrapped", [False, True])
+@pytest.mark.parametrize(
+    ("error", "status"),
+    [
+        # As trackers of release 0.3.0 word it.
+        (Forbidden("the certificate of reader a (0a1b2c3d) was revoked. An operator can give"), 3),
+        (Forbidden("the certificate of a was revoked; nothing was done"), 3),
+        (Forbidden(INVALID), 1),
+        (Forbidden("a may not publish 'the certificate of a was revoked; b'"), 1),
+        (NotFound("the certificate of a was revoked; nothing was done"), 1),
+    ],
+)
+def test_only_a_revoked_certificate_ends_a_service_for_good(error, status, is_wrapped, monkeypatch):
+    """Broken: systemd does not restart a service whose join line was only refused."""
+    if is_wrapped:
+        cause, error = error, Forbidden(f"the trackers refuse this agent: {error}")
+        error.__cause__ = cause
+    monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
+    assert CliRunner().invoke(raising(error), ["go"]).exit_code == 1
+    monkeypatch.setenv("NOTIFY_SOCKET", "notify")
+    assert CliRunner().invoke(raising(error), ["go"]).exit_code == status
 
 
 def test_a_failure_is_json_where_the_result_would_be() -> None:

@@ -9,10 +9,12 @@ from machine_driver import Driver, content, publish
 from test_audit import Audited
 
 from tracker_raft.config import MachineLimits
+from tracker_raft.errors import from_wire
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.access.keys import DAY_MS, ENDED_MAX, KEPT_MS, RENEWABLE_MS
 from tracker_raft.protocol.access import TRACKER_DAYS
 from tracker_raft.protocol.commands import Keys, Tokens
+from tracker_raft.protocol.revocation import is_revocation
 from tracker_raft.versions import KEYS_RENEWABLE_SINCE
 
 TOKEN = content("token")
@@ -146,6 +148,7 @@ def test_what_a_revoked_key_asked_for_before_is_not_done() -> None:
     for seq, op in enumerate((invite(), {"op": "remove", "name": "a"}, publish("a", "a")), 1):
         reply = driver.raw(session, seq, 1, op)
         assert (reply["error"], "boss was revoked" in reply["message"]) == ("forbidden", True)
+        assert is_revocation(from_wire(reply))
     assert driver.query(Tokens()) == {"tokens": []}
 
 
