@@ -298,7 +298,7 @@ def test_a_wait_says_what_for(monkeypatch: pytest.MonkeyPatch) -> None:
     assert notes == [
         "asking the trackers",
         "looking for peers",
-        "waiting for another process that fetches it to the same place",
+        "waiting for another fetch to this path",
         "hashing existing data",
         "1.0 kB/s, 2 peers",
         "1.0 kB/s, 0 peers",

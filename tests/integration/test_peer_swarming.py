@@ -262,7 +262,7 @@ def test_one_file_of_a_tree_is_read_alone(sharing: Peer, other: Peer, tmp_path: 
             assert file.read() == (tmp_path / "tree" / name).read_bytes()
     with pytest.raises(BadRequest, match="nothing matches"):
         other.open("n", "c")
-    with pytest.raises(NotFound, match="the content has no file 'deep'"):
+    with pytest.raises(NotFound, match="this version has no file 'deep'"):
         other.open("n", "deep")
 
 

@@ -404,7 +404,7 @@ def test_a_machine_reads_only_what_its_owner_allows(world: World) -> None:
     secret.write_text("key")
     for url in (f"file://{secret}", world.server.url):
         world.client.bind_origin(NAME, url)
-        with pytest.raises(OriginError, match="list") as refused:
+        with pytest.raises(OriginError, match="not among the allowed origins") as refused:
             world.fetch(world.peer("https://example.org/"))
         assert "P2P_ORIGINS" in str(refused.value)
         world.client.unbind_origin(NAME)

@@ -148,7 +148,7 @@ def test_being_refused_makes_a_seeder_look(
         with Peer(client=trackers) as other, no_source("sent wrong bytes for"):
             other.fetch("n", tmp_path / "copy", stall_timeout_s=0.2)
         wait_until(lambda: reasons, "it is withdrawn")
-    assert "it changed, though its size and times did not" in reasons[0]
+    assert "the file changed, though its size and times did not" in reasons[0]
     assert not trackers.swarms[shared.content]
 
 

@@ -200,7 +200,7 @@ def test_damage_is_never_delivered(world: World) -> None:
 
 
 def test_cancelling_ends_the_wait_for_a_silent_agent(socket: Path, monkeypatch) -> None:
-    monkeypatch.setattr(agent_location, "ANSWER_S", None)
+    monkeypatch.setattr(agent_location, "ANSWER_S", 3600)
     cancel = Cancel()
     with sockets.socket(sockets.AF_UNIX) as listener, ThreadPoolExecutor(1) as pool:
         listener.bind(str(socket))

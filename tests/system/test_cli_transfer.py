@@ -147,7 +147,9 @@ def test_a_share_whose_file_changes_ends_with_an_error(trackers: str, tmp_path: 
     assert share.returncode == 1
     error = json.loads(said)
     assert error["error"] == "local"
-    assert error["message"].startswith(f"it is no longer served: {source} changed: it has 5 bytes")
+    assert error["message"].startswith(
+        f"the files are no longer served: {source} changed: it has 5 bytes"
+    )
     assert len(said.splitlines()) == 1
 
 
@@ -163,5 +165,5 @@ def test_what_an_earlier_get_of_something_else_has_left_is_named(
         assert line(share)["name"] == "n"
         with running(trackers, "get", "n", "-o", copy) as get:
             _, said = get.communicate()
-    assert f"{left}: left by an interrupted fetch of other content" in said
+    assert f"{left}: left by an interrupted fetch of another version" in said
     assert left.exists()

@@ -42,7 +42,7 @@ def test_a_failure_of_the_hosts_has_its_cure(failure, cure):
 
 def test_a_time_limit_advises_a_repeat_only_while_hosts_are_at_work():
     assert Waiting(WAITING, 0, 5).next(WAITING, 4).step is Step.WAIT
-    assert Waiting(WAITING, 0, 5).next(WAITING, 5).cure == decisions.REPEAT
+    assert Waiting(WAITING, 0, 5).next(WAITING, 5).cure == decisions.MORE_TIME
     old = copies(RolloutState.FAILED, "no room")
     assert Waiting(old, 0, 5).next(old, 4).step is Step.WAIT
     assert Waiting(old, 0, 5).next(old, 5).cure == decisions.MORE_ROOM
