@@ -79,8 +79,8 @@ def deltas(folder: Path, scale: Scale) -> Iterator[Figure]:
     found = _Outcome(folder, "delta", "--runs", min(scale.rounds, 3))
     for change, case in (
         ("header", "a model's header grows by 8 bytes"),
-        ("resharded", "it is resharded"),
-        ("step", "1 % of its bf16 values change"),
+        ("resharded", "the model is resharded"),
+        ("step", "1 % of the model's bf16 values change"),
     ):
         ours, theirs = (found.values(one, "percent") for one in (change, f"{change} rsync"))
         yield Figure(f"{case}: bytes sent", "rsync", "%", ours, theirs)
@@ -116,11 +116,12 @@ def mirror(folder: Path, scale: Scale) -> Iterator[Figure]:
             for server in ("mirror", "nginx")
         )
         yield Figure(f"{client} reads {megabytes} MB from a warm agent", "nginx", "s", ours, theirs)
-    yield Figure("peak memory of these agents", "the goal", "MiB", [figures["agent_mib"]], [200])
+    case = "peak memory of a mirroring agent"
+    yield Figure(case, "the goal", "MiB", [figures["agent_mib"]], [200])
 
 
 def lost_copy(folder: Path, scale: Scale) -> Iterator[Figure]:
     found = _Outcome(folder, "repair", "--runs", 1)
     (repair_s,), (of_goal,) = (found.values("lost copy", key) for key in ("repair_s", "of_goal"))
-    case = f"a lost copy of {found.settings['mib']} MiB is back"
+    case = f"a lost copy of {found.settings['mib']} MiB is replaced"
     yield Figure(case, "the lease plus twice the transfer", "s", [repair_s], [repair_s / of_goal])

@@ -39,7 +39,7 @@ def line(row: Row, release: str) -> str:
 
 def table(cases: Mapping[str, Measured]) -> list[str]:
     return [
-        "| case | ours | beside | theirs | ratio | rounds | release |",
+        "| case | ours | compared with | theirs | ratio | rounds | release |",
         "|---|--:|---|--:|--:|--:|---|",
         *(line(row, one.release) for one in cases.values() for row in one.rows),
     ]
