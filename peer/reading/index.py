@@ -40,7 +40,7 @@ class Index:
         """The position of a file in the manifest, with links followed. ``""`` is the file of a
         content that is one. Raises :class:`NotFound`."""
         if (number := self._find(path)) is None:
-            raise NotFound(f"the content has no file {path!r}: {self.manifest}")
+            raise NotFound(f"this version has no file {path!r}: {self.manifest}")
         return number
 
     def file(self, path: str) -> FileEntry:

@@ -199,7 +199,7 @@ def _failures(url: str) -> Iterator[None]:
         yield
     except NotPublic:
         raise OriginError(
-            f"{url} leads to an address that is not public, and this machine does not list it; "
+            f"{url} leads to an address that is not public, and is not among the allowed origins; "
             f"nothing was read. To allow it: origins = [{url!r}] in p2p.toml, or P2P_ORIGINS"
         ) from None
     except (*_BROKEN, ValueError) as error:
