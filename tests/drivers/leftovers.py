@@ -33,6 +33,7 @@ class Owner:
         self.descriptors = descriptors()
         self.directories = []
         self.has_failed = False
+        self.outer = _running  # a test may run pytest in its own process
 
 
 _running = None
@@ -137,7 +138,7 @@ def pytest_runtest_makereport():
     if _running:
         _running.has_failed |= report.failed
         if report.when == "teardown":
-            test, _running = _running, None
+            test, _running = _running, _running.outer
             for directory in () if test.has_failed else test.directories:
                 empty(directory)
     return report
