@@ -211,6 +211,6 @@ class Fetcher:
             final,
             cancel=cancel,
             until_s=until_s,
-            timeout_s=request.stall_timeout_s,
+            timeout_s=request.stall_timeout_s if given is None else None,  # a mirror has its own
             given=given,
         ).run()
