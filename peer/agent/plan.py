@@ -122,7 +122,7 @@ class Observed:
     stored: Container[bytes] = ()
     durable: Container[bytes] = ()
     repairs: Mapping[bytes, str] = field(default_factory=dict)
-    """The contents that the disk has damaged, each with a name."""
+    """The contents that are damaged, or lost while still in use, each with a name."""
     switched: Container[bytes] = ()
     """The marks of the duties whose paths lead to their versions."""
     obstacles: Mapping[bytes, str] = field(default_factory=dict)

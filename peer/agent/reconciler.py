@@ -101,7 +101,9 @@ class Reconciler:
         self._has_changed = True
         self._repairs: Mapping[bytes, str] = {}
         self._forgotten: set[bytes] = set()
-        """Damaged contents that have no name any more, and are not repaired."""
+        """Damaged or lost contents that have no name any more, and are not repaired."""
+        self._lost = set[bytes]()
+        """The versions that have left the store before their names have switched away."""
         self._problems: dict[str, str] = {}
         self._revision: int | None = None
         """Of the store, if the last turn left nothing to do."""
@@ -183,7 +185,7 @@ class Reconciler:
         if task.action is not Action.FETCH:  # a fetch says so itself
             if before is None or before.reason != failure.reason:
                 self._on_event(f"{task.reference or f'content {task.content.hex()[:16]}'}: {error}")
-        elif isinstance(error, NoSource) and task.content in self._repairs:
+        elif isinstance(error, NoSource) and task.content in self._repairs.keys() - self._lost:
             # Only a running fetch serves the good pieces, which another damaged copy may need.
             failure = replace(failure, retry_at_s=now_s + SILENT_AFTER_S)
         if task.content in self._repairs:
@@ -219,8 +221,13 @@ class Reconciler:
 
     def _observe(self, assigned: Assigned | None, snapshot: Snapshot, now_s: float) -> Observed:
         parts, duties = self._parts, () if assigned is None else assigned.duties
-        self._forgotten.intersection_update(snapshot.damaged)
-        self._repairs = {
+        # The new version comes first, because the store may lack the room for both.
+        here = (one for one in duties if one.record.content in snapshot.stored)
+        left = (parts.switches.left_by(o.reference) for o in here if o.mark in parts.switches.held)
+        missing = {content for some in left for content in some if content not in snapshot.stored}
+        self._lost = missing.difference(snapshot.damaged)
+        self._forgotten.intersection_update(missing.union(snapshot.damaged))
+        self._repairs = dict.fromkeys(sorted(self._lost - self._forgotten), "") | {
             content: "".join(one.names[:1])
             for content, one in snapshot.unfinished.items()
             if one.pinned or (content in snapshot.damaged and content not in self._forgotten)

@@ -108,6 +108,12 @@ class Switches:
         """Those that must stay in the store."""
         return self._journal.contents()
 
+    def left_by(self, reference: str) -> set[bytes]:
+        """The contents that a name uses, or would return to, until its switch has succeeded."""
+        entry, linked = self._journal.get(reference), self._paths.current(reference)
+        good = None if entry is None or entry.good is None else bytes(entry.good.content)
+        return {content for content in (linked, good) if content is not None}
+
     def in_use(self) -> set[str]:
         """The references whose links stay although they may be unplaced: a server needs them."""
         switching = (name for name, one in self._running.items() if one.step.switches)

@@ -215,6 +215,19 @@ def test_a_host_keeps_its_version_until_its_turn_comes(host, command):
     assert [*host.trackers.switches()] == []
 
 
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_a_halted_host_fetches_its_version_again_after_a_removal(host, has_failed):
+    host.broken[2] = "no"
+    second = host.place("m", "v2", at_once=1)
+    if not has_failed:
+        host.other_host(TurnStep.FAILED, 2, second)
+    host.wait(5)
+    host.store.remove(host.first)
+    host.wait(10)
+    assert host.protected() == {host.first, second}
+    assert (host.paths.directory / "m@").resolve(strict=True) == host.paths.path_of(host.first)
+
+
 def test_a_turn_that_arrives_after_its_lease_begins_nothing(host):
     real = host.trackers.report_turn
 
