@@ -13,9 +13,10 @@ from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.results import Switches, SwitchFailure, Turn
 from tracker_raft.client.transport.call import Reply
+from tracker_raft.errors import UnknownOperation
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
-from tracker_raft.protocol.turns import SwitchState, TurnStep
+from tracker_raft.protocol.turns import SwitchState, TurnStep, turns_too_early
 
 
 class TurnCalls:
@@ -71,7 +72,10 @@ class TurnCalls:
             >>> hosts = client.retry_rollout("models/a@stable")
         """
         operation = commands.RetryRollout(name)
-        reply = self.call(operation, deadline_s=deadline_s)
+        try:
+            reply = self.call(operation, deadline_s=deadline_s)
+        except UnknownOperation:
+            raise turns_too_early("a tracker runs an older release") from None
         return read_reply(operation, reply, lambda body: count_of(body, "cleared"))
 
     def switches(self, *, deadline_s: Duration | None = None) -> Iterator[Switches]:

@@ -127,6 +127,13 @@ class PaceTable:
             count = min(count, demand.copies)
         return max(1, count * pace.percent // 100)
 
+    def total(self, name: str) -> int:
+        """The most hosts that may switch at a time under all paces of a reference. A pace adds
+        nothing if a wider one has all its hosts."""
+        labels = {pace: _selector(pace.key[1]).items() for pace in self.of(name)}
+        wide = [labels[pace] for pace in labels if pace.key not in self._demands.all]
+        return sum(self.limit(pace) for pace in labels if not any(o < labels[pace] for o in wide))
+
     def recount(self, peer: str) -> list[str]:
         """An agent may have other placements. Returns the references whose limits may differ."""
         changed = list[str]()

@@ -343,13 +343,10 @@ class TurnTable:
 
     def of_rollout(self, name: str) -> dict[str, Any]:
         """The keys ``at_once`` and ``halted`` of the reply to ``rollout``, where they apply."""
-        found: dict[str, Any] = {"at_once": limit} if (limit := self._at_once(name)) else {}
+        found: dict[str, Any] = {"at_once": limit} if (limit := self._paces.total(name)) else {}
         if self._is_halted(name):
             found["halted"] = _first_failure(self._lines[name])
         return found
-
-    def _at_once(self, name: str) -> int:
-        return sum(map(self._paces.limit, self._paces.of(name)))
 
     def summary(self, name: str) -> dict[str, Any] | None:
         """As in the reply to ``switches``; None: the reference has no rows."""
@@ -358,7 +355,7 @@ class TurnTable:
         return {
             "name": name,
             "version": 0 if line.present is None else line.present[0],
-            "at_once": self._at_once(name),
+            "at_once": self._paces.total(name),
             "queued": len(line.queued),
             "switching": line.switching,
             "failed": len(line.failures),

@@ -69,3 +69,8 @@ def test_older_trackers_get_no_placement_whose_pace_they_would_ignore(unknown):
     with pytest.raises(Unsupported, match="Upgrade all trackers"):
         client.place("m", at_once=1)
     assert [*client.placements()] == []
+
+
+def test_a_retry_at_older_trackers_names_the_cure():
+    with pytest.raises(Unsupported, match="Upgrade all trackers"):
+        Client(4, ["retry_rollout"]).retry_rollout("m")

@@ -289,3 +289,13 @@ def test_a_snapshot_with_an_invalid_turn_is_damaged(field, odd):
     hosts.machine._digest.add("turn", *(forged if odd != () else row))
     with pytest.raises(Damaged):
         TrackerMachine.restore(hosts.machine.snapshot())
+
+
+def test_a_pace_within_a_wider_one_adds_nothing_to_the_shown_limit():
+    hosts = Hosts(on="gpu=a", at_once=1)
+    hosts.place(on="gpu=b", at_once=2)
+    assert hosts.rollout()["at_once"] == 3
+    hosts.place(at_once=2)
+    assert hosts.rollout()["at_once"] == 2
+    hosts.place(at_once=2, copies=2)
+    assert hosts.rollout()["at_once"] == 5
