@@ -56,8 +56,9 @@ def test_a_fault_that_does_not_heal_fails_the_test() -> None:
         chaos.wait_for(1)
 
 
-def test_a_failed_test_says_its_seed() -> None:
+def test_a_failed_test_says_its_seed(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: a failure that came once cannot be repeated."""
+    monkeypatch.setattr("tracker_raft.testing.schedule.PAUSE_S", (3600, 3600))
     with pytest.raises(ZeroDivisionError) as failed, Chaos(CLUSTER) as chaos:
         raise ZeroDivisionError
     assert failed.value.__notes__ == [f"chaos seed {chaos.seed}: no fault yet"]
