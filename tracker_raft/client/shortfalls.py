@@ -10,7 +10,7 @@ from typing import Final
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.placements import has_files
 from tracker_raft.structs import dataclass
 
 CONTENTS_MAX: Final = 2_000
@@ -53,7 +53,7 @@ def _of_placements(client: TrackerClient, prefix: str) -> Iterator[Shortfall]:
     for name, copies in wanted.items():
         with suppress(NotFound):  # it has ended meanwhile
             found = client.rollout(name)
-            held = found.count(RolloutState.HAS)
+            held = sum(has_files(one.state, one.switch, one.percent) for one in found.hosts)
             if found.file is not None and held < copies:
                 yield Shortfall(found.file.name, found.file.version, copies, held)
 

@@ -20,7 +20,7 @@ from tracker_raft.machine.placement.progress import DueVersion
 from tracker_raft.machine.placement.rendezvous import PlacementKey
 from tracker_raft.monitoring.fleet import PlacementStatus, has_failed_switch
 from tracker_raft.protocol.placed_repos import repo_url
-from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.placements import RolloutState, has_files
 from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.structs import dataclass
 from tracker_raft.system.tasks import Slices
@@ -155,7 +155,7 @@ class PlacedHosts:
         row, due = placements.row(key, self._now_ms()), placements.due(key)
         halt = _halt(row, placements.turns.summary(row["name"]))
         states, switches = Counter[str](), Counter[tuple[str, str | None]]()
-        percent = rate_bytes_s = 0
+        percent = rate_bytes_s = stored = 0
         shown, peers = list[Row](), list(due.peers)
         for start in range(0, len(peers), SLICE):
             if start:
@@ -166,6 +166,8 @@ class PlacedHosts:
             states.update(one["state"] for one in lacking)
             switches.update((one["state"], one.get("switch")) for one in lacking)
             states[RolloutState.HAS] += len(has)
+            stored += len(has)
+            stored += sum(has_files(o["state"], o.get("switch"), o["percent"]) for o in lacking)
             percent += sum(one["percent"] for one in lacking)
             rate_bytes_s += sum(one["rate_bytes_s"] for one in lacking)
             failing.update(one["peer"] for one in lacking if one["state"] == RolloutState.FAILED)
@@ -179,6 +181,7 @@ class PlacedHosts:
             **_judged(states, due, is_halted=halt is not None),
             "queued": switches[RolloutState.WAITING, SwitchState.QUEUED],
             "switching": switches[RolloutState.FETCHING, SwitchState.SWITCHING],
+            "stored": stored,
             "failure": halt or _first_failure(shown),
             "percent": (percent + 100 * states[RolloutState.HAS]) // max(copies, 1),
             "rate_bytes_s": rate_bytes_s,

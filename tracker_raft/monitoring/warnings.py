@@ -54,9 +54,10 @@ def missing_copies(
     short = {(one["name"], one["version"]): one for one in copies["versions"]}
     unlisted = copies["missing"] - len(short)
     for one in placements:
-        if one["version"] and one["has"] < one["copies"] and (one["failed"] or one["unassigned"]):
+        is_stuck = one["failed"] or one["unassigned"]
+        if one["version"] and one["stored"] < one["copies"] and is_stuck:
             key = one["name"].partition("@")[0], one["version"]
-            short.setdefault(key, {"wanted": one["copies"], "held": one["has"]})
+            short.setdefault(key, {"wanted": one["copies"], "held": one["stored"]})
     found = [
         ClusterWarning(
             Severity.WARNING, "", f"{name}@v{version} has {one['held']} of {one['wanted']} copies"

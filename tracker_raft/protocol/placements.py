@@ -53,6 +53,12 @@ class RolloutState(StrEnum):
     """Its lease has ended."""
 
 
+def has_files(state: str, switch: str | None, percent: int) -> bool:
+    """Whether a host of a rollout stores the version, even if it has not switched to it."""
+    is_held_up = switch is not None and percent == 100 and state != RolloutState.GONE
+    return state == RolloutState.HAS or is_held_up
+
+
 @write("place", since=3, role=PUBLISHER, names="name", phrase="placed {name}: {detail}")
 class AddPlacement(Operation):
     """Make the matching agents have ``name``, now and after each new version.

@@ -8,13 +8,15 @@ import pytest
 from machine_driver import Driver, content, publish
 
 from tracker_raft import RolloutState, Switches, SwitchFailure, SwitchState, Turn, TurnStep
+from tracker_raft.client.calls.copies import CopyCalls
 from tracker_raft.client.calls.placements import PlacementCalls
 from tracker_raft.client.calls.turns import TurnCalls
+from tracker_raft.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.errors import Unsupported
 from tracker_raft.protocol import commands
 
 
-class Client(PlacementCalls, TurnCalls):
+class Client(PlacementCalls, TurnCalls, CopyCalls):
     """``unknown``: the operations that its tracker does not know."""
 
     def __init__(self, version=5, unknown=()):
@@ -74,3 +76,16 @@ def test_older_trackers_get_no_placement_whose_pace_they_would_ignore(unknown):
 def test_a_retry_at_older_trackers_names_the_cure():
     with pytest.raises(Unsupported, match="Upgrade all trackers"):
         Client(4, ["retry_rollout"]).retry_rollout("m")
+
+
+def test_a_host_that_waits_for_its_turn_or_has_failed_lacks_no_copy():
+    """Broken: during a rollout, 'doctor' asks for more agents or more room."""
+    client = Client()
+    for peer in "ab":
+        client.call(commands.ReportCopies(peer, 1, room_bytes=10**9))
+    client.place("m", copies=2, at_once=1)
+    assert client.say("a", TurnStep.ASK).granted
+    assert shortfalls(client) == [Shortfall("m", 1, 2, 1)]
+    client.say("b", TurnStep.ASK)
+    client.say("a", TurnStep.FAILED, "no")
+    assert shortfalls(client) == []

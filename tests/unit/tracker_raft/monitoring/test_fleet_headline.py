@@ -111,6 +111,13 @@ def test_only_a_lost_majority_outranks_a_halt(paced: Fleet) -> None:
     assert (text, warning) == ("The trackers have no leader", cause)
 
 
+def test_the_hosts_of_a_halted_rollout_count_as_copies(paced: Fleet) -> None:
+    paced.turn("b", "failed", WHY)
+    paced.says()
+    (row,) = paced.shown.placements
+    assert (row["has"], row["stored"]) == (1, 3)
+
+
 def test_a_halt_outlives_its_host_until_a_retry(paced: Fleet) -> None:
     """Broken: the page turns green when the host that the version has killed is forgotten."""
     paced.turn("b", "failed", WHY)

@@ -86,7 +86,8 @@ def test_of_the_cluster(changed: dict[str, Any], warns: str | None) -> None:
 def test_missing_copies_are_named_and_counted() -> None:
     """Broken: the headline is green while a release hangs on one disk, or yellow in any rollout."""
     pushed = {"missing": 7, "versions": [{"name": "a", "version": 3, "wanted": 2, "held": 1}]}
-    moving = {"name": "b@stable", "version": 2, "copies": 3, "has": 1, "failed": 0, "unassigned": 0}
+    moving = {"name": "b@stable", "version": 2, "copies": 3, "stored": 1}
+    moving |= {"failed": 0, "unassigned": 0}
     stuck, same = {**moving, "unassigned": 2}, {**moving, "name": "a", "version": 3, "failed": 1}
     assert missing_copies({"missing": 0, "versions": []}, [moving]) == (0, [])
     count, warnings = missing_copies(pushed, [moving, stuck, same])
