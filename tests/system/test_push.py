@@ -174,7 +174,7 @@ def test_a_directory_that_changes_is_not_published(cluster, client, tmp_path, ch
     (top / "a").write_text("a")
     (top / "b").write_text("b")
     changed = once(lambda: change(top))
-    with pytest.raises(peer.NotPushed, match="when nothing writes to it"):
+    with pytest.raises(peer.NotPushed, match="when no program writes to the files"):
         peer.push(top, tag="stable", progress=changed, trackers=cluster.endpoints, agent=False)
     assert not client.list("top").files
 
@@ -242,7 +242,7 @@ def test_too_few_agents_publish_nothing(cluster, client, source, words, why, mon
 def test_without_an_agent_it_says_what_to_start(source, monkeypatch):
     monkeypatch.setattr("peer.pushing.run.STARTING_S", 0)
     with ChaosCluster.up(1) as bare, TrackerClient(bare.endpoints) as client:
-        with pytest.raises(peer.NotPushed, match="Start 'p2p-cluster agent'"):
+        with pytest.raises(peer.NotPushed, match="Start 'p2p-cluster agent --detach'"):
             peer.push(source, trackers=bare.endpoints)
         assert not client.list().files
 
