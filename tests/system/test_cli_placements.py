@@ -57,7 +57,12 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
         )
         assert "'p2p-cluster agent' starts one on this host" in run("agents").stderr
         hopeless = run("rollout", "m@stable", "--wait")
-        assert (hopeless.exit_code, hopeless.stderr) == (1, "error: m@stable: no agent matches\n")
+        assert "p2p-cluster unplace m@stable --on gpu=h200,zone=a" in early.stderr
+        assert (hopeless.exit_code, hopeless.stderr) == (
+            1,
+            "error: m@stable: no agent matches. 'p2p-cluster agents' lists the hosts with their "
+            "labels, and 'p2p-cluster placements' the labels that are wanted\n",
+        )
 
         with pytest.raises(NotFound, match="report it again"):
             client.assignments(peer)

@@ -51,7 +51,7 @@ def other_name(wanted: str | None, old: str) -> str:
     if wanted == old:
         raise BadRequest(
             f"the new cluster cannot have the name {old!r} of the old one, or members of the old "
-            f"one could join it; nothing was done"
+            f"one could join it; nothing was done. Choose another name, such as --cluster {old}-b"
         )
     return wanted
 
@@ -284,7 +284,7 @@ def _require_empty(directory: Path) -> None:
     if there:
         raise LocalError(
             f"{directory} has {there[0]!r}, expected an empty or missing directory; nothing was "
-            f"done"
+            f"done. Choose another directory, or stop its tracker and move this one aside"
         )
 
 

@@ -41,7 +41,7 @@ from tracker_raft.values import decoded
 MAY = {
     AccessRole.READER: "fetch files",
     AccessRole.PUBLISHER: "fetch and publish files",
-    AccessRole.OPERATOR: "do everything, and invite others",
+    AccessRole.OPERATOR: "manage the cluster and invite others",
     AccessRole.TRACKER: "add a tracker to the cluster",
 }
 ID_CHARS_MIN = 8
@@ -174,8 +174,8 @@ def join(line: str, name: str | None, replace: bool) -> None:
     who = f"{joined.principal.name}, to {MAY[joined.principal.role]}"
     if how is Joined.ALREADY:
         echo(
-            f"already joined as {who}; the line was not used. --replace uses it, for another role "
-            f"or after a revocation"
+            f"already joined as {who}; the line was not used. To change your role or name, or "
+            f"after a revocation, add --replace"
         )
     elif how is Joined.RENEWED:
         echo(f"renewed the certificate of {who}; the line was not used")

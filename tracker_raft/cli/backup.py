@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict
@@ -263,8 +264,13 @@ def restore(
         raise click.UsageError("--one-node needs --cluster NAME, the same on all machines")
     if one_node and (nodes is not None or base_port is not None):
         raise click.UsageError("--one-node cannot be combined with --nodes or --base-port")
-    if node is not None and not (one_node and authorities):
+    if node is not None and not one_node:
         raise click.UsageError("--id needs --one-node and --authorities FILE")
+    if node is not None and not authorities:
+        raise click.UsageError(
+            "--id needs --authorities FILE, the file that 'save-authorities' wrote. If you have no "
+            "such file, leave out --id; every host and user must then join again"
+        )
     node = "n1" if node is None else node
     # Imported here: it loads the consensus code, which most commands do not need.
     from tracker_raft.backup.restore import restore_cluster, restore_node
@@ -291,8 +297,9 @@ def restore(
         return
     head = made.head
     echo(
-        f"restored {made.files} files of cluster {head.cluster}, backed up {head.made} at entry "
-        f"{head.index}, to {data_dir}: new cluster {made.cluster}, starting at entry {made.index}"
+        f"restored the records of {made.files} {'name' if made.files == 1 else 'names'} to "
+        f"{data_dir}, as the new cluster {made.cluster}. The backup is of cluster {head.cluster}, "
+        f"made {head.made} at log entry {head.index}"
     )
     if one_node:
         own = f" --id {node}" if authorities else ""
@@ -325,8 +332,8 @@ def _explain(made: Restored) -> None:
     if made.authority:
         where = ", ".join(made.trackers) or "its old address"
         lines = [
-            f"the authorities are the saved ones: hosts carry on once a tracker is at {where}",
-            f"keys revoked since {made.head.made} are valid again: '{APP} revoke' them again",
+            f"the authorities are the saved ones: hosts reconnect when a tracker runs at {where}",
+            f"keys that you revoked since {made.head.made} are valid again: repeat '{APP} revoke'",
             "keys admitted since then work, but lack their roles in namespaces: grant them again",
             "versions and tags from after the backup are lost, and hosts that saw them refuse the "
             "older ones: push or tag those names again",
@@ -335,11 +342,14 @@ def _explain(made: Restored) -> None:
         ]
     elif made.had_identity:
         lines = [
-            "the authorities are new, so all certificates are void. With a file of "
-            "'save-authorities', restore with --authorities FILE instead. Otherwise:",
+            "the authorities are new, so all certificates are void. If you have the file that "
+            "'save-authorities' wrote, delete the restored directory and restore again with "
+            "--authorities FILE. Otherwise:",
             "1. if hosts accepted every publisher, start the trackers with --trust cluster again",
-            f"2. here, for each host and user: {APP} invite --as ROLE",
-            f"3. there: {APP} join --replace LINE, then restart its agent and other programs",
+            f"2. on this machine, invite each host and user: {APP} invite --as ROLE --data-dir "
+            f"{shlex.quote(str(made.directory))}",
+            f"3. on each of their machines, run '{APP} join --replace LINE', then restart the "
+            f"agent and other programs",
             f"4. publishers have new keys: grant their roles again ({APP} namespace grant); a host "
             f"that refuses a new signer prints the command that admits it",
         ]

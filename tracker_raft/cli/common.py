@@ -103,6 +103,10 @@ class Guarded(click.Group):
         shows = "ls", "shows what is published"
         if isinstance(error, NotFound) and command == "drain":
             shows = "agents", "lists the hosts"
+        elif isinstance(error, NotFound) and command == "unplace":
+            shows = "placements", "lists what is placed"
+        elif isinstance(error, NotFound) and command == "rollout":
+            shows = "placements", "lists what is placed, and 'place' starts a rollout"
         elif isinstance(error, NoTracker | NoLeader):
             shows = "status", "shows an operator which trackers run; a majority must run"
         elif not isinstance(error, NotFound) or command not in OF_NAMES:

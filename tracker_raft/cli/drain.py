@@ -50,12 +50,14 @@ def drain(
     if undo and waits:
         raise click.UsageError("--undo takes effect at once; leave out --wait")
     until_s = time.monotonic() + timeout_s if timeout_s else float("inf")
+    lacking = ""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         found, note_at_s = client.drain(host, undo=undo), 0.0
         while waits and found.agents and not found.is_complete and time.monotonic() < until_s:
             if time.monotonic() >= note_at_s:
                 note_at_s = time.monotonic() + NOTE_S
-                echo(_state(found) + _lacking_hosts(client), err=True)
+                lacking = _lacking_hosts(client)
+                echo(_state(found) + lacking, err=True)
             time.sleep(TURN_S)
             found = client.draining(host, rescue=True)
     if as_json:
@@ -68,7 +70,10 @@ def drain(
             again = same_cluster("drain", host, "--wait")
             echo(f"to wait until the host can be switched off, run: {again}", err=True)
     if waits and not found.is_complete:
-        echo(f"error: {_state(found)}", err=True)
+        cure = ". Start an agent on another host, or remove those versions" if lacking else ""
+        back = same_cluster("drain", host, "--undo")
+        echo(f"error: {_state(found)}{cure if found.needed else ''}", err=True)
+        echo(f"the drain goes on; to cancel it, run: {back}", err=True)
         click.get_current_context().exit(EXIT_FAILED)
 
 

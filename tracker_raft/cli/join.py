@@ -75,7 +75,7 @@ def ask_cluster(
         if time.monotonic() >= until:
             raise LocalError(
                 f"no tracker of the cluster to join answers ({'; '.join(said)}); nothing was "
-                f"started"
+                f"started. Check that they run, and that this machine reaches their ports"
             )
         time.sleep(PAUSE_S)
 

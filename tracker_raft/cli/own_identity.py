@@ -87,7 +87,7 @@ def prepare(directory: Path, node: str, line: JoinLine | None, advertised: Addre
             from tracker_raft.identity.issuer import found_identity
 
             found_identity(directory, node)
-            log.info("made the authorities of a new cluster in %s", directory)
+            log.info("created a new cluster, with its certificate authorities in %s", directory)
         else:
             # Imported here: it loads the client, which a running tracker does not need.
             from tracker_raft.client.trust.joining import join_as_tracker
@@ -97,7 +97,8 @@ def prepare(directory: Path, node: str, line: JoinLine | None, advertised: Addre
     elif line is not None and not found.is_of(line.authority):
         raise LocalError(
             f"{directory} has a certificate of another cluster than the join line; nothing was "
-            f"started. Use an empty data directory"
+            f"started. A tracker that first starts without --join creates its own cluster. To join "
+            f"instead, move {directory.parent} aside and start again"
         )
     addresses = dict.fromkeys([advertised, *found.trackers()])
     found.keep_trackers([*map(str, addresses)][:ADDRESSES_MAX])

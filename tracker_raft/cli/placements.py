@@ -228,6 +228,9 @@ def _place(
             f"fetch it"
         )
         echo(f"to list the hosts and their labels, run: {same_cluster('agents')}", err=True)
+        if done.on:
+            undo = same_cluster("unplace", name, "--on", done.on)
+            echo(f"if a label is mistyped, remove this placement: {undo}", err=True)
         return
     few = f", {done.copies} are wanted" if done.copies and done.copies > done.hosts else ""
     echo(f"{name} is placed on {_hosts(done.hosts)}{where}{end}{few}")

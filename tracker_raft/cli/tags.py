@@ -49,6 +49,9 @@ def tag(
 ) -> None:
     reference, tag = as_text(reference), as_text(tag)
     try:
+        if "@" in tag and "@" not in reference:
+            meant = same_cluster("tag", tag, reference)
+            raise BadRequest(f"the version comes first, then the tag: {meant}")
         check_no_path(reference)
         name, wanted = split_reference(reference)
         if re.fullmatch(r"v[1-9][0-9]*", tag):

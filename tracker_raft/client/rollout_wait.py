@@ -86,7 +86,7 @@ class Wait:
         elif failed_switches(found):
             why = f"{self.obstacle}. {next_steps(found)}"
         elif self.obstacle:
-            why = self.obstacle + _failed(found)
+            why = self.obstacle + _failed(found) + _cure(found)
         else:
             again = command("rollout", repo_url(found.name), "--wait")
             hosts = _failed(found) + _unfinished(found)
@@ -154,6 +154,18 @@ def hosts_in(found: Rollout, state: RolloutState) -> str:
 def _failed(found: Rollout) -> str:
     hosts = hosts_in(found, RolloutState.FAILED)
     return f" (failed: {hosts})" if hosts else ""
+
+
+def _cure(found: Rollout) -> str:
+    """Where to look if the placement lacks hosts."""
+    if found.file is None and not found.is_bound:
+        return ""
+    if found.unassigned or found.count(RolloutState.GONE) == len(found.hosts):
+        return (
+            f". {command('agents')} lists the hosts with their labels, and "
+            f"{command('placements')} the labels that are wanted"
+        )
+    return ""
 
 
 def _unfinished(found: Rollout) -> str:

@@ -66,9 +66,14 @@ class JoinLine:
             raise BadRequest(f"{count} join lines, expected one; nothing was sent")
         parts = line.removeprefix(SCHEME).split("/")
         if not line.startswith(SCHEME) or len(parts) != 3:
+            what = ""
+            if line == "LINE":
+                what = "LINE is a placeholder; "
+            elif line.startswith(SCHEME) and len(parts) < 3:
+                what = "its end is missing; "
             raise BadRequest(
-                f"no join line: expected {SCHEME}HOST:PORT,.../AUTHORITY/SECRET, as 'p2p-cluster "
-                f"invite' prints it. Paste the whole line, or ask an operator for one"
+                f"no join line: {what}expected {SCHEME}HOST:PORT,.../AUTHORITY/SECRET, as "
+                f"'p2p-cluster invite' prints it. Paste the whole line, or ask an operator for one"
             )
         trust = SignerTrust.PINNED
         if parts[0].startswith(_TRUST):

@@ -37,9 +37,11 @@ def check(principal: Principal | None, operation: str) -> None:
     least = LEAST_ROLE.get(operation)
     if least is None or _RANK[principal.role] < _RANK[least]:
         needed = "no role" if least is None else f"role {least}"
+        invite = "invite" if least is None else f"invite --as {least}"
         raise Forbidden(
             f"{operation}: needs {needed}, and {principal.name} is {principal.role}; nothing was "
-            f"done. An operator can give you a line for 'p2p-cluster join --replace'"
+            f"done. To change your role, ask an operator to run 'p2p-cluster {invite}', and pass "
+            f"the line to 'p2p-cluster join --replace'"
         )
 
 

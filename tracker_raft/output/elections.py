@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 ENDINGS: Final = {
-    "alone": "it is the only tracker",
+    "alone": "it was the only tracker",
     "no leader was known": "the cluster had no leader",
     " is gone (refused)": " is gone",
     " is gone (other run)": " is gone (it restarted)",
@@ -16,7 +16,7 @@ ENDINGS: Final = {
 
 
 def because(reason: str | None) -> str:
-    """The end of a sentence: ``, because it is the only tracker``. Empty without a reason."""
+    """The end of a sentence: ``, because it was the only tracker``. Empty without a reason."""
     if not reason:
         return ""
     for short, plain in ENDINGS.items():

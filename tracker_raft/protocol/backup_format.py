@@ -85,5 +85,8 @@ class BackupHead:
             if any(type(values[name]) is not kind for name, kind in _TYPES.items()):
                 raise ValueError("a field of another type")
         except (struct.error, ValueError, TypeError, KeyError, msgpack.UnpackException) as error:
-            raise Damaged("it has no valid header of a backup; nothing was changed") from error
+            raise Damaged(
+                "it has no valid header of a backup; nothing was changed. Use a file that "
+                "'p2p-cluster backup' wrote"
+            ) from error
         return cls(**values), start + length

@@ -130,7 +130,7 @@ class Certificates:
             raise Forbidden(INVALID)
         if wanted.tracker and role != AccessRole.TRACKER:
             raise Forbidden(
-                f"the join line is for a {role}, not for a tracker; it was not used. Ask an "
+                f"the join line is for the role {role}, not for a tracker; it was not used. Ask an "
                 f"operator for one from 'p2p-cluster invite --as tracker'"
             )
         if role == AccessRole.TRACKER and not wanted.tracker:

@@ -410,6 +410,9 @@ def _share_of(upload: UploadConnection) -> str:
     return source_of(upload.owner) if upload.principal is None else upload.owner
 
 
+LISTEN_CURE = "Set --listen or P2P_LISTEN to an address of this machine and a free port"
+
+
 def _listen(bind: Address) -> socket.socket:
     try:
         family, kind, protocol, _, place = socket.getaddrinfo(
@@ -417,7 +420,7 @@ def _listen(bind: Address) -> socket.socket:
         )[0]
         listener = socket.socket(family, kind, protocol)
     except (OSError, UnicodeError) as error:  # the second: no name could look like this
-        raise LocalError(f"cannot listen on {bind}: {error}") from error
+        raise LocalError(f"cannot listen on {bind}: {error}. {LISTEN_CURE}") from error
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         tune(listener, bind.host)
@@ -425,5 +428,6 @@ def _listen(bind: Address) -> socket.socket:
         listener.listen(256)
     except OSError as error:
         listener.close()
-        raise LocalError(f"cannot listen on {bind}: {error.strerror or error}") from error
+        why = error.strerror or error
+        raise LocalError(f"cannot listen on {bind}: {why}. {LISTEN_CURE}") from error
     return listener

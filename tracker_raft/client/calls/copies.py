@@ -55,7 +55,7 @@ class VersionCopies:
         if not self.hosts:
             return "no agent matches"
         if len(self.hosts) < self.wanted:
-            return f"{self.wanted} copies are wanted, and there are agents for {len(self.hosts)}"
+            return f"{self.wanted} copies are wanted, but the agents can keep {len(self.hosts)}"
         if self.held < self.wanted and self.held + failed == len(self.hosts):
             return f"{failed} of {len(self.hosts)} hosts failed"
         return ""

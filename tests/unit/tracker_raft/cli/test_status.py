@@ -148,7 +148,7 @@ def test_an_election_long_ago_is_not_in_seconds(ago_ms: int, says: str) -> None:
     ("reason", "says"),
     [
         (None, ""),
-        ("alone", ", because it is the only tracker"),
+        ("alone", ", because it was the only tracker"),
         ("leader n1 is gone (refused)", ", because leader n1 is gone"),
         ("leader n1 is gone (other run)", ", because leader n1 is gone (it restarted)"),
         ("leader n1 silent for 0.31 s", ", because leader n1 was silent for 0.31 s"),
