@@ -32,7 +32,8 @@ _ROWS: Final = (
     commands=Commands(_ROWS),
     context_settings={"help_option_names": ["-h", "--help"]},
     epilog="'p2p-cluster COMMAND --help' shows examples.",
-    help="Distribute files from peer to peer, with trackers that are replicated by Raft.",
+    help="Distribute files to a fleet of hosts, peer to peer. A Raft cluster of trackers records "
+    "the names, their versions, and which hosts have them.",
 )
 @click.version_option(package_name="tracker-raft")
 def main() -> None: ...

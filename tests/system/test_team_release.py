@@ -64,7 +64,9 @@ def test_a_running_agent_follows_the_list(founded, p2p, own_machine, monkeypatch
         by_name = run("ann", "namespace", "grant", "models", "bob")
         assert "signed the list" not in by_name.stdout and "namespace key" in by_name.stderr
         assert f"namespace grant models {bob}" in release("bob")
-        wait_until(lambda: "not fetched" in log.read_text(), "the agent refuses Bob's version")
+        wait_until(
+            lambda: "cannot be fetched" in log.read_text(), "the agent refuses Bob's version"
+        )
 
         assert f"{bob} (publisher)" in run("ann", "namespace", "grant", "models", bob).stdout
         wait_until(lambda: log.read_text().count("here after") == 2, "the agent has it")
