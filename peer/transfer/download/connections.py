@@ -287,6 +287,8 @@ class DownloadConnections:
             entry.retry_at_s = max(entry.retry_at_s, now_s + outcome.retry_s)
         elif connection.rested and not connection.missed_work:
             peers.rest(entry, now_s)
+        elif connection.rested and not entry.trouble:
+            entry.retry_at_s = 0.0  # another of its connections may have ended before the work came
         self._decide(entry, connection, outcome)
 
     def _turned_away(self, entry: Entry, connection: DownloadConnection, now_s: float) -> None:
