@@ -242,6 +242,20 @@ def test_a_certificate_is_renewed_for_its_own_key_until_it_is_revoked(
         client.list()
 
 
+def test_a_client_saves_the_trackers_that_it_learns(host: Host, tmp_path: Path) -> None:
+    """Broken: who joined before the other trackers is locked out when the first one fails."""
+    ann = join_cluster(host.line(), tmp_path / "ann", "ann")
+    (announced,) = ann.trackers()
+    first = Address("localhost", announced.port)
+    with patient_client([first], identity=ann) as client:
+        client.list()
+    assert ann.trackers() == (announced,), "addresses of the caller's own choice are not saved"
+    ann.keep_trackers([str(first)])
+    with patient_client(ann.trackers(), identity=ann) as client:
+        client.list()
+    assert ann.trackers() == (first, announced)
+
+
 def test_a_client_renews_its_certificate_while_it_is_used(host: Host, tmp_path: Path) -> None:
     """Broken: everybody has to join again after a week."""
     ann = join_cluster(host.line(AccessRole.PUBLISHER), tmp_path / "ann", "ann")

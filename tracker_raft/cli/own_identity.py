@@ -92,7 +92,11 @@ def prepare(directory: Path, node: str, line: JoinLine | None, advertised: Addre
             # Imported here: it loads the client, which a running tracker does not need.
             from tracker_raft.client.trust.joining import join_as_tracker
 
-            log.info("joined the cluster as %s", join_as_tracker(line, directory, node).principal)
+            log.info(
+                "joined the cluster as %s; the other trackers refuse links until it has added "
+                "itself, which needs no command",
+                join_as_tracker(line, directory, node).principal,
+            )
         found = Credentials(directory)
     elif line is not None and not found.is_of(line.authority):
         raise LocalError(

@@ -77,6 +77,7 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import TlsClient
 from tracker_raft.client.transport.requester import Requester
+from tracker_raft.client.trust.addresses import keep_learned
 from tracker_raft.client.trust.renewing import CertificateRenewal
 from tracker_raft.client.trust.signed_writes import Write
 from tracker_raft.config import Address, ClientConfig
@@ -563,6 +564,8 @@ class TrackerClient(
         LocalError.
         """
         self._requester.close()
+        if self.identity is not None:
+            keep_learned(self.identity, self.configured, self.endpoints)
 
     def __enter__(self) -> Self:
         return self

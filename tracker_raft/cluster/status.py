@@ -232,9 +232,11 @@ def _voters(leader: NodeReport, reports: Sequence[NodeReport]) -> set[str]:
 def with_all_members(
     reports: Sequence[NodeReport], silent: Mapping[Address, str]
 ) -> list[NodeReport]:
-    """The reports, and one for each member that the leader names and that did not answer."""
+    """The reports, and one for each member that did not answer. The leader names the members; if
+    there is none, the node that has applied the most entries does."""
     leader = leader_of(reports)
-    leading = next((report for report in reports if report.node == leader), None)
+    newest = max(reports, key=lambda report: report.get("applied") or 0, default=None)
+    leading = next((report for report in reports if report.node == leader), newest)
     found = {report.node: report for report in reports}
     for row in (leading.get("members") if leading is not None else None) or ():
         try:

@@ -123,6 +123,12 @@ def test_a_failure_is_json_where_the_result_would_be() -> None:
             ". 'p2p-cluster status' shows an operator which trackers run; a majority must run",
         ),
         ("status", NoTracker("none"), ""),
+        ("unplace", NotFound("no"), ". 'p2p-cluster placements' lists what is placed"),
+        (
+            "rollout",
+            NotFound("no"),
+            ". 'p2p-cluster placements' lists what is placed, and 'place' starts a rollout",
+        ),
         ("remove-node", NotFound("no node"), ""),
     ],
 )
@@ -135,7 +141,7 @@ def test_a_failure_says_what_to_type_next(word: str, error: Exception, hint: str
     def fail() -> None:
         raise error
 
-    for name in ("get", "ls", "status", "remove-node"):
+    for name in ("get", "ls", "status", "remove-node", "placements", "rollout", "unplace"):
         main.command(name)(fail)
     assert CliRunner().invoke(main, [word]).stderr == f"error: {error}{hint}\n"
 

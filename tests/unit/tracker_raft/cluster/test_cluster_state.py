@@ -316,6 +316,12 @@ def test_who_does_not_do_its_part_is_named() -> None:
         "n4": "is down (refused)",
     }
     assert degraded([leads, said(5)]) == {}
+    # Without a majority there is no leader, and the missing members matter most.
+    left = [
+        said(1, leader=None, applied=3, members=members[:1]),
+        said(2, leader=None, applied=9, members=members),
+    ]
+    assert [*degraded(with_all_members(left, {}))] == ["n3", "n4", "n5"]
 
 
 # -- how nodes are started -------------------------------------------------------------------------

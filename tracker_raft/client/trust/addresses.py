@@ -1,0 +1,33 @@
+"""Saves the trackers that a client has learned beside its certificate.
+
+Somebody who joined before the other trackers did would otherwise know only the first one until the
+next renewal, and could not reach the cluster without it.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+
+from tracker_raft.config import Address
+from tracker_raft.errors import P2PError
+from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.join_line import ADDRESSES_MAX
+from tracker_raft.identity.principal import AccessRole
+
+_log = logging.getLogger(__name__)
+
+
+def keep_learned(own: Credentials, given: Sequence[Address], known: Sequence[Address]) -> None:
+    """Add ``known`` to the saved addresses, if those are the ``given`` ones. Raises nothing.
+
+    A renewal drops the addresses of former members. A tracker maintains its own list.
+    """
+    merged = [*dict.fromkeys([*given, *known])][:ADDRESSES_MAX]
+    if set(merged) <= set(given) or own.principal.role is AccessRole.TRACKER:
+        return
+    try:
+        if set(own.trackers()) == set(given):
+            own.keep_trackers(map(str, merged))
+    except (P2PError, OSError) as error:
+        _log.debug("cannot save the addresses of the trackers: %s", error)
