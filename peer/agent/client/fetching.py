@@ -35,9 +35,6 @@ _log = logging.getLogger(__name__)
 class NothingArrives(AgentFailed):
     """The agent has received nothing for as long as the caller waits."""
 
-    def __init__(self, seconds: float) -> None:
-        super().__init__(f"no peer sent the agent anything for {seconds:g} s")
-
 
 class AgentFetch:
     """One fetch; :meth:`run` is called once. ``direct`` makes the download that replaces it if the
@@ -116,7 +113,7 @@ class AgentFetch:
             # Each attempt may begin with hashing, which looks like progress.
             fruitless_s = fruitless_s + took_s if self._bytes_done == before else 0.0
             if fruitless_s > self._patience_s:
-                raise NothingArrives(self._patience_s)
+                raise self._silence()
 
     def into_store(self) -> tuple[ContentStore, dict[str, Any]]:
         """Have the agent fetch the content. Returns its store and its last event. Raises
@@ -132,6 +129,9 @@ class AgentFetch:
             self._check_stop()  # a cancellation or the deadline closes the connection
             raise
         return _store_of(done), done
+
+    def _silence(self) -> NothingArrives:
+        return NothingArrives(f"no peer sent the agent anything for {self._patience_s:g} s")
 
     def _running(self) -> LocalAgent:
         if self._agent is None:
@@ -172,7 +172,7 @@ class AgentFetch:
                 self._alive_at_s = max(self._alive_at_s, now_s - silent_s)
             self._bytes_done = moment.bytes_done
             if now_s - self._alive_at_s > self._patience_s:
-                raise NothingArrives(self._patience_s)
+                raise self._silence()
             self._report(moment)
         raise AgentFailed(ENDED)
 
