@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import mmap
 import os
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -131,12 +132,19 @@ def test_one_that_changes_leaves_and_the_others_stay(
     assert {*served(trackers)} == {shared[0].record.content, shared[2].record.content}
 
 
+@pytest.fixture
+def in_memory():
+    """A directory without write-back, which would make the next write to a mapping visible."""
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+        yield Path(directory)
+
+
 def test_being_refused_makes_a_seeder_look(
-    peer: Peer, trackers: FakeClient, tmp_path: Path
+    peer: Peer, trackers: FakeClient, tmp_path: Path, in_memory: Path
 ) -> None:
     """Broken if a file that was changed through a mapping, which need not change its times, stays
     in the swarm as complete, and everybody who comes is sent wrong bytes."""
-    path, reasons = tmp_path / "f", list[str]()
+    path, reasons = in_memory / "f", list[str]()
     path.write_bytes(os.urandom(3_000_000))
     with path.open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
         for offset in range(0, len(mapped), mmap.PAGESIZE):
