@@ -56,6 +56,7 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
             "agents that start later fetch it\n"
         )
         assert "'p2p-cluster agent' starts one on this host" in run("agents").stderr
+        assert "m@stable is: run 'p2p-cluster rollout m@stable" in run("rollout", "m@v1").stderr
         hopeless = run("rollout", "m@stable", "--wait")
         assert "p2p-cluster unplace m@stable --on gpu=h200,zone=a" in early.stderr
         assert (hopeless.exit_code, hopeless.stderr) == (

@@ -14,7 +14,7 @@ import click
 
 from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.placements import reference_argument
-from tracker_raft.cli.selection import cluster_meant, trackers_option
+from tracker_raft.cli.selection import cluster_meant, same_cluster, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
 from tracker_raft.client.calls.waiting import Waiter
@@ -28,6 +28,7 @@ from tracker_raft.client.rollout_wait import (
     state_of,
 )
 from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.output.printing import aligned, echo, echo_lines
 from tracker_raft.output.screen import Line, screen
 from tracker_raft.output.units import size
@@ -84,7 +85,7 @@ def rollout(
         raise click.UsageError("--timeout needs --wait")
     limit, is_live = Deadline(timeout_s) if timeout_s else None, sys.stdout.isatty() and not as_json
     failure, more = None, {}
-    with TrackerClient(settings=cluster_meant(trackers)) as client:
+    with TrackerClient(settings=cluster_meant(trackers)) as client, _placed_instead(client, name):
         if retry:
             more["retried"] = client.retry_rollout(name)
             if not as_json:
@@ -104,6 +105,24 @@ def rollout(
     if failure is not None:
         echo(f"error: {failure}", err=True)
         click.get_current_context().exit(EXIT_FAILED)
+
+
+@contextmanager
+def _placed_instead(client: TrackerClient, name: str) -> Iterator[None]:
+    """If another reference of the name is placed, the error gives the command for that one."""
+    try:
+        yield
+    except NotFound:
+        bare, placed = name.partition("@")[0], []
+        with suppress(P2PError):
+            placed = [one.name for one in client.placements(bare)]
+        others = [one for one in placed if one.partition("@")[0] == bare]
+        if not others or name in others:
+            raise
+        raise NotFound(
+            f"{repo_url(name)} is not placed, but {repo_url(others[0])} is: run "
+            f"'{same_cluster('rollout', repo_url(others[0]))}'"
+        ) from None
 
 
 def _retried(count: int) -> str:

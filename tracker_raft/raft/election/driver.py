@@ -13,6 +13,7 @@ from collections.abc import Callable
 from functools import partial
 
 from tracker_raft.config import NodeConfig
+from tracker_raft.output.elections import because
 from tracker_raft.output.rare_log import RareLog
 from tracker_raft.protocol.commands import INTEGER_MAX, check_int
 from tracker_raft.protocol.entries import INDEX_MAX
@@ -172,7 +173,7 @@ class ElectionDriver:
                 log.warning("%s", warning)
         self.election = Election(term, leader, self._cause, now_s)
         if leader == self._node:
-            log.info("elected in term %d: %s", term, self._cause)
+            log.info("elected in term %d%s", term, because(self._cause))
 
     def status(self, journal: SegmentJournal) -> ElectionStatus:
         engine, now_s = self._engine, self._scheduler.time()
