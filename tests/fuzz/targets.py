@@ -729,6 +729,12 @@ class _Replica:
 _replicas: list[_Replica] = []
 
 
+def close_replica() -> None:
+    """End the replica that the target ``member`` keeps between inputs, if there is one."""
+    if _replicas:
+        _replicas.pop().close()
+
+
 def _member_messages() -> list[bytes]:
     raft_ones = [msgpack.unpackb(one) for one in _raft_messages()]
     row = pack_operation(0, 0, 0, {"op": "open_session"})
@@ -785,8 +791,7 @@ def member(data: bytes) -> None:
     replica.loop.run_until_complete(tell())
     fatal = replica.node.fatal
     if fatal or replica.inputs >= replica.AFTER:
-        _replicas.clear()
-        replica.close()
+        close_replica()
     if fatal and not any(text in fatal[0] for text in replica.EXPECTED):
         raise AssertionError(f"a message of a member ended the node: {fatal[0]}")
 

@@ -20,7 +20,7 @@ import pytest
 
 from tests.fuzz.campaign import Report, Run, blind, starting_corpus
 from tests.fuzz.mutate import mutated
-from tests.fuzz.targets import TARGETS, Target, hello, requests
+from tests.fuzz.targets import TARGETS, Target, close_replica, hello, requests
 from tracker_raft import TrackerClient
 from tracker_raft.cluster import Cluster
 
@@ -31,6 +31,12 @@ EXECUTIONS = 800
 def _logging_comes_back() -> Iterator[None]:
     yield
     logging.disable(logging.NOTSET)
+
+
+@pytest.fixture(autouse=True)
+def _no_replica_stays():
+    yield
+    close_replica()
 
 
 @pytest.mark.full
