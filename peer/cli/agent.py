@@ -25,14 +25,14 @@ from peer.gateways.s3.options import BUCKET, environment
 from peer.store.local.directory import Readers
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
-from tracker_raft.cli.value_types import SIZE, Parsed
+from tracker_raft.cli.value_types import SIZE, Duration, Parsed
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.output.escape import shown
 from tracker_raft.output.printing import echo, echo_lines
 from tracker_raft.output.units import duration, size
 from tracker_raft.protocol.agents import HOST_LABEL
-from tracker_raft.switch_settings import SWITCH_TIMEOUT_S, command_of, timeout_of
+from tracker_raft.switch_settings import SWITCH_TIMEOUT_S, command_of
 from tracker_raft.system.descriptors import raise_limit
 from tracker_raft.system.readiness import pauses_until_ready
 from tracker_raft.system.stopping import stopped_by_signals
@@ -166,7 +166,7 @@ class _Agent(click.Command):
 @click.option(
     "--switch-timeout",
     "switch_timeout_s",
-    type=Parsed("time", timeout_of),
+    type=Duration(),
     metavar="TIME",
     help="Stop the switch command after this time, and count it as failed. Default: "
     f"{duration(SWITCH_TIMEOUT_S)}.",

@@ -64,7 +64,7 @@ def test_a_file_in_the_working_directory_sets_nothing(file, monkeypatch):
     [
         ("", ["--on-switch", " "], "empty; write one"),
         ("", ["--on-switch", "echo 'a"], "is not valid"),
-        ("", ["--switch-timeout", "0"], "above 0"),
+        ("", ["--switch-timeout", "0"], "more than 0"),
         ('on_switch = ["a", "b"]', [], "as one text"),
         ('on_switch = "a\\u0000"', [], "NUL"),
         ('switch_timeout = "soon"', [], "such as 30s"),
