@@ -135,8 +135,8 @@ class DownloadConnection:
         self.missed_work = False
         """Whether pieces were wanted after it last asked what to do."""
         self.bytes_payload = 0
-        self._is_slow = True
         """Received bytes of manifest and pieces, right or wrong: the peer is alive."""
+        self._is_slow = True
 
     @property
     def address(self) -> str:
