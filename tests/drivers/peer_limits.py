@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from importlib import import_module
+from pathlib import Path
 
 from waiting import LIMIT_S
 
@@ -83,8 +84,19 @@ def command(*arguments: object, **environment: str) -> Iterator[subprocess.Popen
                 sys.stderr.write(f"-- {arguments}\n{process.stderr.read()}")
 
 
+def spare_shared_directories() -> None:
+    """Keep ``uninstall`` out of the places that a test shares with its user and other tests."""
+    own = Path(os.environ["XDG_RUNTIME_DIR"])
+    vars(import_module("tracker_raft.identity.mounted"))["TEMPORARY"] = own
+    for name in ("survey", "command"):
+        module = import_module(f"peer.cli.uninstalling.{name}")
+        vars(module)["user_runtime"] = lambda: (own / "p2p-cluster",)
+
+
 if __name__ == "__main__":
     from peer.__main__ import main
 
     be_patient(setattr)
+    if sys.argv[1:2] == ["uninstall"]:
+        spare_shared_directories()
     main()
