@@ -124,7 +124,8 @@ def test_the_manifests_make_a_fleet(installed: Path, tmp_path: Path, net: str) -
         tracker = template("StatefulSet", "p2p-tracker")
         first, _, last = (kubelet.start(name, tracker) for name in TRACKERS)
         said = type_the_page(kubelet, user)
-        assert "p2p-tracker-2 run" in said and f"https://{TRACKERS[0]}:7080/link/" in said
+        assert "p2p-tracker-2 are running" in said
+        assert f"https://{TRACKERS[0]}:7080/link/" in said
 
         (container,) = tracker["containers"]
         for kind in ("startupProbe", "livenessProbe", "readinessProbe"):
