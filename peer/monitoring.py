@@ -77,7 +77,7 @@ METRICS: Final[tuple[Metric[PeerReadings], ...]] = (
         lambda now: now.service.bytes_sent_by_zone,
         "zone",
     ),
-    Metric("p2p_peer_contents", "contents served", lambda now: len(now.service.contents)),
+    Metric("p2p_peer_contents", "content ids served", lambda now: len(now.service.contents)),
     Metric(
         "p2p_peer_connections",
         "peers connected to fetch",

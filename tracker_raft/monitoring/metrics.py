@@ -242,9 +242,9 @@ METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
         "names whose newest version has no seeder; absent until scanned, at 500 a second",
         lambda now: now.unseeded.count,
     ),
-    Metric("p2p_tracker_contents", "contents that peers serve", _count("contents")),
+    Metric("p2p_tracker_contents", "content ids that peers serve", _count("contents")),
     Metric("p2p_tracker_peers", "peers with a lease", _count("leases")),
-    Metric("p2p_tracker_memberships", "peer-content pairs", _count("memberships")),
+    Metric("p2p_tracker_memberships", "memberships of peers in swarms", _count("memberships")),
     Metric("p2p_tracker_sessions", "open request sessions", _count("sessions")),
     # -- hosts
     Metric(
@@ -283,7 +283,7 @@ METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
     ),
     Metric(
         "p2p_tracker_versions_missing_copies",
-        "pushed versions with too few copies, including running pushes",
+        "pushed versions with too few copies",
         lambda now: now.source.replica.machine.placements.copies.missing,
     ),
     # -- identity
