@@ -107,7 +107,8 @@ def test_the_documented_variables_are_those_of_the_code() -> None:
     """Broken if a variable is read that no page tells of, or told of and not read."""
     pages = (ROOT / "docs" / name for name in ("operations.md", "agent.md"))
     page = "".join(one.read_text(encoding="utf-8") for one in pages)
-    documented = set(re.findall(r"^\| `(P2P_[A-Z_]+)`", page, re.MULTILINE))
+    first_cells = re.findall(r"^\| (`P2P_[^|]+)\|", page, re.MULTILINE)
+    documented = set(re.findall(r"`(P2P_[A-Z_]+)`", "".join(first_cells)))
     read = {
         name
         for package in ("peer", "tracker_raft")
