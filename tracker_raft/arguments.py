@@ -196,7 +196,11 @@ _FORMS: Final[dict[object, _Form]] = {
         "bytes per second (0 or more), or text such as '50M' or '100Mbit'", _rate, numbers=(int,)
     ),
     "labels": _Form("a dict of text such as {'gpu': 'h200'}, or 'gpu=h200'", _labels, (str,)),
-    "selector": _Form("a dict of text such as {'gpu': 'h200'}, or 'gpu=h200'", _selector, (str,)),
+    "selector": _Form(
+        "a dict of text such as {'gpu': 'h200'}, or 'gpu=h200' (omit it for all hosts)",
+        _selector,
+        (str,),
+    ),
     NoneType: _Form("None", lambda value: _require(value is None, value), (NoneType,)),
     bool: _Form("True or False", _flag, (bool,)),
     int: _Form("a whole number (0 or more)", _whole, numbers=(int,)),

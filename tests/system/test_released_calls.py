@@ -92,9 +92,10 @@ def test_an_empty_selector_ends_no_placement_with_labels(client, run):
         client.place("placed", None)
     with pytest.warns(DeprecationWarning, match="means all agents"):
         client.place("placed", "")
-    for empty in ("", None):
-        with pytest.raises(BadRequest, match="omit it to end all placements"):
-            client.unplace("placed", empty)
+    with pytest.raises(BadRequest, match="omit it to end all placements"):
+        client.unplace("placed", "")
+    with pytest.raises(BadRequest, match=r"on is None.*omit it for all hosts"):
+        client.unplace("placed", None)
     assert run("unplace", "placed", "--on", "").exit_code == 2
     assert [one.on for one in client.placements("placed")] == ["", "gpu=h200"]
 
