@@ -68,6 +68,8 @@ class Fetched:
     (:mod:`peer.transfer.delta`)."""
     binding_age_s: float | None = None
     """If no tracker said what the name means: the time since this host last verified that."""
+    bytes_repeated: int = 0
+    """Bytes that did not travel, because an equal piece of this version was copied instead."""
 
     taken = deprecated.attribute("taken", "bytes_by_peer")
     kept = deprecated.attribute("kept", "bytes_resumed")

@@ -127,9 +127,11 @@ def print_fetched(fetched: Fetched, peer: str, as_json: bool) -> None:
     local = f", {size(fetched.bytes_resumed)} of it was here" if fetched.bytes_resumed else ""
     if fetched.bytes_saved:
         local += f" (deltas saved {size(fetched.bytes_saved)})"
+    local += f", {size(fetched.bytes_repeated)} of it repeats" if fetched.bytes_repeated else ""
     local += f", {size(fetched.holes)} of it holes" if fetched.holes else ""
     local += ", by the agent" if fetched.by_agent else ""
-    rate = size((fetched.bytes - fetched.bytes_resumed - fetched.holes) / fetched.seconds)
+    not_sent = fetched.bytes_resumed + fetched.bytes_repeated + fetched.holes
+    rate = size((fetched.bytes - not_sent) / fetched.seconds)
     source = _peers(fetched.peers)
     if fetched.bytes_read:
         source = f"its origin{f' and {source}' if fetched.peers else ''}"

@@ -42,7 +42,7 @@ def test_equal_files_travel_once(peer, tmp_path, include, names):
     fetched = peer.fetch("tree", tmp_path / "copy", include=include)
     found = {one.name: one.read_bytes() for one in fetched.path.iterdir()}
     assert found == dict.fromkeys(names, DATA)
-    assert fetched.bytes_resumed == (len(names) - 1) * len(DATA)
+    assert (fetched.bytes_resumed, fetched.bytes_repeated) == (0, (len(names) - 1) * len(DATA))
 
 
 def test_a_reader_gets_a_later_copy(peer):

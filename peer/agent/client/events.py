@@ -33,6 +33,8 @@ def of_fetched(fetched: Fetched) -> dict[str, Any]:
     value.update(seconds=round(fetched.seconds, 3))
     if saved := value.pop("bytes_saved"):
         value["saved"] = saved
+    if repeated := value.pop("bytes_repeated"):
+        value["repeated"] = repeated
     if not fetched.bytes_read:  # as for nearly all
         del value["bytes_read"]
     if fetched.verified_s is None:  # as for all but links

@@ -270,6 +270,7 @@ def _fetched(
         bytes_by_peer=by_peer,
         bytes_resumed=kept if isinstance(kept, int) else 0,
         bytes_saved=saved if isinstance(saved := done.get("saved"), int) else 0,
+        bytes_repeated=repeated if isinstance(repeated := done.get("repeated"), int) else 0,
         holes=holes if isinstance(holes, int) else 0,
         by_agent=True,
     )

@@ -288,9 +288,8 @@ class Download:
             peers=len(self._peers.bytes_by_peer),
             banned=tuple(f"{peer} {reason}" for peer, reason in self.swarm.banned.items()),
             bytes_by_peer=self._peers.bytes_by_peer,
-            bytes_resumed=store.bytes_at_start
-            + saved
-            + (self._copies.bytes if self._copies else 0),
+            bytes_resumed=store.bytes_at_start + saved,
+            bytes_repeated=self._copies.bytes if self._copies else 0,
             bytes_saved=saved,
             holes=store.zeros.made_bytes,
         )
