@@ -17,6 +17,7 @@ from peer.files.equal_pieces import EqualPieces
 from peer.files.scan import scan
 from peer.files.store import Store
 from peer.tasks import Scope
+from peer.transfer.download.partial_service import PartialService
 
 DATA = random.Random(1).randbytes(1_500_000)
 
@@ -69,7 +70,13 @@ def test_a_peer_that_has_only_the_later_copy_is_enough(source, tmp_path):
                 other.fetch("tree", tmp_path / "copy")
         finish(store, *args)
 
-    finish = Store.finish
+    def announce_at_once(service, *args):
+        """A short fetch may end before its own thread has announced it."""
+        add(service, *args)
+        if not held:
+            service.announce()
+
+    finish, add = Store.finish, PartialService.add
     with (
         Peer(client=trackers) as seeder,
         Peer(client=trackers, agent=False) as first,
@@ -77,6 +84,7 @@ def test_a_peer_that_has_only_the_later_copy_is_enough(source, tmp_path):
     ):
         seeder.share(source, "tree")
         patch.setattr(Store, "finish", fetch_from_it)
+        patch.setattr(PartialService, "add", announce_at_once)
         first.fetch("tree", tmp_path / "part", include=["c"])
     assert [one.read_bytes() for one in (tmp_path / "copy").iterdir()] == [DATA] * 3
 
