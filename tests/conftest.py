@@ -12,6 +12,7 @@ from pathlib import Path
 from types import ModuleType
 from unittest import mock
 
+import jitter
 import kept_logs
 import leftovers
 import pauses
@@ -42,6 +43,7 @@ def pytest_addoption(parser):
     group.addoption(
         "--pauses", action="store_true", help="Freeze processes for 0.5 s at random moments."
     )
+    group.addoption("--jitter", action="store_true", help="Delay threads where they meet.")
 
 
 def pytest_configure(config):
@@ -63,6 +65,8 @@ def pytest_configure(config):
     config.pluginmanager.register(leftovers)
     if config.getoption("--pauses"):
         config.pluginmanager.register(pauses)
+    if config.getoption("--jitter"):
+        config.pluginmanager.register(jitter)
 
 
 def draw_no_constants_from_modules():

@@ -24,6 +24,14 @@ START_S = 120.0
 STOP_S = 60.0
 
 
+def is_running(pid: int) -> bool:
+    """A process that has ended has no command line, even before its parent collects it."""
+    try:
+        return bool(Path(f"/proc/{pid}/cmdline").read_bytes())
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
 def unescape(name: str) -> str:
     """``%I``: the instance as it was before ``systemd-escape``."""
     return name.replace("-", "/").replace("\\x2d", "-")
@@ -115,7 +123,7 @@ class Unit:
         pid = int(self._pid.read_text())
         os.kill(pid, signal.SIGTERM)
         until_s = time.monotonic() + STOP_S
-        while Path(f"/proc/{pid}/cmdline").exists() and Path(f"/proc/{pid}/cmdline").read_bytes():
+        while is_running(pid):
             assert time.monotonic() < until_s, f"{self.name} does not stop"
             time.sleep(0.05)
         self._pid.unlink()

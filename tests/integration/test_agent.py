@@ -23,7 +23,7 @@ from click.testing import CliRunner
 from machine_client import MachineClient
 from peer_limits import be_patient, impatient
 from peer_world import QUICK, Gate, small_pieces
-from waiting import wait_until
+from waiting import bytes_at, wait_until
 
 from peer import Cancelled, Fetched, NoSource, Peer, Progress
 from peer.agent import fetches, heartbeat, plan
@@ -360,7 +360,7 @@ def test_a_damaged_file_is_fetched_again(
         if finder != "monitor":
             store = ContentStore(agent.store.directory) if finder == "command" else agent.store
             assert store.verify(content) == [""]
-        wait_until(lambda: place.exists() and place.read_bytes() == shared, "it is here again")
+        wait_until(lambda: bytes_at(place) == shared, "it is here again")
         with peer.open("a") as file:
             assert file.read() == shared
 

@@ -21,7 +21,7 @@ from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
 from store_driver import PIECE
-from waiting import wait_until
+from waiting import bytes_at, wait_until
 
 from peer import Peer
 from peer.agent import paths
@@ -433,7 +433,7 @@ def test_an_agent_keeps_the_path_of_what_is_placed(tmp_path: Path) -> None:
                 (tmp_path / text).write_text(text)
                 peer.share(tmp_path / text, "m", replace=True)
                 trackers.place("m")
-                wait_until(lambda t=text: link.exists() and link.read_text() == t, "it switches")
+                wait_until(lambda t=text: bytes_at(link) == t.encode(), "it switches")
             assert peer.path("m") == link.resolve()
             assert peer.path("m@v1").read_text() == "one"
         trackers.away = True
