@@ -28,7 +28,7 @@ from peer.files.scan import scan
 from peer.files.store import Store
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.transfer.announce.lease import PeerLease
-from peer.transfer.download import downloader
+from peer.transfer.download import downloader, partial_service
 from peer.transfer.download.downloader import Download, NoSource
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.protocol import messages
@@ -123,6 +123,34 @@ def test_with_seed_it_stays_and_is_complete(world: World) -> None:
         with Asker(first.seeder.address) as asker:
             assert asker.ask(Have(content, follow=True))["complete"] is True
             assert asker.ask(GetPieces(content, 3, 1))["bytes"] == PIECE
+
+
+@pytest.mark.parametrize("seed", [False, True])
+def test_a_late_announcement_does_not_undo_the_end(
+    world: World, monkeypatch: pytest.MonkeyPatch, seed: bool
+) -> None:
+    """Broken: the trackers list a peer as partial that is complete, or that serves nothing."""
+    monkeypatch.setattr(partial_service, "ANNOUNCING_S", LIMIT_S)
+    content = world.seed(world.random_file(4))
+    join, begun, overtaken = world.trackers.join, threading.Event(), threading.Event()
+    Gate(holds=lambda upload: not begun.is_set()).hold(world.seeders["seeder"])
+    late: list[threading.Thread] = []
+
+    def join_late(*arguments, complete, **options):
+        if not complete:
+            late.append(threading.current_thread())
+            begun.set()
+            overtaken.wait(0.4)  # longer than the download waits for its other calls
+        return join(*arguments, complete=complete, **options)
+
+    monkeypatch.setattr(world.trackers, "join", join_late)
+    with Trader(world, "first", content, seed=seed) as first:
+        first.download.run()
+        overtaken.set()
+        late[0].join()
+        first.download._service.announce()  # as a thread that has not begun before the end
+        listed = world.trackers.swarms[content].get("first")
+        assert (listed and listed.complete) is (True if seed else None)
 
 
 def test_pieces_that_come_during_the_bitmap_are_announced(
@@ -224,8 +252,10 @@ def test_what_is_read_is_fetched_first(world: World, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(announcements, "sent", hold_the_others)
 
     def look(_: object) -> None:
+        if download.store is None:  # nothing is missing before the manifest
+            return
         missing = Ranges(*download.snapshot()["missing"])
-        if download.store is not None and not seen and not missing.overlap(Ranges((150, 160))):
+        if not seen and not missing.overlap(Ranges((150, 160))):
             seen.append(missing.count > 100)
 
     download._progress = look

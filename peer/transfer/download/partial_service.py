@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import threading
 from collections.abc import Callable, Sequence
 
 from peer.content.ranges import Ranges
@@ -14,6 +15,10 @@ from peer.transfer.download.inviting import Inviter
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import PeerRecord
+
+ANNOUNCING_S = 2.0
+"""The end waits this long for an announcement under way, which would otherwise undo it. One that
+takes longer hangs in a call, and meets its interruption there."""
 
 
 class PartialService:
@@ -43,6 +48,8 @@ class PartialService:
         self._announced = False
         self._may_be_known = False
         """An announcement was begun, and may have arrived although it was interrupted."""
+        self._announcing = threading.Lock()
+        self._has_ended = False
         self._inviter: Inviter | None = None
 
     @property
@@ -90,7 +97,13 @@ class PartialService:
         return added is not None and added is not self._store
 
     def announce(self) -> None:
-        """Tell the trackers, if they answer now; the download does not depend on it."""
+        """Tell the trackers, if they answer now; the download does not depend on it. Any
+        thread; after :meth:`end` it does nothing."""
+        with self._announcing:
+            if not self._has_ended:
+                self._announce()
+
+    def _announce(self) -> None:
         if self._seeder is not None and self._seeder.is_shared(self._content):
             self._announced = True  # as complete, which must stay
         elif self._lease is not None:
@@ -106,6 +119,9 @@ class PartialService:
 
     def end(self, store: Store | None, *, failed: bool) -> None:
         """The download has ended: go on as a seeder, if that was asked for, or leave the swarm."""
+        self._has_ended = True
+        if self._announcing.acquire(timeout=ANNOUNCING_S):
+            self._announcing.release()
         if self._inviter is not None:
             self._inviter.close()
         if self._seeder is None:
