@@ -51,7 +51,7 @@ def send(pid: int, *numbers: int) -> None:
             os.kill(pid, number)
 
 
-def _living() -> dict[int, tuple[int, int]]:
+def living_processes() -> dict[int, tuple[int, int]]:
     """The parent and the group of each process."""
     stats = {pid: stat.rpartition(b")")[2].split() for pid, stat in process_files("stat").items()}
     return {pid: (int(one[1]), int(one[2])) for pid, one in stats.items() if one and one[0] != b"Z"}
@@ -59,7 +59,7 @@ def _living() -> dict[int, tuple[int, int]]:
 
 def _descendants() -> dict[int, int]:
     """Each with its group."""
-    living, found, parents = _living(), dict[int, int](), {os.getpid()}
+    living, found, parents = living_processes(), dict[int, int](), {os.getpid()}
     while parents:
         children = {pid: group for pid, (parent, group) in living.items() if parent in parents}
         parents = children.keys() - found.keys()
@@ -170,7 +170,7 @@ def _linger(survivors: set[int], lock: int, output: int) -> None:
     os.closerange(0, 3)
     os.chdir("/")
     if survivors:
-        while survivors := survivors & _living().keys():
+        while survivors := survivors & living_processes().keys():
             time.sleep(1)
         os.close(lock)
     while os.read(output, 65536):

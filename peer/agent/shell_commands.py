@@ -241,9 +241,15 @@ def _end_marked(mark: str) -> None:
         time.sleep(after_s)
         return [pid for pid, found in watcher.process_files("environ").items() if entry in found]
 
-    while left := marked() or marked(LOOK_S):  # a process shows no environment during exec
+    # A process shows no environment during exec, nor while it frees its memory and its ports.
+    left = set[int]()
+    while True:
+        found = marked() or marked(LOOK_S)
+        left = (left & watcher.living_processes().keys()) | {*found}
+        if not left:
+            return
         if time.monotonic() >= until_s:
-            raise LocalError(f"process {left[0]} of an earlier switch command does not end")
-        for pid in left:
+            raise LocalError(f"process {min(left)} of an earlier switch command does not end")
+        for pid in found:
             watcher.send(pid, signal.SIGKILL)
         time.sleep(watcher.LOOK_S)

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from peer.agent.shell_commands import ShellCommands
+from peer.agent import command_watcher
+from peer.agent.shell_commands import MARK_ENV, ShellCommands, _end_marked
 from peer.agent.switch_commands import Switch
 from peer.tasks import Cancel
 from peer.tasks.scope import Closing
@@ -178,6 +179,22 @@ def test_the_run_of_a_killed_agent_has_ended_before_the_next_begins(host, with_w
         finally:
             agent.kill()
     assert host.run(command) is None
+
+
+def test_a_killed_process_is_awaited_after_its_environment_is_gone(monkeypatch):
+    """Broken: the next command meets the port of a server that still frees its memory."""
+    killed, states = [], [b"Z", b"R", b"R"]
+
+    def process_files(name):
+        if name == "environ":
+            return {7: b"" if killed else f"{MARK_ENV}=mark".encode()}
+        return {7: b"7 (server) %s 1 7" % (states.pop() if killed else b"S")}
+
+    monkeypatch.setattr(command_watcher, "KILLED_S", 600.0)
+    monkeypatch.setattr(command_watcher, "process_files", process_files)
+    monkeypatch.setattr(command_watcher, "send", lambda pid, number: killed.append(pid))
+    _end_marked("mark")
+    assert (killed, states) == ([7], [])
 
 
 def test_a_killed_watcher_leaves_no_command_behind(host):
