@@ -9,9 +9,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from patient import patient_client
 from tracker_driver import WAIT_S, Client, Serving, serving
 
-from tracker_raft import TrackerClient
+from tracker_raft.client.transport import requester
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.server import owners
 
@@ -156,12 +157,15 @@ def test_a_number_that_comes_again_with_another_operation_is_not_answered_by_the
     told(story, tmp_path)
 
 
-def test_the_client_of_this_release_guards_its_session(tmp_path: Path) -> None:
+def test_the_client_of_this_release_guards_its_session(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken: the secret is offered and never asked for, or asked for and never shown."""
+    monkeypatch.setattr(requester, "CLOSE_SESSION_S", WAIT_S)
 
     async def story(tracker: Serving) -> None:
         def work() -> int:
-            with TrackerClient([str(tracker.config.client_bind)]) as client:
+            with patient_client([str(tracker.config.client_bind)]) as client:
                 fields = {"size": 1, "manifest_bytes": 1, "piece_bytes": 1 << 14}
                 for name in "ab":
                     client.publish(name, content=bytes(32), **fields)

@@ -238,7 +238,8 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
         def pass_time(moment: Progress) -> None:
             """Whenever a new ticket was shown on every connection, until it is due again."""
             download = started[0]
-            shown = {one._tickets.get(download.content) for one in download._connections._threads}
+            with download.changed:
+                shown = {one._tickets.get(content) for one in download._connections._threads}
             if cluster.now_s > 2 * LIFE_S:
                 cluster.trackers.away = True
                 gate.open()
@@ -250,7 +251,7 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
                 gate.allow(gate.waiting)
 
         fetching.fetch("n", tmp_path / "copy", progress=pass_time, on_start=started.append)
-        wait_until(lambda: not seeder._sessions, "the connections have ended")
+        wait_until(lambda: left and not seeder._sessions, "the connections have ended")
         assert cluster.trackers.away
         assert set(left) == {cluster.now_s}, "none ended before"
     assert (tmp_path / "copy").read_bytes() == (tmp_path / "f").read_bytes()

@@ -1,5 +1,6 @@
 """An encrypted channel moves records of any size, and keeps its time limits."""
 
+import gc
 import os
 import socket
 import sys
@@ -58,6 +59,7 @@ def test_reads_and_records_need_not_line_up(ends, pool):
 
 def test_no_python_runs_between_records(ends):
     calls = []
+    gc.disable()  # the callbacks of a collection are calls too
     sys.setprofile(lambda frame, event, arg: calls.append(event))
     try:
         sizes = [records.write(ends[0]._secure, memoryview(bytes(1)))]
@@ -65,6 +67,7 @@ def test_no_python_runs_between_records(ends):
         sizes.append(records.write(ends[0]._secure, memoryview(bytes(2 * RECORD_BYTES))))
     finally:
         sys.setprofile(None)
+        gc.enable()
     assert sizes == [1, 2 * RECORD_BYTES]
     assert calls.count("call") == 2 * one
 

@@ -149,15 +149,12 @@ def test_two_and_three_seeders_share_the_work(
 
     for peer in ("a", "b", "c"):
         content = world.seed(path, peer, wrap=hook)
-    barrier = threading.Barrier(3, timeout=60)
-    for hooked in hooks:  # nobody goes on before all three have been asked for a piece
-        met = threading.Event()
 
-        def meet(met: threading.Event = met) -> None:
-            if not met.is_set():
-                met.set()
-                barrier.wait()
+    def meet() -> None:
+        """On each connection: a second one could fetch all before the last seeder is asked."""
+        wait_until(lambda: all(one.opened for one in hooks), "all three were asked for a piece")
 
+    for hooked in hooks:
         hooked.on_open = meet
     fetched = world.fetch(content)
     assert fetched.path.read_bytes() == path.read_bytes()

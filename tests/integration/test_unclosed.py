@@ -8,6 +8,7 @@ import subprocess
 import sys
 
 import pytest
+from waiting import LIMIT_S
 
 import peer
 from tracker_raft import Cluster, TrackerClient
@@ -43,7 +44,10 @@ def test_a_program_ends_and_leaves_nothing(swarm, program):
     place, trackers, content = swarm
     work = place / program
     (work / "tmp").mkdir(parents=True)
-    text = f"import peer, threading\nown = dict(trackers={trackers})\n{PROGRAMS[program]}"
+    text = (
+        "import peer, threading\nfrom peer.transfer.announce import lease\n"
+        f"lease.LEAVE_DEADLINE_S = {LIMIT_S}\nown = dict(trackers={trackers})\n{PROGRAMS[program]}"
+    )
     done = subprocess.run(
         [sys.executable, "-c", text],
         cwd=work,
