@@ -97,11 +97,12 @@ class Handler(BaseHTTPRequestHandler):
             part = data[at : at + 16_384]
             if origin.cut_after is not None and at >= origin.cut_after:
                 return
+            origin.count(len(part))  # first: a test looks as soon as its client has the bytes
             try:
                 self.wfile.write(part)
             except OSError:
+                origin.count(-len(part))
                 return  # the client has what it wants
-            origin.count(len(part))
 
     def reply(self, status: int, headers: dict[str, str]) -> None:
         """Status and headers."""

@@ -144,7 +144,10 @@ def test_moved_bytes_stay_even_if_the_sender_has_no_old_version(
     versions.publish(old, new, keeps_old=False)
     fetched = versions.update()
     assert travelled(fetched) <= 1.1 * new_bytes + 0.02 * fetched.bytes
-    assert versions.publisher.bytes_served >= travelled(fetched), "nothing is saved that was sent"
+    wait_until(  # a sender counts bytes after they have left
+        lambda: versions.publisher.bytes_served >= travelled(fetched),
+        "nothing is saved that was sent",
+    )
     assert 0 < fetched.bytes_saved <= fetched.bytes_resumed
 
 

@@ -17,7 +17,7 @@ from types import SimpleNamespace
 import pytest
 from agent_world import running_agent, socket_directory
 from peer_limits import be_patient
-from waiting import wait_until
+from waiting import LIMIT_S, wait_until
 
 from peer import Peer
 from peer.transfer.download.downloader import Download
@@ -37,6 +37,7 @@ _made = []
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch):
     be_patient(monkeypatch.setattr)
+    monkeypatch.setattr("peer.gateways.fsspec.names.BELOW_S", LIMIT_S)
 
 
 @pytest.fixture
@@ -327,6 +328,8 @@ def test_a_column_costs_far_less_than_its_file(host, giver, name, tmp_path, insi
     table.to_parquet(source := tmp_path / "d/t.parquet", use_dictionary=False)
     giver.share(source.parent if inside else source, name)
     host.prepare(name)
+    if host.stored:  # a sender counts bytes after they have left
+        wait_until(lambda: giver.bytes_served >= source.stat().st_size, "all bytes are counted")
     limit = 0 if host.stored else source.stat().st_size // 5
     before = giver.bytes_served
     url = f"p2p://{name}{inside}"

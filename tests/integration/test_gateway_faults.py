@@ -18,6 +18,7 @@ from peer import Peer
 from peer.agent import bound, placed_jobs
 from peer.transfer.origin import session
 from tracker_raft.client import TrackerClient
+from tracker_raft.config import ClientConfig
 from tracker_raft.errors import Forbidden
 from tracker_raft.protocol.placed_repos import BOUND_TO, repo_name
 
@@ -157,6 +158,10 @@ def test_a_refusal_of_the_hub_counts_although_it_cannot_be_written(world, tmp_pa
 # -- no thread outlives the host ------------------------------------------------------------------
 
 
+ABANDONED = {"origin-read", "origin-list", "fetch-ask", "fetch-announce", "lookup"}
+"""A host wakes these tasks and does not join their threads, so they may end a moment after it."""
+
+
 def leaves_no_thread(host, before):
     """Those of the test's servers have the default name."""
     closer = threading.Thread(target=host.close, daemon=True)
@@ -164,7 +169,12 @@ def leaves_no_thread(host, before):
     closer.join(LIMIT_S)
     assert not closer.is_alive()
     left = [one.name for one in threading.enumerate() if one not in before]
-    assert [name for name in left if not name.startswith("Thread-")] == []
+    assert [name for name in left if not name.startswith("Thread-") and name not in ABANDONED] == []
+    wait_until(
+        lambda: not any(one.name in ABANDONED for one in set(threading.enumerate()) - before),
+        "the abandoned tasks were woken",
+        LIMIT_S / 6,  # before any of them gives up by itself
+    )
 
 
 @pytest.mark.parametrize("silent", ["listing", "bytes"])
@@ -209,10 +219,10 @@ def test_no_thread_is_left_while_readers_wait_for_a_peer_that_is_gone(world, tmp
 
 @pytest.mark.full
 def test_no_thread_is_left_while_the_trackers_are_silent(world):
-    before = set(threading.enumerate())
+    before, config = set(threading.enumerate()), ClientConfig(deadline_s=10 * LIMIT_S)
     with (
         socket.create_server(("127.0.0.1", 0)) as silent,
-        TrackerClient([f"127.0.0.1:{silent.getsockname()[1]}"]) as world.trackers,
+        TrackerClient([f"127.0.0.1:{silent.getsockname()[1]}"], config=config) as world.trackers,
     ):
         host = world.host(http="127.0.0.1:0")
         with (

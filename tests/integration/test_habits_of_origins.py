@@ -114,7 +114,8 @@ def count_renewals(world, monkeypatch):
     fences, report = [], world.client.report_part
 
     def report_part(name, peer, claim, hashes=b""):
-        fences.append(claim.fence)
+        if claim.part:  # a slow description renews a claim too
+            fences.append(claim.fence)
         world.client.skip(claim.lease_s / claims.RENEWALS)
         return report(name, peer, claim, hashes)
 

@@ -96,6 +96,7 @@ class Served:
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection, "REQUEST_S", WAIT_S)
     monkeypatch.setattr(connection, "READ_S", WAIT_S)
+    monkeypatch.setattr(connection, "OVER_S", WAIT_S)
 
 
 @asynccontextmanager

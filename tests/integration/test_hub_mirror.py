@@ -2,6 +2,7 @@
 
 import hashlib
 import logging
+import os
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 from mirror_world import mirror_world
 from urllib3.exceptions import ProtocolError
-from waiting import wait_until
+from waiting import bytes_at, wait_until
 
 from peer import Peer
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
@@ -240,10 +241,17 @@ def test_a_partial_that_is_written_to_meanwhile_is_not_stored(world, down):
     host, go = world.host(), world.hold_from(2 * MIB)
     world.trackers.away = down
     reply = host.ask(FILE, stream=True)
-    first = reply.read(MIB)
+    # All that the Hub has sent: a write of the fetch at the same time would hide the test's.
+    first = reply.read(2 * MIB - bodies.RESERVE_BYTES)
     (partial,) = host.store.directory.rglob("*.part")
-    with partial.open("r+b") as file:
-        file.write(bytes(100))
+    before = partial.stat().st_ctime_ns
+
+    def overwritten():
+        with partial.open("r+b") as file:
+            file.write(bytes(100))
+        return partial.stat().st_ctime_ns != before
+
+    wait_until(overwritten, "the clock of the file system has ticked")
     go.set()
     if down:  # there is no further source to fall back on
         broken_off(reply)
@@ -312,7 +320,7 @@ def test_trackers_that_go_down_halfway_cost_no_byte_twice(world, monkeypatch):
     monkeypatch.setattr(fetch, "CONNECTIONS", 1)
     host, go = world.host(), world.hold_from(3 * MIB)
     reply = host.ask(FILE, stream=True)
-    first = reply.read(2 * MIB)
+    first = reply.read(3 * MIB - bodies.RESERVE_BYTES)  # all that the Hub has sent
     world.trackers.away = True
     monkeypatch.setattr(work, "ALONE_S", 0.1)  # until now, silence has not counted
     go.set()
@@ -339,11 +347,12 @@ def test_a_restricted_repository_goes_only_to_the_entitled(world, caplog, kind):
     assert not host.store.pieces.has_file(entry, Manifest(Kind.FILE, MIB, (entry,)).piece_bytes)
     assert not host.store.contents() and not host.peer.sources.service.contents
     assert {sent for path, sent in world.hub.requests if path.startswith("/cdn/")} == {""}
-    on_disk = [one for one in host.store.directory.rglob("*") if one.is_file()]
-    seen = b"".join(one.read_bytes() + bytes(one) for one in on_disk)
-    seen += f"{caplog.text} {host.said}".encode() + b"".join(
-        world.trackers._driver.machine.snapshot()
-    )
+    # A fetch tidies up after its response, and the agent's heartbeats change the machine.
+    on_disk = [Path(top, name) for top, _, names in os.walk(host.store.directory) for name in names]
+    seen = b"".join((bytes_at(one) or b"") + bytes(one) for one in on_disk if one.is_file())
+    with world.trackers._lock:
+        seen += b"".join(world.trackers._driver.machine.snapshot())
+    seen += f"{caplog.text} {host.said}".encode()
     assert TOKEN.encode() not in seen
 
     world.hub.repositories["org/closed"].token = "another"

@@ -21,6 +21,7 @@ from waiting import LIMIT_S, wait_until
 from peer import Peer
 from peer.progress import Progress
 from peer.transfer.announce.invited import CONNECTING_HOST_MAX
+from peer.transfer.download import peer_table
 from peer.transfer.download.downloader import LISTEN
 from peer.transfer.protocol.messages import Have, Invited
 from tracker_raft import wire
@@ -126,11 +127,14 @@ def test_it_comes_again_when_the_connection_is_lost(
     assert (tmp_path / "copy").read_bytes() == (tmp_path / "f").read_bytes()
 
 
-def test_who_can_be_reached_is_not_invited(trackers: InvitingClient, tmp_path: Path) -> None:
+def test_who_can_be_reached_is_not_invited(
+    trackers: InvitingClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken if every fetch costs the trackers a question more; or if each peer of this machine
     asks them all the time whether anybody invites it."""
+    monkeypatch.setattr(peer_table, "UNANSWERED_S", LIMIT_S)
     (tmp_path / "f").write_bytes(os.urandom(MIB))
-    with Peer(client=trackers) as sharing, Peer(client=trackers) as other:
+    with Peer(client=trackers) as sharing, Peer(client=trackers, limits=QUICK) as other:
         sharing.share(tmp_path / "f", "n")
         other.fetch("n", tmp_path / "copy")
     assert (trackers.invited, trackers.feeds) == ([], {})

@@ -33,6 +33,8 @@ from tracker_raft.raft.membership.members import AllowedNodes, IndexedConfigurat
 from tracker_raft.raft.transport.links import TcpLinks
 
 LIMITS = WireLimits(hello_timeout_s=3600.0, link_frame_bytes_max=MIB)
+without_pings = patch("tracker_raft.raft.transport.links.PING_PERIOD_S", 3600.0)
+"""For tests that play a member, and expect the next frame or none."""
 
 
 class Owner:
@@ -174,6 +176,7 @@ async def test_a_restarted_member_is_known_as_another_run(tmp_path: Path) -> Non
 
 
 @story
+@without_pings
 async def test_a_newer_link_takes_the_place_of_the_older(tmp_path: Path) -> None:
     """Broken: after a broken network a node holds on to a connection that is dead."""
     one, _ = configs(tmp_path, "n1", "n2")
@@ -242,6 +245,7 @@ async def test_only_a_node_that_is_linked_says_where_it_is(tmp_path: Path) -> No
 
 
 @story
+@patch("tracker_raft.raft.transport.probes.PROBE_TIMEOUT_S", WAIT_S)
 async def test_a_probe_tells_runs_apart(tmp_path: Path) -> None:
     """Broken: an election starts because a connection broke, or does not when a process died."""
     one, two = configs(tmp_path, "n1", "n2")
@@ -360,6 +364,7 @@ async def test_a_member_comes_in_past_a_crowd_of_strangers(tmp_path: Path) -> No
 
 
 @story
+@without_pings
 async def test_garbage_behind_a_hello_costs_the_link(tmp_path: Path) -> None:
     """Broken: what does not decode is skipped, and messages after it are trusted."""
     one, _ = configs(tmp_path, "n1", "n2")
@@ -398,6 +403,7 @@ async def test_only_a_member_may_send_many_values(tmp_path: Path) -> None:
 
 
 @story
+@without_pings
 async def test_a_message_too_large_to_send_is_refused_here(tmp_path: Path) -> None:
     """Broken: the other side closes the link for what this one should not have sent."""
     one, _ = configs(tmp_path, "n1", "n2")
