@@ -18,6 +18,9 @@ from peer.files.scan import Scanned
 from tracker_raft.errors import Busy, Damaged, LocalError
 from tracker_raft.system.descriptors import SHORT
 
+RENEWALS_MAX = 3
+"""Times that a file is hashed in a row while its times keep changing."""
+
 _log = logging.getLogger(__name__)
 
 
@@ -128,6 +131,13 @@ class SharedFiles:
     def renew(self, file: int, stopped: Callable[[], bool]) -> bool:
         """Whether a file with other times or another inode (touched, linked, restored) still has
         the shared bytes. It is read again, and its new times and inode are stored."""
+        for _ in range(RENEWALS_MAX):
+            if (is_same := self._hash_again(file, stopped)) is not None:
+                return is_same
+        return False
+
+    def _hash_again(self, file: int, stopped: Callable[[], bool]) -> bool | None:
+        """As :meth:`renew`. None: it was touched meanwhile; a restore sets mode and times last."""
         source, manifest = self._sources[file], self.manifest
         try:
             fd = os.open(source.path, source.flags)
@@ -146,7 +156,7 @@ class SharedFiles:
                 if stopped() or digest != manifest.hash_of(file, span.piece_of_file):
                     return False
             if stamps_of(os.fstat(fd)) != stamps:
-                return False
+                return None
         except (LocalError, OSError):
             return False
         finally:

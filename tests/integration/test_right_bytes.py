@@ -15,7 +15,9 @@ from waiting import wait_until
 
 from peer import Peer
 from peer.files import hash_cache, scan
+from peer.files.open_files import OpenFiles
 from peer.files.partial import PartialChanged
+from peer.files.shared_files import SharedFiles
 from peer.files.store import Store
 from peer.transfer.download import downloader
 from tracker_raft.errors import LocalError
@@ -252,6 +254,27 @@ def test_a_shared_file_with_the_same_bytes_stays_shared(tmp_path, how):
         wait_until(lambda: withdrawn or source.mtime_ns == 7, "the file to be hashed again")
         assert peer.fetch("shared", tmp_path / "after").path.read_bytes() == LARGE
         assert not withdrawn
+
+
+@pytest.mark.parametrize(
+    ("change", "times", "is_kept"),
+    [(os.utime, 1, True), (os.utime, 99, False), (rot, 1, False)],
+    ids=["touched", "touched again and again", "rotten"],
+)
+def test_a_shared_file_that_changes_while_it_is_hashed_again(tmp_path, change, times, is_kept):
+    path, changes = tmp_path / "shared", iter(range(times))
+    path.write_bytes(b"one piece")
+    content = SharedFiles(scan.scan(path), OpenFiles(1))
+
+    def stopped():
+        if next(changes, None) is not None:
+            before = path.stat().st_ctime_ns
+            wait_until(lambda: change(path) or path.stat().st_ctime_ns > before, "a tick")
+        return False
+
+    assert content.renew(0, stopped) is is_kept
+    if is_kept:
+        content.check(0)
 
 
 @pytest.mark.parametrize("how", ["rotten", "truncated", "directory removed"])
