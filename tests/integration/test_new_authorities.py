@@ -89,6 +89,21 @@ def test_clients_and_join_lines_go_on_through_a_replacement(
 
 
 @pytest.mark.full
+def test_a_slow_caller_gets_the_state_after_the_replacement(monkeypatch) -> None:
+    """Broken: 'rotate-ca' does not say for how long the old authorities count."""
+    with Cluster.up(1, secure=True, deadline_s=WAIT_S) as cluster, operator(cluster) as boss:
+        all_use = boss._all_use
+
+        def late(*asked: str) -> bool:
+            wait_until(partial(all_use, *asked), "the tracker uses the new authorities")
+            return True
+
+        monkeypatch.setattr(boss, "_all_use", late)
+        state = boss.rotate_authorities(deadline_s=WAIT_S)
+    assert state.in_use == state.id and state.earlier_s
+
+
+@pytest.mark.full
 def test_a_host_that_was_off_joins_with_a_line_of_the_new_authority(tmp_path: Path) -> None:
     """Broken: its service never starts, because the line seems to be of another cluster."""
     with Cluster.up(1, secure=True, deadline_s=WAIT_S) as cluster, operator(cluster) as boss:

@@ -65,7 +65,7 @@ class AuthorityCalls:
                 reported = state.lacking
                 report(f"waiting for {', '.join(reported)} to get them")
             if state.id != before and not state.lacking and self._all_use(state.id, mode):
-                return state
+                return self.authorities(deadline_s=deadline_s)  # `state` may be from before that
             if deadline.left_s() <= PAUSE_S:
                 who = ", ".join(state.lacking) or "some trackers"
                 raise Unavailable(
