@@ -19,6 +19,7 @@ from waiting import wait_until
 from peer import Cancelled, Download, Peer
 from peer.agent.bound import AT_ONCE_MAX, BoundNames
 from peer.files.scan import scan
+from peer.files.store import Store
 from peer.store import ContentStore
 from peer.tasks import Scope
 from peer.transfer.origin import draft, fetching, opening, work
@@ -26,7 +27,7 @@ from peer.transfer.origin.files import Origin, OriginChanged, OriginError, Origi
 from tracker_raft.client import PartClaim
 from tracker_raft.config import MIB
 from tracker_raft.errors import Forbidden, NotFound
-from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.commands import ContentId, ReadOrigin
 
 DATA = random.Random(7).randbytes(5 * MIB + 123)
 
@@ -76,6 +77,27 @@ def test_only_those_who_read_open_the_origin(world: World, monkeypatch: pytest.M
     world.fetch(world.peer())
     assert next(faster, None) is None
     assert len(opened) <= 5
+
+
+def test_the_origin_is_not_listed_while_the_partial_is_prepared(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: a fetch that hashes a large partial lists the origin five times a second."""
+    prepare, requests = Store.__init__, list[int]()
+
+    def looks() -> int:
+        return sum(isinstance(one, ReadOrigin) for one in [*world.client.operations])
+
+    def slowly(store: Store, *arguments: Any, **options: Any) -> None:
+        before = looks()
+        wait_until(lambda: looks() >= before + 3, "it has asked the trackers some times")
+        requests.append(len(world.server.requests))
+        prepare(store, *arguments, **options)
+
+    monkeypatch.setattr(Store, "__init__", slowly)
+    world.client.bind_origin(NAME, world.server.url)
+    world.fetch(world.peer())
+    assert requests == [1]
 
 
 def test_a_server_without_ranges_is_read_once_as_well(world: World) -> None:
@@ -130,7 +152,8 @@ def test_a_file_that_changes_midway_is_read_anew(world: World) -> None:
     new = bytes(reversed(DATA))
 
     def change(_: Handler, number: int) -> bool:
-        world.server.data = new if number >= 4 else DATA
+        if number >= 4:
+            world.server.data = new
         return False
 
     world.server.answer_first = change
@@ -165,7 +188,7 @@ def test_somebody_publishes_other_files_meanwhile(world: World) -> None:
         return number > 2 and not published.wait(60)
 
     world.server.answer_first = answer_late
-    world.client.bind_origin(NAME, world.server.url)
+    world.client.bind_origin(NAME, world.server.url, readers=1)  # so it cannot read all by then
     reader, publisher = world.peer(), world.peer()
     with ThreadPoolExecutor(1) as pool:
         task = pool.submit(world.fetch, reader)

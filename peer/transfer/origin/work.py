@@ -208,6 +208,8 @@ class OriginWork:
                 self._asked_at_s = now_s
             elif self._trouble is not None:
                 self._give_up_alone(self._trouble, update, now_s)
+            elif self.encoded or self.draft is not None:
+                pass  # the download has the draft, and prepares or hashes its partial
             elif not update.peers or now_s - self._asked_at_s >= DESCRIBE_S:
                 self._asked_at_s = now_s
                 self._describe()
