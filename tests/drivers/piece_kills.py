@@ -30,14 +30,15 @@ def arm() -> None:
         return
     assert name in NAMES, name
     left, putting = itertools.count(int(count or 1) - 1, -1), threading.local()
-    put, add = Store.put, Store._add
+    put, add, killing = Store.put, Store._add, threading.Lock()
 
     def is_due(stage: str) -> bool:
         return stage == name and next(left) == 0
 
     def reach(stage: str) -> None:
-        if is_due(stage):
-            os.kill(os.getpid(), signal.SIGKILL)
+        with killing:  # other connections write no further pieces before the signal is sent
+            if is_due(stage):
+                os.kill(os.getpid(), signal.SIGKILL)
 
     def put_one_by_one(
         store: Store, spans: Sequence[Span], data: memoryview, digest: bytes | None = None

@@ -321,8 +321,10 @@ def test_a_page_that_is_opened_at_once_may_ask_the_other_trackers(cluster: Clust
     cluster.kill("n1")
     cluster.start_if_down("n1")
     cluster.wait_ready()
-    own, *others = (ports(cluster)[node] for node in cluster.nodes)
+    own = ports(cluster)["n1"]
     wait_until(lambda: all(one["linked"] for one in http_client.stats(own)["members"]), "links")
+    # The other end of a link learns of it a moment later, but before it gives this status.
+    _, *others = (ports(cluster)[node] for node in cluster.nodes)
     with closing(HTTPConnection(own, timeout=WAIT_S)) as connection:
         connection.request("GET", "/")
         policy = connection.getresponse().headers["Content-Security-Policy"]
@@ -360,7 +362,7 @@ def test_an_error_leads_to_the_log_of_the_tracker(cluster: Cluster) -> None:
         for node in others:
             cluster.kill(node)
         with pytest.raises((NoLeader, OutcomeUnknown)) as failed:
-            client.publish("lost", content=bytes(32), deadline_s=1.0, **options)
+            client.publish("lost", content=bytes(32), deadline_s=3.0, **options)
     request = failed.value.request
     assert str(failed.value).endswith(f"(request {request})")
     wait_until(lambda: f" request {request}: " in cluster.log_path(last).read_text(), "its line")

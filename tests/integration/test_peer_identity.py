@@ -17,6 +17,7 @@ from fake_client import FakeClient
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from peer_world import QUICK, no_source, small_pieces
+from ports import free_port
 from test_invited import InvitingClient
 from waiting import LIMIT_S, wait_until
 
@@ -123,14 +124,10 @@ def test_an_invited_peer_shows_its_certificate_too(
     trackers = InvitingClient()
     (tmp_path / "f").write_bytes(os.urandom(MIB))
     ann, bob = cluster.credentials(READER, "ann"), cluster.credentials(READER, "bob")
-    with (
-        socket.create_server(("127.0.0.1", 0)) as closed,
-        Peer(
-            client=office.seen_by(trackers, ann), peer_id="hidden", limits=QUICK,
-            advertise=f"127.0.0.1:{closed.getsockname()[1]}", pieces=pieces,
-        ) as hidden,
-    ):  # fmt: skip
-        closed.close()
+    with Peer(
+        client=office.seen_by(trackers, ann), peer_id="hidden", limits=QUICK,
+        advertise=f"127.0.0.1:{free_port()}", pieces=pieces,
+    ) as hidden:  # fmt: skip
         hidden.share(tmp_path / "f", "n")
         wait_until(lambda: hidden.id in trackers.feeds, "it listens for invitations")
         with Peer(client=office.seen_by(trackers, bob), limits=QUICK) as fetching:

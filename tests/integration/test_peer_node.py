@@ -26,7 +26,8 @@ def trackers() -> FakeClient:
 
 @pytest.fixture
 def peer(trackers: FakeClient) -> Iterator[Peer]:
-    with Peer(client=trackers, peer_id="sharing") as peer:
+    # It does not withdraw the files that tests overwrite.
+    with Peer(client=trackers, peer_id="sharing", watch_s=3600) as peer:
         yield peer
 
 
@@ -141,18 +142,21 @@ def test_a_share_in_vain_waits_a_second_at_most_for_trackers_that_are_away(
     assert all(deadline_s is not None and deadline_s <= 1 for deadline_s in deadlines_s)
 
 
-def test_a_lease_is_renewed_and_opened_anew(trackers: FakeClient) -> None:
+def test_a_lease_is_renewed_and_opened_anew(
+    trackers: FakeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken if a long share disappears after a minute, or after the trackers were away."""
     before = threading.active_count()
-    trackers.grant_s = 0.06
-    lease = PeerLease(trackers, "p", "127.0.0.1:1", zone="z", lease_s=0.06)
+    monkeypatch.setattr("peer.transfer.announce.lease.RENEWALS_PER_LEASE", 3000)  # each 20 ms
+    lease = PeerLease(trackers, "p", "127.0.0.1:1", zone="z", lease_s=trackers.grant_s)
     lease.join(bytes(32), complete=True)
     lease.join(b"1" * 32, complete=False)
     wait_until(lambda: trackers.renewals >= 2, "the lease is renewed")
     trackers.away = True
     trackers.forget_leases()
     trackers.away = False
-    wait_until(lambda: len(trackers.swarms) == 2, "everything is announced again")
+    for content in (bytes(32), b"1" * 32):
+        wait_until(lambda one=content: trackers.peers(one).total, "it is announced again")
     assert trackers.swarms[bytes(32)]["p"].complete
     assert not trackers.swarms[b"1" * 32]["p"].complete
     lease.leave(b"1" * 32)

@@ -245,7 +245,7 @@ def test_a_closed_reader_leaves_nothing(
         file.close()
         assert list((tmp_path / "tmp").iterdir()) == []
         assert ended == [True]
-        assert not [t for t in threading.enumerate() if t.name == "peer-open"]
+        wait_until(lambda: all(t.name != "peer-open" for t in threading.enumerate()), "its end")
         with pytest.raises(BadRequest, match="the content is a single file"):
             other.open("n", "x")
         assert list((tmp_path / "tmp").iterdir()) == []

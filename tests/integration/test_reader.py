@@ -120,6 +120,7 @@ def test_reading_file_by_file_does_not_fill_the_disk(world, tmp_path, monkeypatc
     monkeypatch.setattr(on_demand, "KEPT_BYTES_MAX", len(DATA) // 2)
     with world.program.open(world.content, "a", linger=False):
         assert read_all(world.program, world.content, "a", linger=False) == DATA
+        wait_until(lambda: world.downloads[0].swarm.bytes_verified >= len(DATA), "it is counted")
         second = world.program.open(world.content, "b", linger=False)
         assert len(list((tmp_path / "tmp").iterdir())) == 2
     with second:
@@ -133,6 +134,7 @@ def test_a_closed_file_is_not_fetched_further(world):
         with download.changed:  # no connection can request anything meanwhile
             world.program.open(world.content, "b", eager=True).close()
         assert read_all(world.program, world.content, "a") == DATA
+    wait_until(lambda: download.swarm.bytes_verified >= len(DATA), "it is counted")
     assert download.swarm.bytes_verified == len(DATA)
     assert read_all(world.program, world.content, "b") == DATA[::-1]
 

@@ -156,6 +156,9 @@ async def test_a_leader_cut_off_in_the_middle_of_a_write_does_not_say_it_failed(
         old = await leader_of(nodes)
         with pytest.MonkeyPatch.context() as patched:
             patched.setattr(old.links, "send", lambda node, message: True)
+            queue = old.replica._proposals.queue
+            expire = queue.expire  # not before the write is in the log
+            patched.setattr(queue, "expire", lambda now_s: queue.waiting or expire(now_s))
             reply, at = await old.write(seconds=0.3)
         assert (reply["error"], at) == ("outcome_unknown", (0, 0))
 
