@@ -15,8 +15,11 @@ from tracker_raft.protocol.agents import (
     FetchState,
 )
 from tracker_raft.protocol.copies import CONTENTS_MAX
+from tracker_raft.system.user_dirs import APP
 
 _CAUSE_BYTES: Final = 70
+_CURE_BYTES: Final = 80
+_CUT: Final = "..."
 _NOT_PRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
@@ -34,20 +37,40 @@ def failure_report(content: bytes, reason: str, retries: int = 0) -> AgentReport
 
 
 def cut_message(message: str, bytes_max: int = MESSAGE_BYTES_MAX) -> str:
-    """Its first sentences, as far as there is room. A longer one loses its middle, because it ends
-    with the cause. The trackers would refuse a whole report for one control character."""
+    """Its first sentences, as far as there is room, and a short last one, which is usually the
+    cure. Dots mark each cut. The trackers would refuse a whole report for one control character."""
     message = _NOT_PRINTABLE.sub(" ", message)
-    if len(message.encode()) <= bytes_max:
+    if _bytes(message) <= bytes_max:
         return message
-    beginning = message.encode()[: bytes_max - 4].decode(errors="ignore")
-    sentences, end, _ = beginning.rpartition(". ")
-    if end:
-        return f"{sentences}."
-    first = message.partition(". ")[0].encode()
-    if len(first) <= bytes_max:
-        return first.decode()
-    ends = first[: bytes_max - _CAUSE_BYTES - len(" ... ")], first[-_CAUSE_BYTES:]
-    return " ... ".join(one.decode(errors="ignore") for one in ends)
+    first, *others = message.split(". ")
+    if not others:
+        return _without_middle(first, bytes_max)
+    more = f". {_CUT}"
+    end = f"{more} {others[-1]}" if others[1:] else f". {others[-1]}"
+    # A command in the first sentence is the cure, and half of it is of no use.
+    is_in_the_way = APP in first and _bytes(first + end) > bytes_max
+    if _bytes(others[-1]) > _CURE_BYTES or is_in_the_way:
+        end = more
+    room = bytes_max - _bytes(end)
+    for sentence in others[:-1]:
+        if _bytes(f"{first}. {sentence}") > room:
+            break
+        first += f". {sentence}"
+    return _without_middle(first, room) + end
+
+
+def _without_middle(sentence: str, bytes_max: int) -> str:
+    """A sentence ends with the cause."""
+    data, joint = sentence.encode(), f" {_CUT} "
+    if len(data) <= bytes_max:
+        return sentence
+    cause = min(_CAUSE_BYTES, bytes_max // 2)
+    ends = data[: bytes_max - cause - len(joint)], data[-cause:]
+    return joint.join(one.decode(errors="ignore") for one in ends)
+
+
+def _bytes(text: str) -> int:
+    return len(text.encode())
 
 
 def failures_of(reports: Sequence[AgentReport]) -> list[AgentReport]:

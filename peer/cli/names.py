@@ -15,6 +15,7 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Placement, TrackerClient
 from tracker_raft.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.output.hints import quoted_command
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import (
@@ -240,10 +241,11 @@ def removal_warnings(
     for placement, version in placed:
         if is_whole or version in versions:
             name = placement.name
+            unplace = quoted_command("unplace", name)
             now = (
                 "its hosts now get the newest version that is left, if any"
                 if "@" not in name and not is_whole
-                else f"its hosts may now evict it. 'p2p-cluster unplace {name}' ends that placement"
+                else f"its hosts may now evict it. {unplace} ends that placement"
             )
             yield f"{name} is placed on {placement.on or 'all hosts'}; {now}"
 

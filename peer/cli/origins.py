@@ -13,7 +13,8 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import DIGEST, RATE
 from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.errors import BadRequest, NotFound, UnknownOperation
-from tracker_raft.output.printing import echo
+from tracker_raft.output.hints import quoted_command
+from tracker_raft.output.printing import echo, with_typed_options
 from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import (
     Level,
@@ -105,7 +106,11 @@ def publish(
         emit_json({"name": name, "origin": url, "created": created})
         return
     echo(f"{name} {'is bound' if created else 'was bound already'} to {url}")
-    echo(f"'p2p-cluster get {name}' fetches it; the origin sends each byte once")
+    echo(
+        with_typed_options(
+            f"{quoted_command('get', name)} fetches it; the origin sends each byte once"
+        )
+    )
     if sha256 is None:
         echo("without --sha256, machines trust each other's reads (docs/origins.md)", err=True)
 

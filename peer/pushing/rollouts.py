@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from peer.pushing.request import NotPushed, PushRequest
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.rollout_wait import command
+from tracker_raft.output.hints import quoted_command
 from tracker_raft.output.units import first_few
 from tracker_raft.protocol.commands import FileRecord, split_reference
 
@@ -37,7 +37,7 @@ def moved(
 
 
 def place_command(request: PushRequest) -> str:
-    return command("place", _references(request)[0])
+    return quoted_command("place", _references(request)[0])
 
 
 def _references(request: PushRequest) -> list[str]:

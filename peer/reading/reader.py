@@ -104,7 +104,10 @@ class Reader:
             if paths:
                 found = self._lookups.first(list(paths), fresh=fresh)
                 return found, paths[found.asked]
-        raise NotFound(f"nothing is published as {text[:200]!a}, nor as a part of it")
+        raise NotFound(
+            f"nothing is published as {text[:200]!a}, nor as a part of it; 'p2p-cluster ls' lists "
+            f"the names"
+        )
 
     def look_up(self, name: str, *, fresh: bool = False) -> Resolved:
         """As :meth:`resolve`, for a name without a path."""

@@ -251,7 +251,8 @@ class Room:
             )
         return LocalError(
             f"no room for {shown(new.size)}: of the {shown(limit)} that the store may use, "
-            f"{shown(kept)} {keeps}. The store is in {place}{why}"
+            f"{shown(kept)} {keeps}. The store is in {place}{why}. "
+            f"Make room, or raise the agent's --limit"
         )
 
     def available_bytes(self, limit_bytes: int | None) -> int:

@@ -15,7 +15,6 @@ from tracker_raft.cli.host_keys import ID_CHARS, HostKeys
 from tracker_raft.cli.selection import (
     cluster_meant,
     remember_cluster,
-    same_cluster,
     trackers_option,
 )
 from tracker_raft.cli.value_types import Duration, time_option
@@ -29,6 +28,7 @@ from tracker_raft.errors import BadRequest, Conflict, LocalError
 from tracker_raft.identity.join_line import TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.identity.signer_trust import SignerTrust
+from tracker_raft.output.hints import command_line
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AccessRole
@@ -329,7 +329,7 @@ def revoke(who: str, invited: bool, force: bool, trackers: str | None) -> None:
             )
         for one in hosts.keys_of(typed):
             if not one.revoked and one not in meant:
-                again = same_cluster("revoke", one.key[:ID_CHARS])
+                again = command_line("revoke", one.key[:ID_CHARS])
                 echo(
                     f"warning: host {typed} uses another key, which stays valid: {one.role} "
                     f"{one.name}. To revoke it too, run: {again}",
@@ -338,7 +338,7 @@ def revoke(who: str, invited: bool, force: bool, trackers: str | None) -> None:
         if not invited and (alike := joined_like(who, keys)):
             count = f"{len(alike)} other{'s' if len(alike) > 1 else ''}"
             example = hosts.users_of(alike[0].key) or alike[0].name
-            again = same_cluster("revoke", who if who == typed else who[:ID_CHARS], "--invited")
+            again = command_line("revoke", who if who == typed else who[:ID_CHARS], "--invited")
             echo(
                 f"{count} joined with the same line, such as {example}. If you do not know them, "
                 f"'{again}' revokes them too",

@@ -32,8 +32,15 @@ from tracker_raft.errors import (
     Removed,
 )
 from tracker_raft.output.escape import shown
-from tracker_raft.output.printing import echo, echo_json, print_traceback, set_up
-from tracker_raft.protocol.commands import BY_NAME, NAME_BYTES_MAX, check_text
+from tracker_raft.output.printing import (
+    echo,
+    echo_json,
+    print_traceback,
+    set_up,
+    with_typed_options,
+)
+from tracker_raft.protocol.commands import NAME_BYTES_MAX, check_text
+from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.protocol.revocation import is_revocation
 from tracker_raft.system.readiness import SOCKET_ENV
 from tracker_raft.system.streams import as_text
@@ -78,7 +85,7 @@ class Guarded(click.Group):
             sys.stdout.flush()
         except click.ClickException as error:
             # Shown by click itself; the text may come from a tracker.
-            text = shown(" ".join(error.message.splitlines()))
+            text = shown(with_typed_options(" ".join(error.message.splitlines())))
             setattr(error, "message", text)  # noqa: B010 declared final
             raise
         except KeyboardInterrupt:
@@ -144,7 +151,7 @@ def _output_gone() -> bool:
 def _report(error: Exception, ctx: click.Context, hint: str = "") -> None:
     if os.environ.get(TRACEBACK_ENV, "") not in ("", "0"):
         print_traceback(error)
-    text = error_text(error, ctx.invoked_subcommand)
+    text = with_typed_options(error_text(error, ctx.invoked_subcommand))
     if JSON_WANTED in ctx.meta:
         known = error if isinstance(error, P2PError) else LocalError(text)
         request = {"request": known.request} if known.request else {}
@@ -154,16 +161,14 @@ def _report(error: Exception, ctx: click.Context, hint: str = "") -> None:
 
 
 def error_text(error: BaseException, command: str | None = None) -> str:
-    """The text of an error in one line; for an :class:`OSError` ``file: reason``.
+    """The text of an error in one line and plain words; for an :class:`OSError` ``file: reason``.
 
     ``command``: replaces the name of an operation at the start of the text.
     """
     if isinstance(error, OSError) and error.strerror:
         named = [os.fsdecode(name) for name in (error.filename, error.filename2) if name]
         return f"{' -> '.join(named)}: {error.strerror}" if named else error.strerror
-    text = " ".join(str(error).splitlines()) or type(error).__name__
-    operation, colon, rest = text.partition(": ")
-    return f"{command}: {rest}" if command and colon and operation in BY_NAME else text
+    return reworded(" ".join(str(error).splitlines()) or type(error).__name__, command)
 
 
 def emit_json(value: Any) -> None:

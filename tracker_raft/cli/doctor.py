@@ -30,7 +30,7 @@ from tracker_raft.doctor.host import host_facts
 from tracker_raft.doctor.host_checks import check_host
 from tracker_raft.doctor.rollouts import check_rollouts
 from tracker_raft.errors import Forbidden, LocalError, P2PError
-from tracker_raft.output.printing import echo
+from tracker_raft.output.printing import echo, with_typed_options
 from tracker_raft.output.severity import Severity
 
 
@@ -69,7 +69,7 @@ def doctor(trackers: str | None, as_json: bool) -> None:
         emit_json([asdict(one) for one in found])
     else:
         for one in found:
-            echo(one)
+            echo(with_typed_options(one))
     if any(one.severity is Severity.PROBLEM for one in found):
         raise SystemExit(1)
 

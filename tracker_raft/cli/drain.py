@@ -8,9 +8,10 @@ from dataclasses import asdict
 import click
 
 from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
-from tracker_raft.cli.selection import cluster_meant, same_cluster, trackers_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Draining, TrackerClient
+from tracker_raft.output.hints import command_line
 from tracker_raft.output.printing import echo
 from tracker_raft.output.units import first_few
 
@@ -67,11 +68,11 @@ def drain(
     elif found.is_complete or not waits:
         echo(_state(found))
         if found.agents and not found.is_complete:
-            again = same_cluster("drain", host, "--wait")
+            again = command_line("drain", host, "--wait")
             echo(f"to wait until the host can be switched off, run: {again}", err=True)
     if waits and not found.is_complete:
         cure = ". Start an agent on another host, or remove those versions" if lacking else ""
-        back = same_cluster("drain", host, "--undo")
+        back = command_line("drain", host, "--undo")
         echo(f"error: {_state(found)}{cure if found.needed else ''}", err=True)
         echo(f"the drain goes on; to cancel it, run: {back}", err=True)
         click.get_current_context().exit(EXIT_FAILED)

@@ -12,9 +12,9 @@ from typing import Final
 import click
 
 from tracker_raft.cli.common import APP
-from tracker_raft.cli.selection import same_cluster
 from tracker_raft.client import AgentRecord, KeyState
 from tracker_raft.errors import LocalError
+from tracker_raft.output.hints import command_line
 from tracker_raft.output.printing import print_table
 from tracker_raft.output.units import first_few
 from tracker_raft.protocol.access import AccessRole
@@ -69,7 +69,7 @@ class HostKeys:
             cure = f"Stop its agent, or remove the tracker with '{APP} remove-node {key.name}'"
         elif key.role == AccessRole.OPERATOR:
             why = f"host {host} uses the key of operator {key.name}, who would lose access too"
-            cure = f"To revoke that key anyway, run: {same_cluster('revoke', key.key[:ID_CHARS])}"
+            cure = f"To revoke that key anyway, run: {command_line('revoke', key.key[:ID_CHARS])}"
         elif len(self._hosts_of(key.key)) > 1 and not force:
             why = f"{self.users_of(key.key)} share one key"
             cure = "--force revokes all of these hosts"

@@ -16,7 +16,7 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import RequestedRole, TrackerClient
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.printing import echo, print_table
+from tracker_raft.output.printing import echo, print_table, with_typed_options
 from tracker_raft.output.units import duration
 from tracker_raft.protocol.commands import NamespaceRole
 
@@ -145,10 +145,10 @@ def request(name: str, role: str, message: str, trackers: str | None) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         left_s = client.request_role(name, role, message=message)
         key = publishers.own_key(client)[:ID_CHARS]
+    answer = with_typed_options(f"'{APP} namespace requests' shows their answer")
     echo(
         f"you ask to be {role} of {name!r}. Its owners, if there are any, can accept within "
-        f"{duration(left_s)}; '{APP} namespace requests' shows their answer. Tell them your "
-        f"key id: {key}"
+        f"{duration(left_s)}; {answer}. Tell them your key id: {key}"
     )
 
 

@@ -13,12 +13,13 @@ import click
 from tracker_raft.cli.agents_wait import wait_for_agents
 from tracker_raft.cli.common import APP, check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.near_names import near_names
-from tracker_raft.cli.selection import cluster_meant, same_cluster, trackers_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Duration, Parsed, time_option
 from tracker_raft.client import AgentRecord, Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.client.colon_names import reference_meant
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
+from tracker_raft.output.hints import command_line
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, first_few, size
 from tracker_raft.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
@@ -227,14 +228,14 @@ def _place(
             f"{name} is placed{end}, but no host{where} has an agent now; agents that start later "
             f"fetch it"
         )
-        echo(f"to list the hosts and their labels, run: {same_cluster('agents')}", err=True)
+        echo(f"to list the hosts and their labels, run: {command_line('agents')}", err=True)
         if done.on:
-            undo = same_cluster("unplace", name, "--on", done.on)
+            undo = command_line("unplace", name, "--on", done.on)
             echo(f"if a label is mistyped, remove this placement: {undo}", err=True)
         return
     few = f", {done.copies} are wanted" if done.copies and done.copies > done.hosts else ""
     echo(f"{name} is placed on {_hosts(done.hosts)}{where}{end}{few}")
-    echo(f"to see their progress, run: {same_cluster('rollout', name)}", err=True)
+    echo(f"to see their progress, run: {command_line('rollout', name)}", err=True)
 
 
 def older_hosts(agents: Iterable[AgentRecord], on: str) -> list[str]:
@@ -271,7 +272,7 @@ def _pacing_warnings(
 def _not_yet(settings: Settings, done: Placement, missing: NotFound) -> str:
     name, at, which = done.name.partition("@")
     near = " or ".join(repr(one + at + which) for one in near_names(settings, name))
-    undo = same_cluster("unplace", done.name, *(("--on", done.on) if done.on else ()))
+    undo = command_line("unplace", done.name, *(("--on", done.on) if done.on else ()))
     question = f" Did you mean {near}?" if near else ""
     if meant := reference_meant(done.name):
         question = f" A tag or version follows '@'. Did you mean {meant}?"

@@ -10,8 +10,10 @@ from typing import Any, Final
 import click
 
 from tracker_raft.cli.common import APP, ARGUMENTS, CLUSTER_MEANT, OF_NAMES, Guarded
+from tracker_raft.cli.hint_options import completer
 from tracker_raft.cli.typed import Typed, check_typed
 from tracker_raft.errors import NotFound
+from tracker_raft.output.printing import COMPLETER, with_typed_options
 from tracker_raft.system.streams import as_text
 
 
@@ -131,6 +133,7 @@ class Program(Guarded):
         found, command, rest = super().resolve_command(ctx, args)
         if command is not None and not ctx.resilient_parsing:
             ctx.meta[_TYPED] = check_typed(ctx, command, rest)
+            ctx.meta[COMPLETER] = completer(ctx, name, ctx.meta[_TYPED])
         return found, command, rest
 
     def invoke(self, ctx: click.Context) -> Any:
@@ -139,7 +142,8 @@ class Program(Guarded):
         except click.UsageError as error:
             form = _FORMS.get(ctx.invoked_subcommand or "")
             if form and "unexpected extra argument" in error.message:
-                raise click.UsageError(f"{error.message}. {form}", error.ctx) from None
+                text = with_typed_options(f"{error.message}. {form}")
+                raise click.UsageError(text, error.ctx) from None
             raise
 
     def _hint(self, error: Exception, ctx: click.Context) -> str:

@@ -14,14 +14,13 @@ import click
 
 from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.placements import reference_argument
-from tracker_raft.cli.selection import cluster_meant, same_cluster, trackers_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
 from tracker_raft.client.calls.waiting import Waiter
 from tracker_raft.client.rollout_wait import (
     RolloutFailed,
     Wait,
-    command,
     failed_switches,
     hosts_in,
     next_steps,
@@ -29,6 +28,7 @@ from tracker_raft.client.rollout_wait import (
 )
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.output.hints import quoted_command
 from tracker_raft.output.printing import aligned, echo, echo_lines
 from tracker_raft.output.screen import Line, screen
 from tracker_raft.output.units import size
@@ -121,7 +121,7 @@ def _placed_instead(client: TrackerClient, name: str) -> Iterator[None]:
             raise
         raise NotFound(
             f"{repo_url(name)} is not placed, but {repo_url(others[0])} is: run "
-            f"'{same_cluster('rollout', repo_url(others[0]))}'"
+            f"{quoted_command('rollout', repo_url(others[0]))}"
         ) from None
 
 
@@ -171,7 +171,7 @@ def _live(is_live: bool) -> Iterator[Callable[[Rollout], None] | None]:
 
 
 def interrupted(names: Sequence[str]) -> str:
-    again = " and ".join(command("rollout", repo_url(name), "--wait") for name in names)
+    again = " and ".join(quoted_command("rollout", repo_url(name), "--wait") for name in names)
     return f"interrupted; the rollout goes on. To wait again, run {again}"
 
 

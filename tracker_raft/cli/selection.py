@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
@@ -136,20 +135,6 @@ def cluster_meant(trackers: str | None) -> Settings:
             warn_of_colon(context, settings, name)
         context.meta[CLUSTER_MEANT] = settings
     return settings
-
-
-def same_cluster(*words: str) -> str:
-    """A command line to suggest, with the options that selected the cluster of this command."""
-    context = click.get_current_context()
-    typed = context.get_parameter_source("trackers") is ParameterSource.COMMANDLINE
-    options = {
-        "--trackers": context.params["trackers"] if typed else None,
-        "--data-dir": _given("data_dir"),
-        "--config": _given("config"),
-        "--identity": _given("identity"),
-    }
-    given = (str(word) for pair in options.items() if pair[1] is not None for word in pair)
-    return shlex.join([APP, *words, *given])
 
 
 def data_dir_given() -> Path | None:

@@ -30,7 +30,7 @@ from tracker_raft.cluster.status import NodeReport, leader_of
 from tracker_raft.config import WireLimits, is_loopback
 from tracker_raft.errors import NoLeader
 from tracker_raft.output.elections import because
-from tracker_raft.output.printing import echo, print_table
+from tracker_raft.output.printing import echo, print_table, with_typed_options
 from tracker_raft.output.units import duration
 from tracker_raft.protocol.access import IdentityMode
 from tracker_raft.system.user_dirs import user_data
@@ -85,7 +85,7 @@ def status(trackers: str | None, as_json: bool) -> None:
     else:
         _show(reports, silences.get("silent", {}))
         if page := live_page(reports, is_here=not elsewhere(trackers), own=node_in(data_dir)):
-            echo(page)
+            echo(with_typed_options(page))
         if not elsewhere(trackers) and not any(report.pid for report in reports):
             echo(starts_again(attach(data_dir).data_dir, len(reports)))
             if data_dir is None and (found := trackers_here()):

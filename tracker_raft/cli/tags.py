@@ -7,10 +7,11 @@ import re
 import click
 
 from tracker_raft.cli.common import check_no_path, emit_json, json_option
-from tracker_raft.cli.selection import cluster_meant, same_cluster, trackers_option
+from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.colon_names import colon_hint
 from tracker_raft.errors import BadRequest
+from tracker_raft.output.hints import command_line
 from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import VERSION_MAX, Untag, check_tag, split_reference
 from tracker_raft.system.streams import as_text
@@ -50,12 +51,12 @@ def tag(
     reference, tag = as_text(reference), as_text(tag)
     try:
         if "@" in tag and "@" not in reference:
-            meant = same_cluster("tag", tag, reference)
+            meant = command_line("tag", tag, reference)
             raise BadRequest(f"the version comes first, then the tag: {meant}")
         check_no_path(reference)
         name, wanted = split_reference(reference)
         if re.fullmatch(r"v[1-9][0-9]*", tag):
-            meant = same_cluster(
+            meant = command_line(
                 "tag", f"{name}@{tag}", wanted if isinstance(wanted, str) else "TAG"
             )
             raise BadRequest(f"{tag} is a version, not a tag. To point a tag at it, run: {meant}")

@@ -18,7 +18,7 @@ from tracker_raft.errors import Unavailable
 from tracker_raft.monitoring.fleet import failure_text, title
 from tracker_raft.monitoring.words import counted
 from tracker_raft.output.escape import shown
-from tracker_raft.output.printing import aligned, echo_lines
+from tracker_raft.output.printing import aligned, echo_lines, with_typed_options
 from tracker_raft.output.screen import Line, screen
 from tracker_raft.output.units import duration, size
 from tracker_raft.system.stopping import stopped_by_signals
@@ -122,7 +122,7 @@ def _summary(stats: Stats, columns: int, rows: int) -> list[Line]:
         warnings += lines
     return [
         *_wrapped(verdict["text"], STYLES.get(verdict["severity"], "bold"), columns, 2),
-        *_wrapped(verdict["advice"], "", columns, 2),
+        *_wrapped(with_typed_options(verdict["advice"]), "", columns, 2),
         *warnings,
     ]
 

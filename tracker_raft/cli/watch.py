@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import re
-import shlex
 from typing import Any
 
 import click
 
-from tracker_raft.cli.common import APP, emit_json, prefix_argument
+from tracker_raft.cli.common import emit_json, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient, Watch
 from tracker_raft.errors import BadRequest, Unavailable
+from tracker_raft.output.hints import command_line
 from tracker_raft.output.printing import echo
 from tracker_raft.protocol.changes import (
     PUBLISHED,
@@ -171,8 +171,8 @@ def _as_json(change: Change) -> dict[str, Any]:
 
 
 def _resume_command(prefix: str, place: Place) -> str:
-    """The shell command that resumes the watch, without ``--trackers``."""
-    return shlex.join([APP, "watch", *filter(None, [prefix]), "--from", _text(place)])
+    """The shell command that resumes the watch."""
+    return command_line("watch", *filter(None, [prefix]), "--from", _text(place))
 
 
 def _text(place: Place) -> str:

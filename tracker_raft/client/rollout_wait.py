@@ -9,7 +9,6 @@ Rules
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import replace
 from typing import Final
 
@@ -17,11 +16,11 @@ from tracker_raft.client.old_failures import OldFailures
 from tracker_raft.client.results import Rollout, RolloutHost
 from tracker_raft.errors import P2PError
 from tracker_raft.output.escape import shown
+from tracker_raft.output.hints import quoted_command
 from tracker_raft.output.units import first_few
 from tracker_raft.protocol.commands import FileRecord, RolloutState, split_reference
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.turns import SwitchState
-from tracker_raft.system.user_dirs import APP
 
 NAMED_MAX: Final = 20
 EXPLAINED_MAX: Final = 3
@@ -88,15 +87,10 @@ class Wait:
         elif self.obstacle:
             why = self.obstacle + _failed(found) + _cure(found)
         else:
-            again = command("rollout", repo_url(found.name), "--wait")
+            again = quoted_command("rollout", repo_url(found.name), "--wait")
             hosts = _failed(found) + _unfinished(found)
             why = f"{late}{hosts}. The rollout goes on; to wait again, run {again}"
         return RolloutFailed(shown(f"{repo_url(found.name)}: {why}"), found)
-
-
-def command(*words: str) -> str:
-    """A command for a message. The text between the outer quotes is fit for a shell."""
-    return f"'{shlex.join([APP, *words])}'"
 
 
 def state_of(host: RolloutHost) -> str:
@@ -126,7 +120,7 @@ def failed_switches(found: Rollout) -> str:
 
 def next_steps(found: Rollout) -> str:
     """What to run after a failed switch."""
-    retry = f"To try again, run {command('rollout', found.name, '--retry', '--wait')}"
+    retry = f"To try again, run {quoted_command('rollout', found.name, '--retry', '--wait')}"
     return f"{_way_back(found)}. {retry}"
 
 
@@ -134,16 +128,16 @@ def _way_back(found: Rollout) -> str:
     assert found.file is not None  # a switch to it has failed
     name, which = split_reference(found.name)
     if isinstance(which, int):
-        return f"To give it up, run {command('unplace', found.name)}"
+        return f"To give it up, run {quoted_command('unplace', found.name)}"
     before = [one.previous for one in (found.halted, *_broken(found)) if one]
     previous = next((one for one in before if one not in (0, found.file.version)), 0)
     if not previous:
         return "Push a version that works"
     if which:
-        return f"To roll back, run {command('tag', f'{name}@v{previous}', which)}"
+        return f"To roll back, run {quoted_command('tag', f'{name}@v{previous}', which)}"
     # The bare name is the newest version, so all later ones must go.
     if previous + 1 == found.file.version:
-        return f"To roll back, remove it with {command('rm', found.file.versioned)}"
+        return f"To roll back, remove it with {quoted_command('rm', found.file.versioned)}"
     return f"To roll back, push the files of v{previous} again"
 
 
@@ -162,8 +156,8 @@ def _cure(found: Rollout) -> str:
         return ""
     if found.unassigned or found.count(RolloutState.GONE) == len(found.hosts):
         return (
-            f". {command('agents')} lists the hosts with their labels, and "
-            f"{command('placements')} the labels that are wanted"
+            f". {quoted_command('agents')} lists the hosts with their labels, and "
+            f"{quoted_command('placements')} the labels that are wanted"
         )
     return ""
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Sequence
 
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.results import Switches
 from tracker_raft.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.errors import P2PError, UnknownOperation, Unsupported
+from tracker_raft.output.hints import command_line
 from tracker_raft.output.units import first_few
 from tracker_raft.protocol.placed_repos import repo_url
 
@@ -32,7 +32,7 @@ def judge_rollouts(rollouts: Sequence[Switches]) -> Iterator[Diagnosis]:
         state = "is halted, because the switch failed" if one.halted else "failed"
         why = f" ({one.failure.message})" if one.failure.message else ""
         found = f"{_title(one)} {state} on {one.failure.host}{others}{why}"
-        retry = f"p2p-cluster rollout {shlex.quote(repo_url(one.name))} --retry"
+        retry = command_line("rollout", repo_url(one.name), "--retry")
         advice = f"Push a fix, move the tag back, or run: {retry}"
         yield problem("rollouts", found, "a successful switch", advice)
     running = [

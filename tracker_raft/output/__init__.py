@@ -1,6 +1,7 @@
 """All output of commands and logs.
 
 * :mod:`escape`: escapes invisible and control characters. Pure
+* :mod:`hints`: the commands that messages suggest. Pure
 * :mod:`rare_log`: limits log lines that others can cause. Pure
 * :mod:`units`: amounts as people write them; :mod:`elections`: why a leader was elected. Pure
 * :mod:`printing`: the only module that prints; :mod:`log_format`: log lines as text or JSON

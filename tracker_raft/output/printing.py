@@ -23,11 +23,21 @@ from tracker_raft.output.log_format import TextLines
 LIBRARIES = ("tracker_raft", "peer")
 WIDTH_UNKNOWN = 1_000_000
 """Width of a file or a pipe: everything fits."""
+COMPLETER = f"{__name__}.completer"
+"""Key of click's ``meta``: the function behind :func:`with_typed_options`."""
 
 
 def echo(text: object = "", *, err: bool = False) -> None:
-    """Print one line on stdout, or on stderr."""
-    click.echo(shown(text), err=err)
+    """Print one line on stdout, or on stderr, where it passes :func:`with_typed_options`."""
+    click.echo(shown(with_typed_options(text) if err else text), err=err)
+
+
+def with_typed_options(text: object) -> str:
+    """``text`` with the options that selected this cluster in the commands that it suggests.
+    stdout carries data, so a hint there must ask for this."""
+    context = click.get_current_context(silent=True)
+    complete = context.meta.get(COMPLETER) if context else None
+    return str(complete(str(text)) if complete else text)
 
 
 def echo_lines(lines: Iterable[object], *, err: bool = False) -> None:

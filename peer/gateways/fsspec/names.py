@@ -159,7 +159,7 @@ class Names:
             with suppress(NotFound, BadRequest):
                 self.peer.client.origin(name)
                 return f"{name} is still at its origin; 'p2p-cluster get --seed' publishes it"
-        return "no published name, version or tag matches"
+        return "no published name, version or tag matches; 'p2p-cluster ls' lists the names"
 
     def _names_below(self, path: str) -> list[Info]:
         prefix, found = f"{path}/" if path else "", dict[str, Info]()

@@ -98,7 +98,11 @@ class HubApi:
         if request.method != "POST" and route.call == "paths-info":
             raise HubRefusal("paths-info takes POST, with the paths in the body", 405)
         if route.call == STORED and not self._access.is_owner(request):
-            raise HubRefusal("only the user who runs the agent can link to its store", 403)
+            raise HubRefusal(
+                "only the user who runs the agent can link to its store; run this as that user, "
+                "or use 'hf download'",
+                403,
+            )
         query = query_of(request)
         if route.call in (FILE, RAW, STORED):
             query.allow(*FILE_FIELDS)

@@ -103,7 +103,9 @@ class ArrivingBody(OpenedFile):
                 wait_for([lead, fetch.stored], self._left, ANSWER_S)
             if is_ignored() and not self._begins_within(0):
                 self._left.set()
-                raise Unavailable(f"the Hub does not answer, and no peer has {fetch.title}")
+                raise Unavailable(
+                    f"the Hub does not answer, and no peer has {fetch.title}; try again later"
+                )
             error = lead.exception() if lead.done() else None
             if isinstance(error, P2PError) and not fetch.has_company and not self._begins_within(0):
                 raise refusal_of(error)

@@ -118,7 +118,10 @@ def _files(mirror: Address, tree: str, path: str, credentials: Mapping[str, str]
         paths += (row["path"] for row in rows if row["type"] == "file")
         if not query:
             return paths
-    raise LocalError(f"the list of files has more than {PAGES_MAX} pages; nothing was linked")
+    raise LocalError(
+        f"the list of files has more than {PAGES_MAX} pages; nothing was linked. Use 'hf "
+        f"download' for this repository"
+    )
 
 
 def _matches(path: str, patterns: Sequence[str]) -> bool:

@@ -261,7 +261,8 @@ class FileFetch(Job[None]):
             self._arriving = None
             raise OriginChanged(
                 f"the Hub sent bytes with the hash {wholes[0].hexdigest()}, and lists "
-                f"{self.file.digest.hex()}; nothing was kept"
+                f"{self.file.digest.hex()}; nothing was kept. Try again, and check the agent's "
+                f"HF_ENDPOINT and proxy"
             )
         read = replace(self._draft, files=(FileEntry("", size, False, bytes(hashes)),))
         with explained(f"read {place}"):

@@ -75,7 +75,11 @@ class HubFile:
     def of(cls, path: str, size: Any, digest: Any) -> HubFile:
         """Raises :class:`HubRefusal` for a file that could not be checked."""
         if not COMMIT.fullmatch(str(digest)) or not re.fullmatch("[0-9]{1,18}", str(size)):
-            raise HubRefusal(f"the Hub names no hash or no size for {path!r}", 502)
+            raise HubRefusal(
+                f"the Hub names no hash or no size for {path!r}; unset HF_ENDPOINT to read it "
+                f"from the Hub",
+                502,
+            )
         return cls(path, int(size), bytes.fromhex(digest))
 
     @classmethod

@@ -18,6 +18,7 @@ from peer.node import Peer
 from peer.reading.reader import Reader
 from peer.store.files import file_keys
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
+from tracker_raft.output.hints import quoted_command
 from tracker_raft.protocol.commands import check_name
 from tracker_raft.structs import dataclass
 
@@ -116,7 +117,10 @@ class OwnNames:
         if self._peer.scope.now_s() < self._offline_until_s:
             with suppress(P2PError):
                 return self._peer.resolve(reference, offline=True).content
-            raise Unavailable(f"no tracker answers, and {reference} is not in the store")
+            raise Unavailable(
+                f"no tracker answers, and {reference} is not in the store; try again when the "
+                f"trackers are back"
+            )
         try:
             return self._peer.resolve(reference, deadline_s=TRACKERS_S).content
         except (NotFound, BadRequest):
@@ -147,7 +151,11 @@ def _through_links(tree: FileTree, name: str) -> list[tuple[str, str]]:
         shown, above = left.pop()
         for child in tree.children[above[-1]]:
             if (steps := steps - 1) < 0:
-                raise HubRefusal(f"the links of {name} lead to over {LINKED_MAX} paths", 501)
+                raise HubRefusal(
+                    f"the links of {name} lead to over {LINKED_MAX} paths; fetch it with "
+                    f"{quoted_command('get', name)}",
+                    501,
+                )
             path = tree.find(f"{above[-1]}/{child}")
             if path is None or path in above:
                 continue
@@ -163,4 +171,9 @@ def _commit(digest: bytes) -> str:
 
 
 def _no_revision(name: str, revision: str) -> HubRefusal:
-    return HubRefusal(f"{name} has no tag, version or commit {revision!r}", 404, "RevisionNotFound")
+    lists = quoted_command("ls", name, "--versions")
+    return HubRefusal(
+        f"{name} has no tag, version or commit {revision!r}; {lists} lists them",
+        404,
+        "RevisionNotFound",
+    )

@@ -74,7 +74,9 @@ class OwnApi:
             if route.path:
                 raise HubRefusal(f"the mirror is read-only; 'p2p-cluster push' writes {repo}", 403)
             return said(200, "OK")
-        raise HubRefusal(f"{repo} is a name of the cluster, and has only files", 404)
+        raise HubRefusal(
+            f"{repo} is a name of the cluster, and has only files; list or download them", 404
+        )
 
     def _file(self, request: Request, route: Route, own: OwnRevision) -> Response:
         if (found := own.files.get(route.path)) is None:

@@ -75,5 +75,9 @@ def _divided(kind: str, parts: list[str], calls: tuple[str, ...]) -> Route | Non
 def _repo(kind: str, parts: list[str]) -> Repo:
     name = "/".join(parts)
     if not _REPO.fullmatch(name):
-        raise HubRefusal(f"{name[:200]!a} is not the name of a repository", 404, "RepoNotFound")
+        raise HubRefusal(
+            f"{name[:200]!a} is not the name of a repository; expected ORG/NAME",
+            404,
+            "RepoNotFound",
+        )
     return Repo(kind, name)

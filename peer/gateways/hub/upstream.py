@@ -145,7 +145,10 @@ class Hub:
                     self._answers.keep(hidden, True, authorization)
                 raise
             if not isinstance(info, dict) or not COMMIT.fullmatch(str(info.get("sha"))):
-                raise OriginError(f"{self.endpoint} names no commit for {repo}@{revision}")
+                raise OriginError(
+                    f"{self.endpoint} names no commit for {repo}@{revision}. Is the agent's "
+                    f"HF_ENDPOINT right?"
+                )
             closed = is_restricted(info, with_token=bool(authorization))
             for one in {key(revision), key(info["sha"])}:
                 if authorization:  # it may have been opened or closed since
@@ -175,19 +178,28 @@ class Hub:
             for _ in range(PAGES_MAX):
                 page, query = self._json(f"{key}?{query}", revision.authorization)
                 if not isinstance(page, list) or not all(map(_is_row, page)):
-                    raise OriginError(f"{self.endpoint} sends a malformed list of files")
+                    raise OriginError(
+                        f"{self.endpoint} sends a malformed list of files. Is the agent's "
+                        f"HF_ENDPOINT right?"
+                    )
                 rows += page
                 self._answered_s[key, revision.authorization] = self._scope.now_s()
                 if not query:
                     self._answers.keep(key, rows, scope)
                     return rows
-            raise OriginError(f"the list of {revision.repo} has more than {PAGES_MAX} pages")
+            raise OriginError(
+                f"the list of {revision.repo} has more than {PAGES_MAX} pages; unset HF_ENDPOINT "
+                f"to read it from the Hub"
+            )
 
         if (tree := self._trees.recall(key, scope)) is None:
             # The hashes of a gated repository are masked until the caller is accepted.
             rows = None if ask and revision.is_restricted else self._answers.recall(key, scope)
             if rows is None and not ask:
-                raise Unavailable(f"the Hub is down, and the files of {revision.repo} are unknown")
+                raise Unavailable(
+                    f"the Hub is down, and the files of {revision.repo} are unknown; try again "
+                    f"later"
+                )
             tree = Tree(self._answer(key, revision.authorization, pages) if rows is None else rows)
             if is_small(revision) or not ask:
                 self._trees.keep(key, scope, tree, COMMIT_S)
@@ -376,7 +388,10 @@ class Hub:
             answer = [file.size, file.digest.hex()]
             self._answers.keep(revision.target(path), answer, _scope(revision))
             return answer
-        raise OriginError(f"{self.endpoint} redirects more than {REDIRECTS_MAX} times")
+        raise OriginError(
+            f"{self.endpoint} redirects more than {REDIRECTS_MAX} times. Is the agent's "
+            f"HF_ENDPOINT right?"
+        )
 
 
 def is_small(revision: Revision) -> bool:

@@ -86,7 +86,9 @@ class Bucket:
             raise NotFound("a key must have no empty, '.' or '..' segment")
         found, path = self._reader.resolve(key)
         if not self._may_read(found.asked):  # a shorter name than the opened one
-            raise NotFound("no published name, version or tag matches")
+            raise NotFound(
+                "no published name, version or tag matches; 'p2p-cluster ls' lists the names"
+            )
         hold = self._holds.keep(self._load, found.asked, found.content)
         return Place(found.asked, path, hold, found.is_local or found.record is None)
 

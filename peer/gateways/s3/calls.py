@@ -61,7 +61,10 @@ class ListObjects:
         try:
             return base64.b16decode(self.token).decode() if self.token else self.start
         except ValueError:
-            raise _invalid("continuation-token is not from a listing of this gateway") from None
+            raise _invalid(
+                "continuation-token is not from a listing of this gateway; list again from the "
+                "start"
+            ) from None
 
 
 def token_after(key: str) -> str:

@@ -30,6 +30,7 @@ from peer.transfer.fetcher.cancelling import reading_until
 from peer.transfer.fetcher.resolver import Resolved, Resolver
 from peer.transfer.fetcher.sources import Sources
 from tracker_raft.errors import LocalError, NotFound, Unavailable
+from tracker_raft.output.hints import quoted_command
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, FileRecord, parse_content_hex
 
 if TYPE_CHECKING:
@@ -158,7 +159,8 @@ class Fetcher:
             ).into_store_alone()
         except NothingArrives as error:
             silence = NoSource(
-                f"{missing}, and {error}. 'p2p-cluster peers {request.name}' shows who serves it"
+                f"{missing}, and {error}. {quoted_command('peers', request.name)} shows who "
+                f"serves it"
             )
             silence.timed_out = True
             raise silence from error

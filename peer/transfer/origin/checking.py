@@ -9,6 +9,7 @@ from peer.files.store import Store
 from peer.transfer.origin.draft import digest_bytes, matches_digest
 from peer.transfer.origin.files import OriginError
 from tracker_raft.client import OriginState
+from tracker_raft.output.hints import command_line
 
 
 def check_expected(store: Store, state: OriginState) -> None:
@@ -18,7 +19,7 @@ def check_expected(store: Store, state: OriginState) -> None:
         raise OriginError(
             f"{state.url} has SHA-256 {found.hex()}, expected {state.sha256.hex()}; "
             f"nothing was published{store.what_is_kept()}. To correct the hash, remove the "
-            f"name (p2p-cluster rm {state.name}) and publish it again"
+            f"name ({command_line('rm', state.name)}) and publish it again"
         )
 
 

@@ -116,7 +116,10 @@ def _tls(bundles: tuple[tuple[str, str], ...], directory: str | None) -> ssl.SSL
                 is_directory = Path(path).is_dir()
                 tls.load_verify_locations(*((None, path) if is_directory else (path, None)))
         except OSError as error:
-            raise OriginError(f"{name}={path} cannot be used: {error.strerror or error}") from None
+            raise OriginError(
+                f"{name}={path} cannot be used: {error.strerror or error}. Set {name} to a PEM "
+                f"file of certificates, or unset it"
+            ) from None
         loaded.add(path)
     return tls
 

@@ -111,9 +111,12 @@ class BoundFetch:
                 return self._fetch(state, encoded)
             except NotFound:
                 return None
-            except OriginChanged:
-                if attempt == ATTEMPTS_MAX or self._given is not None or self._stopped():
+            except OriginChanged as error:
+                if self._given is not None or self._stopped():
                     raise
+                if attempt == ATTEMPTS_MAX:
+                    cure = "Fetch again once the origin's files are intact and stay unchanged"
+                    raise OriginChanged(f"{error.message}. {cure}") from error
         raise AssertionError("the last attempt returns or raises")
 
     def _fetch(self, state: OriginState, encoded: bytes) -> Read:

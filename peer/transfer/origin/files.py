@@ -30,6 +30,11 @@ PAUSE_MIN_S, PAUSE_MAX_S = 0.25, 30.0
 WAIT_MAX_S = 3600.0
 """The longest pause that an origin may ask for."""
 
+CORRECT_URL = "To correct the URL, remove the name ('p2p-cluster rm') and publish it again"
+PUSH_INSTEAD = "Download the files and push them instead"
+"""The cure for an origin that cannot be read as it is."""
+WITH_ACCESS = "A machine with access can read it for the others (docs/origins.md)"
+
 _QUERY = re.compile(r"(?<=[^\s?])\?[^\s'\"<>]+")
 
 _log = logging.getLogger(__name__)
@@ -171,7 +176,10 @@ def back_off(failures: int, trouble: Interrupted, pause: Pause, asked: Pause | N
             f"try again later"
         ) from trouble
     if failures >= ATTEMPTS_MAX:
-        raise OriginError(f"{trouble}; given up after {failures} attempts") from trouble
+        raise OriginError(
+            f"{trouble}; given up after {failures} attempts. Check the origin, and fetch again to "
+            f"resume"
+        ) from trouble
     own_s = backoff_s(failures - 1, PAUSE_MIN_S, PAUSE_MAX_S) * random.uniform(0.5, 1)
     if asked_s >= TELL_WAIT_S:
         _log.warning("%s; waiting %.0f s, as it asks", trouble, asked_s)
@@ -188,11 +196,11 @@ def without_markers(url: str, files: Sequence[OriginFile]) -> list[OriginFile]:
 
     found = [file for file in files if file.size or not is_marker(file.path)]
     if not found:
-        raise OriginRefused(f"{url} has no files")
+        raise OriginRefused(f"{url} has no files. {CORRECT_URL}")
     for file in found:
         if not file.path or file.path.endswith("/") or file.path in folders:
             raise OriginError(
-                f"{url}: {file.path or '/'!r} is both a folder and an object of {file.size} bytes, "
-                f"which no directory can hold; nothing was read"
+                f"{url}: {file.path or '/'!r} is both a folder and an object of {file.size} "
+                f"bytes, which no directory can hold; nothing was read. Rename that object"
             )
     return found

@@ -15,7 +15,7 @@ from typing import Final
 from urllib3 import BaseHTTPResponse as Reply
 
 from peer.transfer.origin.address import KeptAddress
-from peer.transfer.origin.files import OriginChanged, OriginError, OriginFile
+from peer.transfer.origin.files import PUSH_INSTEAD, OriginChanged, OriginError, OriginFile
 from peer.transfer.origin.session import Session, chunks_of, is_same_server
 
 CLOCK_STEP_S: Final = 1.0
@@ -61,7 +61,9 @@ class HttpOrigin:
                 )
             at = _start_of(reply)
             if at > start:
-                raise OriginError(f"{self._url} sends other bytes than those asked for; not read")
+                raise OriginError(
+                    f"{self._url} sends other bytes than those asked for; not read. {PUSH_INSTEAD}"
+                )
             for chunk in chunks_of(self._url, reply):
                 if wanted := chunk[max(start - at, 0) : end - at]:
                     yield wanted

@@ -15,7 +15,7 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.draft import PART_BYTES_MIN
-from peer.transfer.origin.files import OriginError, OriginFile, OriginRefused
+from peer.transfer.origin.files import CORRECT_URL, OriginError, OriginFile, OriginRefused
 from peer.transfer.origin.http import HttpOrigin
 from peer.transfer.origin.session import Session, chunks_of
 from peer.transfer.origin.urls import WEB, in_either_spelling
@@ -82,7 +82,10 @@ class HubOrigin:
         found, _ = self._ask(f"{self._api}/revision/{quote(self._at.revision, '')}")
         commit = str(found.get("sha")) if isinstance(found, dict) else ""
         if not GIT_ID.fullmatch(commit):
-            raise OriginError(f"{self._endpoint} names no commit for {self._url}; nothing was read")
+            raise OriginError(
+                f"{self._endpoint} names no commit for {self._url}; nothing was read. Is "
+                f"HF_ENDPOINT right?"
+            )
         return commit
 
     def describe(self) -> Sequence[OriginFile]:
@@ -97,7 +100,9 @@ class HubOrigin:
         try:
             return in_either_spelling(f"hf:///{self._at.path}", listed)
         except (AttributeError, KeyError, TypeError, ValueError):
-            raise OriginError(f"{self._endpoint} sends a malformed list of files") from None
+            raise OriginError(
+                f"{self._endpoint} sends a malformed list of files. Is HF_ENDPOINT right?"
+            ) from None
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
         # The commit pins it. The ETag is that of whichever server the Hub redirects to.
@@ -112,7 +117,9 @@ class HubOrigin:
             rows, _ = self._ask(f"{self._api}/paths-info/{commit}", {"paths": path})
             row = next((row for row in rows if row["path"] == path), None)
             if row is None:
-                raise OriginRefused(f"{self._url} does not exist in commit {commit}", 404)
+                raise OriginRefused(
+                    f"{self._url} does not exist in commit {commit}. {CORRECT_URL}", 404
+                )
             if row["type"] == "file":
                 return [self._file(commit, "", row)]
         prefix = f"{path}/" if path else ""
@@ -127,9 +134,12 @@ class HubOrigin:
             )
             if not query:
                 if not files:
-                    raise OriginRefused(f"{self._url} has no files")
+                    raise OriginRefused(f"{self._url} has no files. {CORRECT_URL}")
                 return files
-        raise OriginError(f"the list of {self._url} has more than {PAGES_MAX} pages; not read")
+        raise OriginError(
+            f"the list of {self._url} has more than {PAGES_MAX} pages; not read. Publish its "
+            f"folders under separate names"
+        )
 
     def _file(self, commit: str, path: str, row: Mapping[str, Any]) -> OriginFile:
         kind = "" if self._at.kind == "models" else f"{self._at.kind}/"
@@ -174,7 +184,10 @@ def ask_json(
         for chunk in chunks_of(url, reply):
             text += chunk
             if len(text) > REPLY_BYTES_MAX:
-                raise OriginError(f"{url} answers with over {REPLY_BYTES_MAX} bytes; not read")
+                raise OriginError(
+                    f"{url} answers with over {REPLY_BYTES_MAX} bytes; not read. Is HF_ENDPOINT "
+                    f"right?"
+                )
         query = next_query(reply.headers.get("Link", ""))
     try:
         return json.loads(text), query

@@ -14,7 +14,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from peer.transfer.origin.files import CHUNK_BYTES, OriginChanged, OriginError, OriginFile
+from peer.transfer.origin.files import (
+    CHUNK_BYTES,
+    CORRECT_URL,
+    WITH_ACCESS,
+    OriginChanged,
+    OriginError,
+    OriginFile,
+)
 
 _CACHED: Final = re.compile(r"(?:models|datasets|spaces|kernels)--.+")
 """The folder of one repository in a Hugging Face cache."""
@@ -103,7 +110,9 @@ def _snapshot_of(repository: Path) -> Path:
 def _file(path: str, place: Path, sha256: bytes = b"") -> OriginFile:
     found = place.lstat()
     if not stat.S_ISREG(found.st_mode):
-        raise OriginError(f"{place} is no regular file; nothing was read")
+        raise OriginError(
+            f"{place} is no regular file; nothing was read. Move it away, or push the files instead"
+        )
     executable = bool(found.st_mode & stat.S_IXUSR)
     return OriginFile(path, found.st_size, _version_of(found), executable, sha256, str(place))
 
@@ -119,4 +128,9 @@ def _raise(error: OSError) -> None:
 
 
 def _refusal(error: OSError) -> OriginError:
-    return OriginError(f"cannot read {error.filename}: {error.strerror or error}")
+    text = f"cannot read {error.filename}: {error.strerror or error}"
+    if isinstance(error, FileNotFoundError):
+        text += f". Fetch on a machine that has this path. {CORRECT_URL}"
+    elif isinstance(error, PermissionError):
+        text += f". {WITH_ACCESS}"
+    return OriginError(text)

@@ -13,6 +13,9 @@ from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 from peer.transfer.origin.files import (
+    CORRECT_URL,
+    PUSH_INSTEAD,
+    WITH_ACCESS,
     Interrupted,
     OriginChanged,
     OriginError,
@@ -35,7 +38,7 @@ _VERSIONS: Final = (
     *("LastModified", "last_modified", "mtime", "updated", "modify", "modificationTime"),
 )
 """What file systems call the version of a file, the best first."""
-_FINAL: Final = (FileNotFoundError, PermissionError, IsADirectoryError, NotADirectoryError)
+_WRONG_KIND: Final = (IsADirectoryError, NotADirectoryError)
 _DENIED: Final = re.compile("Credential|Authenticat")
 """In the class of an error without a status."""
 _AZURE: Final = ("az://", "abfs://", "abfss://")
@@ -64,7 +67,9 @@ class FsspecOrigin:
     def _list(self, url: str) -> Sequence[OriginFile]:
         top = self._files._strip_protocol(url).rstrip("/")  # fsspec's way from URL to path
         if "#" in url and "#" not in top:
-            raise OriginError(f"{url}: its package cannot read names with '#'; nothing was read")
+            raise OriginError(
+                f"{url}: its package cannot read names with '#'; nothing was read. {PUSH_INSTEAD}"
+            )
         alone = None
         # With rights for a prefix only, the key without the slash is denied.
         with suppress(OriginRefused), failures(self._url, self._files):
@@ -105,7 +110,9 @@ class FsspecOrigin:
             elif info["type"] == "file":
                 yield place, info
             else:
-                raise OriginError(f"{self._url}: {place} is no regular file; nothing was read")
+                raise OriginError(
+                    f"{self._url}: {place} is no regular file; nothing was read. {PUSH_INSTEAD}"
+                )
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
         if not file.is_pinned:
@@ -138,7 +145,9 @@ class FsspecOrigin:
         if problem is not None:
             raise problem
         if len(chunk) > size:
-            raise OriginError(f"{name} sends other bytes than those asked for; not read")
+            raise OriginError(
+                f"{name} sends other bytes than those asked for; not read. {PUSH_INSTEAD}"
+            )
         if len(chunk) < size:
             raise Interrupted(f"{name}: {len(chunk)} of {size} bytes arrived")
         return chunk
@@ -194,7 +203,10 @@ def file_system(url: str) -> Any:
         )
         raise OriginError(f"{url} needs a further package; nothing was read: {hint}") from None
     except Exception as error:  # each package raises its own
-        raise OriginError(f"{url} cannot be opened: {without_queries(str(error))}") from error
+        raise OriginError(
+            f"{url} cannot be opened: {without_queries(str(error))}. Check the URL, and the "
+            f"settings of its fsspec package"
+        ) from error
 
 
 @contextmanager
@@ -216,14 +228,19 @@ def _error_of(url: str, error: Exception) -> OriginError | Interrupted:
     text = f"{url}: {without_queries(str(error)) or type(error).__name__}"
     status, headers = _reply_of(error)
     if isinstance(error, FileNotFoundError):
-        return OriginRefused(f"{url} does not exist", 404)
+        return OriginRefused(f"{url} does not exist. {CORRECT_URL}", 404)
     if (
-        isinstance(error, _FINAL)
-        or status in (401, 403, 404, 416)
+        isinstance(error, PermissionError)
+        or status in (401, 403)
         or _DENIED.search(type(error).__name__)
         or str(error).startswith("Forbidden")  # gcsfs
     ):
+        cure = f"Check this machine's credentials. {WITH_ACCESS}"
+        return OriginRefused(f"{text.rstrip('.')}. {cure}", status)
+    if status == 416:
         return OriginRefused(text, status)
+    if isinstance(error, _WRONG_KIND) or status == 404:
+        return OriginRefused(f"{text.rstrip('.')}. {CORRECT_URL}", status)
     return Interrupted(text, retry_after_s=retry_after_s(headers))
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from peer.transfer.origin.files import (
     CHUNK_BYTES,
+    PUSH_INSTEAD,
     OriginChanged,
     OriginError,
     OriginFile,
@@ -56,7 +57,8 @@ class S3Origin:
         except OriginRefused as error:
             raise OriginError(
                 f"{self._url} is empty, and without the right to list {key}/ it cannot be told "
-                f"from the marker of a folder; nothing was read"
+                f"from the marker of a folder; nothing was read. Allow s3:ListBucket for this "
+                f"machine"
             ) from error
         return without_markers(self._url, below) if below or is_marker else [alone]
 
@@ -70,7 +72,9 @@ class S3Origin:
             if not page.get("IsTruncated"):
                 return files
             if not page.get("NextContinuationToken"):
-                raise OriginError(f"{self._url}: the server lists only some objects; not read")
+                raise OriginError(
+                    f"{self._url}: the server lists only some objects; not read. {PUSH_INSTEAD}"
+                )
             more = {"ContinuationToken": page["NextContinuationToken"]}
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
@@ -96,7 +100,9 @@ class S3Origin:
             if not is_same or size not in ("", str(file.size)):
                 raise OriginChanged(f"{name} changed while it was read")
             if sent != f"bytes {start}-{end - 1}":
-                raise OriginError(f"{name} sends other bytes than those asked for; not read")
+                raise OriginError(
+                    f"{name} sends other bytes than those asked for; not read. {PUSH_INSTEAD}"
+                )
             with failures(self._url, self._files):
                 while chunk := sync(self._files.loop, body.read, min(end - start, CHUNK_BYTES)):
                     start += len(chunk)

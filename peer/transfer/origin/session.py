@@ -23,6 +23,8 @@ from urllib3 import BaseHTTPResponse as Reply
 from peer.transfer.origin.connections import NotPublic, new_pools, proxy_for
 from peer.transfer.origin.files import (
     CHUNK_BYTES,
+    CORRECT_URL,
+    WITH_ACCESS,
     Interrupted,
     OriginError,
     OriginRefused,
@@ -89,7 +91,9 @@ class Session:
                 before, at = at, _redirected(url, at, location)
                 if not is_same_server(before, at):
                     credentials = None
-        raise OriginError(f"{url} redirects more than {REDIRECTS_MAX} times; not read")
+        raise OriginError(
+            f"{url} redirects more than {REDIRECTS_MAX} times; not read. {CORRECT_URL}"
+        )
 
     def close(self) -> None:
         """Close the idle connections."""
@@ -166,7 +170,10 @@ def _redirected(url: str, at: str, location: str) -> str:
     target = urljoin(at, quote(location, string.punctuation, encoding="latin-1"))
     before, after = urlsplit(at).scheme, urlsplit(target).scheme
     if after not in ("https", before):
-        raise OriginError(f"{url} redirects from {before}:// to {after}://; not read")
+        raise OriginError(
+            f"{url} redirects from {before}:// to {after}://; not read. If you trust that "
+            f"address, publish the name with it as its origin"
+        )
     return target
 
 
@@ -186,9 +193,9 @@ def _refusal(url: str, reply: Reply) -> OriginRefused | Interrupted:
     if code := reply.headers.get("X-Error-Code"):
         text += f" ({code})"
     if reply.status in (401, 403):
-        text += ". A machine with access can read it for the others (docs/origins.md)"
+        text += f". {WITH_ACCESS}"
     elif reply.status == 404:
-        text += ". To correct the URL, remove the name ('p2p-cluster rm') and publish it again"
+        text += f". {CORRECT_URL}"
     return OriginRefused(text, reply.status, reply.headers)
 
 
@@ -211,7 +218,13 @@ def _failures(url: str) -> Iterator[None]:
             hint = "For a private authority, set CURL_CA_BUNDLE or SSL_CERT_FILE to its certificate"
             raise OriginError(f"{text}. {hint}") from None
         if isinstance(error, ValueError):  # its text would repeat a token or a signed URL
-            raise OriginError(f"{url}: a URL, redirect or credential is malformed") from None
+            raise OriginError(
+                f"{url}: a URL, redirect or credential is malformed. Check the URL, and look for "
+                f"a line break in your token"
+            ) from None
         if re.search("Tunnel connection failed: 40[1357]", text):
-            raise OriginRefused(f"{text}; the proxy denies it") from None
+            raise OriginRefused(
+                f"{text}; the proxy denies it. Check the user and password in https_proxy, or "
+                f"list the host in no_proxy"
+            ) from None
         raise Interrupted(text) from None

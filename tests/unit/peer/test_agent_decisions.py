@@ -146,9 +146,9 @@ def test_reports_are_those_that_trackers_take() -> None:
 def test_a_long_reason_ends_with_a_sentence() -> None:
     """Broken: who reads why a host failed gets half a key to accept, and nothing tells so."""
     long = f"No room. It is 2.5 GB. Do this: {'x' * MESSAGE_BYTES_MAX}"
-    assert failure_report(OLD, long).message == "No room. It is 2.5 GB."
+    assert failure_report(OLD, long).message == "No room. It is 2.5 GB. ..."
     cut = failure_report(NEW, f"cannot write {'ü' * 200}: No space left. Do this").message
-    assert re.fullmatch(r"cannot write ü+ \.\.\. ü+: No space left", cut)
+    assert re.fullmatch(r"cannot write ü+ \.\.\. ü+: No space left\. Do this", cut)
 
 
 @pytest.mark.parametrize(

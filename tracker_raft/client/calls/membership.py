@@ -29,6 +29,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import Operation
+from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.structs import dataclass
 
 CHANGE_S = 60.0
@@ -169,7 +170,8 @@ def _change(requester: Requester, operation: Operation, deadline: Deadline) -> d
             return requester.ask(leader, operation, deadline.within(within), attempt_s=within).body
         except AGAIN as error:
             if deadline.left_s() <= PAUSE_S:
-                raise Unavailable(f"{operation.op} may not be done: {error}") from error
+                what = in_words(operation.op)
+                raise Unavailable(f"{what} may not be done: {error}") from error
         except Unavailable:
             if deadline.left_s() <= patient_s:
                 raise

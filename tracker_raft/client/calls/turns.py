@@ -87,8 +87,11 @@ class TurnCalls:
 
 
 def _one_line(message: str) -> str:
-    printable = "".join(one if one.isprintable() else " " for one in message[:MESSAGE_BYTES_MAX])
-    return printable.encode()[:MESSAGE_BYTES_MAX].decode(errors="ignore").strip()
+    beginning = message[: MESSAGE_BYTES_MAX + 1]
+    data = "".join(one if one.isprintable() else " " for one in beginning).encode()
+    if len(data) > MESSAGE_BYTES_MAX:
+        data = data[: MESSAGE_BYTES_MAX - 3] + b"..."
+    return data.decode(errors="ignore").strip()
 
 
 def _name_of(one: Switches) -> tuple[str]:

@@ -12,9 +12,10 @@ from tracker_raft.arguments import (
 )
 from tracker_raft.client.calls.placements import PlacementCalls
 from tracker_raft.client.results import Rollout
-from tracker_raft.client.rollout_wait import RolloutFailed, Wait, command
+from tracker_raft.client.rollout_wait import RolloutFailed, Wait
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.errors import NoTracker, OutcomeUnknown, P2PError, Unavailable
+from tracker_raft.output.hints import quoted_command
 from tracker_raft.protocol.fields import VERSION_MAX, check_int
 from tracker_raft.protocol.placed_repos import repo_url
 
@@ -155,5 +156,5 @@ class Waiter:
     def _given_up(self, name: str, late: str) -> RolloutFailed:
         if name in self.waits:
             return self.waits[name].failure(late)
-        again = command("rollout", repo_url(name), "--wait")
+        again = quoted_command("rollout", repo_url(name), "--wait")
         return RolloutFailed(f"{repo_url(name)}: {late}. To wait again, run {again}")

@@ -27,6 +27,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.envelope import request_id
+from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.structs import dataclass
 
 ANSWER_MARGIN_S = 0.1
@@ -167,7 +168,7 @@ class Call:
         elapsed_s = self.deadline.seconds - self.deadline.left_s()
         tries = f"{self.attempts} attempt{'' if self.attempts == 1 else 's'}"
         text = f"in {elapsed_s:.2f} s and {tries}: {self.story(addresses)}"
-        op = (self.first_for or self.operation).op
+        op = in_words((self.first_for or self.operation).op)
         if self.may_have_run:
             closing = f"; {ended}" if ended else ""
             return OutcomeUnknown(f"{op} may or may not have happened; no answer {text}{closing}")

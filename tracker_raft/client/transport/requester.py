@@ -77,6 +77,7 @@ from tracker_raft.errors import (
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import NOWHERE, place_of
 from tracker_raft.protocol.commands import Level, Operation
+from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.system.cancel import Cancel, interrupted_by
 
 CLOSE_SESSION_S = 0.5
@@ -339,8 +340,8 @@ class Requester:
         self._note_position(answer)
         if call.may_have_run and isinstance(error, SessionExpired | BadRequest | Forbidden):
             raise OutcomeUnknown(
-                f"{call.operation.op} may or may not have happened: one attempt got no answer, and "
-                f"the next one was answered {error.code} ({error.message})"
+                f"{in_words(call.operation.op)} may or may not have happened: one attempt got no "
+                f"answer, and the next one was answered {error.code} ({error.message})"
             ) from error
         raise error
 
@@ -418,8 +419,8 @@ class Requester:
         if not interruption.acquire(self._opening, deadline):
             interruption.require_uninterrupted()
             raise NoTracker(
-                f"{operation.op} did not happen: another thread was still opening the request "
-                f"session after {deadline.seconds} s"
+                f"{in_words(operation.op)} did not happen: another thread was still opening the "
+                f"request session after {deadline.seconds} s"
             )
         try:
             if self._session is None or self._session is expired:

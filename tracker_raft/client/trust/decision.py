@@ -207,8 +207,8 @@ def judge(
         if before and now and reference == asked and now.time_ms < before.time_ms:
             raise _refusal(
                 f"{asked} is v{record.version}, but v{before.version} was there before and is "
-                f"signed later. A tracker is serving an old version, or the newer version was "
-                f"removed, for example by a restore. Its publisher can push or tag it again"
+                f"signed later; its publisher can push or tag it again. A tracker is serving an "
+                f"old version, or the newer version was removed, for example by a restore"
             )
     given = [one for one in found if any(map(one.signer.startswith, keys))]
     accepted = [one._replace(time_ms=0, version=0, reference=space) for one in given]

@@ -14,7 +14,6 @@ from tracker_raft.cli import trackers_here
 from tracker_raft.cli.selection import (
     cluster_meant,
     remember_cluster,
-    same_cluster,
     trackers_option,
 )
 from tracker_raft.cluster import single_trackers
@@ -116,10 +115,3 @@ def test_the_record_of_a_killed_tracker_does_not_count(tmp_path):
     assert own_trackers() == []
     with recorded(tmp_path / "n2", "127.0.0.1:7002"):
         assert not record.exists()
-
-
-def test_a_suggested_command_selects_the_same_cluster():
-    command = click.command()(trackers_option(lambda trackers: same_cluster("agents")))
-    typed = ["--data-dir", "a b", "--identity", "none"]
-    line = command.main([*typed], standalone_mode=False)
-    assert shlex.split(line) == ["p2p-cluster", "agents", *typed]

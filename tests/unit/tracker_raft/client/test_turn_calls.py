@@ -44,7 +44,7 @@ def test_a_halted_rollout_names_the_host_and_its_message():
     assert client.say("a", TurnStep.ASK) == granted
     assert client.say("b", TurnStep.ASK).state is SwitchState.QUEUED
     assert client.say("a", TurnStep.FAILED, "no\x1bway " + "é" * 200, previous=7).halted
-    failure = SwitchFailure("a", "host-a", "no way " + "é" * 96, 7)
+    failure = SwitchFailure("a", "host-a", "no way " + "é" * 95 + "...", 7)
     found = client.rollout("m")
     assert (found.at_once, found.halted, found.is_complete) == (1, failure, False)
     assert found.obstacle == f"the rollout has halted: host-a failed to switch: {failure.message}"

@@ -1,0 +1,131 @@
+"""What error messages call each operation. Pure.
+
+Trackers keep the names of the wire in their refusals, because replies are part of the replicated
+state and older clients look for those names. The command line rewords them with :func:`reworded`.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+WORDS: Final = {
+    "add_node": "adding the tracker",
+    "add_token": "making the join line",
+    "agents": "listing the hosts",
+    "answer_request": "answering the request for a role",
+    "assignments": "asking for this host's assignments",
+    "audit": "reading the audit trail",
+    "authority": "asking for the cluster's authority",
+    "bind_hash": "announcing the file's hash",
+    "bind_origin": "binding the name to its origin",
+    "check_push": "checking the push",
+    "claim_part": "claiming a part of the origin",
+    "close_namespace": "closing or opening the namespace",
+    "close_session": "closing the request session",
+    "commit_stage": "publishing the pushed version",
+    "complete": "announcing the finished download",
+    "copies": "counting the copies",
+    "create_namespace": "creating the namespace",
+    "describe_origin": "recording the origin's files",
+    "dissolve_namespace": "dissolving the namespace",
+    "drain": "changing the host's drain",
+    "end_stage": "ending the push",
+    "enroll": "joining the cluster",
+    "give_namespace": "transferring the namespace",
+    "grant": "changing the role",
+    "held_copies": "listing this host's copies",
+    "invitations": "asking which peers want a connection",
+    "invite": "asking a peer to connect",
+    "join": "announcing this peer",
+    "keep": "setting the number of copies",
+    "keys": "listing the certificates",
+    "leave": "withdrawing this peer",
+    "leave_namespace": "leaving the namespace",
+    "list": "listing the names",
+    "log": "reading the log",
+    "lookup": "looking up the name",
+    "members": "changing the trackers",
+    "missing_copies": "listing the missing copies",
+    "namespace": "reading the namespace",
+    "namespaces": "listing the namespaces",
+    "needed_copies": "listing the copies that the cluster needs",
+    "next_versions": "asking for the next version numbers",
+    "note_backup": "recording the backup",
+    "obtain_identity": "getting the tracker's certificate",
+    "open_session": "opening a request session",
+    "origin": "looking up the origin",
+    "origins": "listing the origins",
+    "peers": "listing the peers",
+    "ping": "contacting the tracker",
+    "place": "placing the name",
+    "placements": "listing the placements",
+    "publish": "publish",
+    "publish_many": "publishing several names",
+    "publishers": "reading the list of publishers",
+    "quota": "reading the quota",
+    "register_agent": "registering the agent",
+    "release_copies": "releasing this host's copies",
+    "release_part": "releasing a part of the origin",
+    "remove": "removing the name or version",
+    "remove_node": "removing the tracker",
+    "remove_token": "withdrawing the join line",
+    "renew": "renewing this peer's lease",
+    "renew_certificate": "renewing the certificate",
+    "renew_stage": "extending the push",
+    "report_agent": "reporting the agent's state",
+    "report_copies": "reporting this host's copies",
+    "report_failures": "reporting this host's failures",
+    "report_part": "reporting a part of the origin",
+    "request_role": "asking for the role",
+    "retention": "reading the retention policy",
+    "retry_rollout": "retrying the rollout",
+    "revoke": "revoking the key",
+    "role_requests": "listing the requests for roles",
+    "rollout": "reading the rollout",
+    "rotate_authorities": "replacing the authorities",
+    "set_identity": "changing the cluster's identity",
+    "set_quota": "changing the quota",
+    "set_retention": "changing the retention policy",
+    "sign_publishers": "signing the list of publishers",
+    "snapshot": "taking a snapshot",
+    "snapshot_part": "reading the snapshot",
+    "stage": "beginning the push",
+    "stats": "reading the statistics",
+    "status": "reading the status",
+    "switches": "listing the hosts' switches",
+    "tag": "setting the tag",
+    "tokens": "listing the join lines",
+    "transfer_leadership": "transferring the leadership",
+    "turn": "reporting this host's switch",
+    "unbind_origin": "unbinding the name from its origin",
+    "unplace": "removing the placement",
+    "untag": "removing the tag",
+    "versions": "listing the versions",
+    "watch": "watching for changes",
+}
+"""By the name on the wire. Each is the subject of a sentence, such as "... did not happen"."""
+
+_TOO_EARLY: Final = r"(the cluster is at version \d+, )'(\w+)' needs (?=\d)"
+_UNKNOWN: Final = r"\boperation '(\w+)' is not known (here|to the leader)"
+
+
+def in_words(op: str) -> str:
+    """The operation named ``op`` on the wire, as the subject of a sentence."""
+    return WORDS.get(op, op)
+
+
+def reworded(text: str, command: str | None = None) -> str:
+    """An error's text without the names of operations. ``command``: what the user typed, which
+    replaces the operation before the first colon."""
+    subject, colon, rest = text.partition(": ")
+    if colon and (subject in WORDS or subject in WORDS.values()):
+        text = f"{command or in_words(subject)}: {rest}"
+    text = re.sub(_TOO_EARLY, lambda one: f"{one[1]}and {in_words(one[2])} needs version ", text)
+    return re.sub(_UNKNOWN, _needs_upgrade, text)
+
+
+def _needs_upgrade(found: re.Match[str]) -> str:
+    if found[1] not in WORDS:
+        return found[0]
+    return f"{WORDS[found[1]]} is not known {found[2]} (upgrade the trackers)"
