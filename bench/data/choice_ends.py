@@ -21,7 +21,7 @@ import time
 from pathlib import Path
 
 import peer
-from bench.harness.ends import HOST, say
+from bench.harness.ends import HOST, reserved_port, say
 from bench.swarm_sim.selections import CHOICES
 from peer.limits import PeerLimits
 from peer.throttle import TokenBucket
@@ -72,15 +72,14 @@ class Relay:
 
 
 def source(path: str, name: str, trackers: str) -> None:
-    with socket.create_server((HOST, 0)) as held:
-        port = held.getsockname()[1]  # free again in a moment, for the seeder
-    relay = Relay((HOST, port))
-    bind = f"{HOST}:{port}"
-    with peer.Peer(trackers.split(","), bind=bind, advertise=relay.address) as sharing:
-        sharing.share(path, name)
-        say(peer=sharing.id)
-        for line in sys.stdin:
-            relay.set_rate(int(json.loads(line)))
+    with reserved_port() as port:
+        relay = Relay((HOST, port))
+        bind = f"{HOST}:{port}"
+        with peer.Peer(trackers.split(","), bind=bind, advertise=relay.address) as sharing:
+            sharing.share(path, name)
+            say(peer=sharing.id)
+            for line in sys.stdin:
+                relay.set_rate(int(json.loads(line)))
 
 
 def fetch(

@@ -17,7 +17,8 @@ from pathlib import Path
 import psutil
 
 from bench.harness.children import End
-from bench.harness.hosts import hosts, wait_until
+from bench.harness.hosts import hosts
+from bench.harness.waiting import wait_until
 from peer import Peer, Shared
 from tracker_raft.protocol.placements import RolloutState
 

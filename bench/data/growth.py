@@ -15,7 +15,6 @@ import resource
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -27,6 +26,7 @@ from bench.data.rollout import idle
 from bench.data.small import TMPFS
 from bench.harness import fleets, measure
 from bench.harness.children import End
+from bench.harness.waiting import wait_quiet, wait_until
 from peer import Peer
 from peer.content.manifest import content_id
 from peer.files.scan import scan
@@ -37,10 +37,10 @@ FACTOR = 10
 GOALS = {"gc": 12, "get": 2, "push": 2, "placing": 12}
 """The most that the larger size may cost, relative to the smaller one."""
 FILE_BYTES = 2_000
-POLL_S = 0.25
-SETTLE_S = 1.0
-"""For the reports that follow a command."""
 LIMIT_S = 600.0
+
+_wait = partial(wait_until, poll_s=0.25, limit_s=LIMIT_S)
+"""It asks seldom, because the CPU time of the trackers counts."""
 
 
 class Site:
@@ -106,9 +106,13 @@ class Site:
         before = self._cpu_s(agent)
         for _ in range(runs):
             work()
-        time.sleep(SETTLE_S)
+        self.settle(agent)
         used = {key: 1000 * (now - before[key]) / runs for key, now in self._cpu_s(agent).items()}
         return {"cpu_ms": sum(used.values()), **used}
+
+    def settle(self, agent: End | None) -> None:
+        """Wait for the work that follows a command, such as reports."""
+        wait_quiet(lambda: sum(self._cpu_s(agent).values()))
 
     def _cpu_s(self, agent: End | None) -> dict[str, float]:
         commands = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -129,22 +133,14 @@ def new_site() -> Iterator[Site]:
         yield Site(Path(folder), fleet, peer)
 
 
-def wait_until(is_done: Callable[[], object], what: str) -> None:
-    until_s = time.monotonic() + LIMIT_S
-    while not is_done():
-        if time.monotonic() > until_s:
-            raise TimeoutError(f"not within {LIMIT_S:g} s: {what}")
-        time.sleep(POLL_S)
-
-
 def with_contents(count: int, runs: int, seconds: float) -> dict[str, dict[str, float]]:
     with new_site() as site:
         names, client = site.stock(count), site.client
         with site.agent() as agent:
-            wait_until(lambda: any(client.agents()), "the agent reports")
+            _wait(lambda: any(client.agents()), "the agent reports")
             for name in names:
                 client.keep(name, or_fewer=True)
-            wait_until(lambda: not any(client.missing_copies()), "all copies count")
+            _wait(lambda: not any(client.missing_copies()), "all copies count")
             wanted = [site.shared() for _ in range(runs)]
 
             def get() -> None:
@@ -154,7 +150,7 @@ def with_contents(count: int, runs: int, seconds: float) -> dict[str, dict[str, 
                 names.append((path := site.new_file()).name)
                 site.command("push", path, "--copies", 1)
 
-            time.sleep(SETTLE_S)
+            site.settle(agent)
             found = {"get": site.cost(agent, get, runs), "push": site.cost(agent, push, runs)}
             found["idle"] = idle([agent], seconds) | {"peak_mib": agent.memory_mib()["peak"]}
         for name in names:
@@ -170,7 +166,7 @@ def with_contents(count: int, runs: int, seconds: float) -> dict[str, dict[str, 
 def with_placements(count: int) -> dict[str, dict[str, float]]:
     with new_site() as site, site.agent() as agent:
         names, client = [site.shared() for _ in range(count)], site.client
-        wait_until(lambda: any(client.agents()), "the agent reports")
+        _wait(lambda: any(client.agents()), "the agent reports")
 
         def is_ready(name: str) -> bool:
             return client.rollout(name).is_complete
@@ -179,7 +175,7 @@ def with_placements(count: int) -> dict[str, dict[str, float]]:
             for name in names:
                 client.place(name)
             for name in names:
-                wait_until(partial(is_ready, name), f"{name} is ready")
+                _wait(partial(is_ready, name), f"{name} is ready")
 
         return {"placing": site.cost(agent, place)}
 

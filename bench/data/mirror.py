@@ -22,7 +22,7 @@ import psutil
 from bench.data.small import TMPFS
 from bench.harness import measure
 from bench.harness.children import End
-from bench.harness.hosts import FRAME_OVERHEAD, Host, hosts, wait_until
+from bench.harness.hosts import FRAME_OVERHEAD, Host, hosts
 from bench.rivals.commands import RIVALS
 from peer.gateways.hub.options import DEFAULT_BIND
 
@@ -91,8 +91,7 @@ def warm(host: Host, source: Path, result: measure.Result) -> None:
     }
     nginx = host.start(*RIVALS[0].server(host.home, source.parent, NGINX_PORT))
     try:
-        listening = Path(f"/proc/{nginx.pid}/net/tcp")
-        wait_until(lambda: f":{NGINX_PORT:04X} " in listening.read_text(), "nginx listens")
+        host.wait_listening(NGINX_PORT)
         read_warm(host, source, urls["mirror"], "curl")
         readers = {
             f"{server} to {client}": partial(read_warm, host, source, url, client)

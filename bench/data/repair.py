@@ -20,16 +20,21 @@ from pathlib import Path
 import click
 
 from bench.harness import measure
-from bench.harness.hosts import Host, hosts, wait_until
+from bench.harness.hosts import Host, hosts
+from bench.harness.waiting import LIMIT_S, wait_until
 from peer.agent.heartbeat import LEASE_S
 
 COPIES = 2
-WAITER = """
-import sys, time
+WAIT_S = LIMIT_S - 10
+"""Less than the limit of a command, so that the error says what did not happen."""
+WAITER = f"""
+import sys
+from bench.harness.waiting import wait_until
 from tracker_raft import TrackerClient
 with TrackerClient() as client:
-    while len({*client.copies("model").holders} - {sys.argv[1]}) < int(sys.argv[2]):
-        time.sleep(0.05)
+    def is_back():
+        return len(set(client.copies("model").holders) - set(sys.argv[1:])) >= {COPIES}
+    wait_until(is_back, "the lost copy is back", poll_s=0.05, limit_s={WAIT_S})
 """
 
 
@@ -57,7 +62,7 @@ def lose_a_copy(mib: int, mbit: int) -> dict[str, float]:
         wait_until(has_just_reported, "a report of the holder")
         agents[lost["host"]].kill()
         killed_s = time.monotonic()
-        publisher.run(sys.executable, "-c", WAITER, lost["peer"], COPIES)
+        publisher.run(sys.executable, "-c", WAITER, lost["peer"])
         repair_s = time.monotonic() - killed_s
     goal_s = LEASE_S + 2 * transfer_s
     return {"transfer_s": transfer_s, "repair_s": repair_s, "of_goal": repair_s / goal_s}

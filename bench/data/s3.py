@@ -20,7 +20,7 @@ import click
 from bench.data.mirror import NGINX_PORT, peak_mib
 from bench.data.small import TMPFS
 from bench.harness import measure
-from bench.harness.hosts import Host, hosts, wait_until
+from bench.harness.hosts import Host, hosts
 from bench.rivals.commands import RIVALS
 from peer.gateways.s3.options import BUCKET, DEFAULT_BIND
 
@@ -79,8 +79,7 @@ def warm(host: Host, source: Path, runs: int, peaks: list[float]) -> list[measur
         (host.home / "checked").unlink()
         nginx = host.start(*RIVALS[0].server(host.home, source.parent, NGINX_PORT))
         try:
-            listening = Path(f"/proc/{nginx.pid}/net/tcp")
-            wait_until(lambda: f":{NGINX_PORT:04X} " in listening.read_text(), "nginx listens")
+            host.wait_listening(NGINX_PORT)
             urls, size = {"warm s3": GATEWAY, "warm nginx": NGINX}, source.stat().st_size
             readers = {name: partial(read, host, url, size) for name, url in urls.items()}
             return measure.alternate(runs, readers, measure.progress)

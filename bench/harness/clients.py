@@ -205,11 +205,14 @@ async def _counted(
     before_s, own_s, begun_s = cpu_s(), time.process_time(), time.perf_counter()
     tally.counting = True
     await asyncio.sleep(seconds)
+    # A stall can outlast a short window, and CPU time comes in ticks. Others divide by both.
+    while tally.operations <= 0 or cpu_s() == before_s:
+        if time.perf_counter() > begun_s + seconds + ANSWER_S:
+            raise RuntimeError(f"nothing was answered in {ANSWER_S:g} s; {tally.failed} failed")
+        await asyncio.sleep(0.01)
     tally.counting = False
     took_s = time.perf_counter() - begun_s
     used_s, own_s = cpu_s() - before_s, time.process_time() - own_s
-    if not tally.operations:
-        raise RuntimeError(f"nothing was answered in {took_s:.1f} s; {tally.failed} failed")
     return {
         "per_s": tally.operations / took_s,
         "p50_ms": measure.percentile(tally.latencies_ms, 50),

@@ -30,7 +30,8 @@ import struct
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -59,6 +60,15 @@ def timed(work: Callable[[], object]) -> None:
     cpu, begun = cpu_s(), time.monotonic()
     work()
     say(seconds=time.monotonic() - begun, cpu_s=cpu_s() - cpu)
+
+
+@contextmanager
+def reserved_port() -> Iterator[int]:
+    """A port for a server that sets ``SO_REUSEADDR``. The kernel gives it to nobody else."""
+    with socket.socket() as held:
+        held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        held.bind((HOST, 0))
+        yield held.getsockname()[1]
 
 
 # -- the limits -----------------------------------------------------------------------------------

@@ -10,27 +10,19 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import click
 
 from bench.harness.measure import ROOT
+from bench.harness.waiting import LIMIT_S, wait_until
 from tracker_raft.testing.namespaces import Namespace, why_unavailable
 
-LIMIT_S = 300.0
 PROGRAM = (sys.executable, "-m", "peer")
 FRAME_OVERHEAD = 1514 / 1448
 """Bytes on an Ethernet link for each byte of TCP."""
-
-
-def wait_until(condition: Callable[[], object], what: str) -> None:
-    until_s = time.monotonic() + LIMIT_S
-    while not condition():
-        if time.monotonic() > until_s:
-            raise TimeoutError(f"not within {LIMIT_S} s: {what}")
-        time.sleep(0.02)
 
 
 class Host:
@@ -91,6 +83,11 @@ class Host:
     def serve(self, *words: object) -> subprocess.Popen[bytes]:
         """``p2p-cluster share`` or ``agent``, from the moment it serves."""
         return self.start(*PROGRAM, *words, ready="serving")
+
+    def wait_listening(self, port: int) -> None:
+        # Not the table of the server's process: that may not have entered this network yet.
+        table = Path(f"/proc/{self.space.pid}/net/tcp")
+        wait_until(lambda: f":{port:04X} " in table.read_text(), f"{self.name} listens at {port}")
 
     def limit_uplink(self, mbit: float) -> None:
         shaper = f"tbf rate {mbit}mbit burst 128k latency 20ms"

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from bench.harness.hosts import hosts, wait_until
+from bench.harness.hosts import hosts
 from bench.harness.measure import random_file
+from bench.harness.waiting import wait_until
 from bench.report.figure import Figure
 from bench.report.transfers import Scale
 

@@ -11,9 +11,10 @@ from array import array
 from collections.abc import Iterator
 from pathlib import Path
 
-from bench.harness.hosts import hosts, wait_until
+from bench.harness.hosts import hosts
 from bench.harness.measure import MIB, random_file
 from bench.harness.memory import WarmMemory
+from bench.harness.waiting import wait_until
 from bench.report.figure import Figure
 from bench.report.transfers import Scale
 

@@ -13,9 +13,10 @@ from pathlib import Path
 
 from bench.data.tls import make_certificate
 from bench.harness.children import End
-from bench.harness.hosts import FRAME_OVERHEAD, PROGRAM, Host, hosts, wait_until
+from bench.harness.hosts import FRAME_OVERHEAD, PROGRAM, Host, hosts
 from bench.harness.measure import MIB, random_file, same_and_remove
 from bench.harness.memory import WarmMemory
+from bench.harness.waiting import wait_until
 from bench.report.figure import Figure
 from bench.rivals import libtorrent_ends
 

@@ -6,8 +6,9 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from bench.harness.hosts import Host, hosts, wait_until
+from bench.harness.hosts import Host, hosts
 from bench.harness.measure import MIB, random_file
+from bench.harness.waiting import wait_until
 from bench.report.figure import Figure
 from bench.report.transfers import Scale
 

@@ -12,17 +12,16 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import psutil
 
 from bench.harness import measure
-from bench.harness.ends import HOST
+from bench.harness.ends import HOST, reserved_port
 from bench.harness.memory import WarmMemory
-
-STARTED_S = 10.0
+from bench.harness.waiting import wait_until
 
 NGINX = """daemon off; worker_processes 1; pid {folder}/pid; error_log {folder}/err warn; {user}
 events {{ worker_connections 1024; }}
@@ -101,37 +100,36 @@ class Server:
     def cpu_s(self) -> float:
         """Of it and its children, those that ended included."""
         top = psutil.Process(self.process.pid)
-        times = [one.cpu_times() for one in (top, *top.children(recursive=True))]
-        ended = times[0].children_user + times[0].children_system
-        return float(sum(one.user + one.system for one in times) + ended)
+        while True:
+            children, own = top.children(recursive=True), top.cpu_times()
+            with suppress(psutil.NoSuchProcess):  # its time has gone to its parent: count again
+                times = [own, *(one.cpu_times() for one in children)]
+                ended = own.children_user + own.children_system
+                return float(sum(one.user + one.system for one in times) + ended)
 
 
 @contextmanager
 def serving(rival: Rival, folder: Path, root: Path) -> Iterator[Server]:
     """The server of ``rival``; its own files go into ``folder``."""
     folder.mkdir()
-    with socket.create_server((HOST, 0)) as free:
-        port = free.getsockname()[1]
-    process = subprocess.Popen(rival.server(folder, root, port), stdin=subprocess.DEVNULL)
-    try:
-        _wait_until_it_listens(process, port)
-        yield Server(process, port)
-    finally:
-        process.terminate()
-        process.wait()
-
-
-def _wait_until_it_listens(process: subprocess.Popen[bytes], port: int) -> None:
-    until_s = time.monotonic() + STARTED_S
-    while True:
+    with reserved_port() as port:
+        process = subprocess.Popen(rival.server(folder, root, port), stdin=subprocess.DEVNULL)
         try:
-            socket.create_connection((HOST, port)).close()
-        except OSError:
-            if process.poll() is not None or time.monotonic() > until_s:
-                raise RuntimeError(f"{process.args!r} does not listen on {port}") from None
-            time.sleep(0.02)
-        else:
-            return
+            wait_until(lambda: _listens(process, port), f"{process.args!r} listens on {port}")
+            yield Server(process, port)
+        finally:
+            process.terminate()
+            process.wait()
+
+
+def _listens(process: subprocess.Popen[bytes], port: int) -> bool:
+    try:
+        socket.create_connection((HOST, port)).close()
+    except OSError:
+        if process.poll() is not None:
+            raise RuntimeError(f"{process.args!r} ended before it listened on {port}") from None
+        return False
+    return True
 
 
 def run(

@@ -12,7 +12,6 @@ trackers on loopback. One placement is for all of them.
 from __future__ import annotations
 
 import asyncio
-import random
 import tempfile
 import time
 from functools import partial
@@ -46,8 +45,9 @@ GB = 10**9
 class SimulatedAgent:
     """One agent: a heartbeat and a long poll on one connection."""
 
-    def __init__(self, number: int, place: Address) -> None:
-        self.peer = f"agent-{number}"
+    def __init__(self, number: int, place: Address, phase: float) -> None:
+        """``phase``: from 0 to 1; when in each interval it reports."""
+        self.peer, self.phase = f"agent-{number}", phase
         self.knows_s: dict[int, float] = {}
         """When it learned of each version."""
         self._place = place
@@ -81,7 +81,7 @@ class SimulatedAgent:
         await self._ask(operation, session=self._session, seq=seq, low=seq)
 
     async def _beat(self) -> None:
-        await asyncio.sleep(random.uniform(0, LEASE_S / 3))
+        await asyncio.sleep(self.phase * LEASE_S / 3)
         while True:
             await self.report()
             await asyncio.sleep(LEASE_S / 3)
@@ -119,7 +119,7 @@ class Agents:
 
     def __init__(self, fleet: fleets.OurFleet, size: int) -> None:
         places = [Address.parse(endpoint) for endpoint in fleet.endpoints]
-        self.all = [SimulatedAgent(n, places[n % len(places)]) for n in range(size)]
+        self.all = [SimulatedAgent(n, places[n % len(places)], n / size) for n in range(size)]
 
     async def __aenter__(self) -> Self:
         for start in range(0, len(self.all), 100):  # trackers allow 256 connections without a hello
@@ -165,7 +165,7 @@ async def _fetching(fleet: fleets.OurFleet, agents: Agents, seconds: float) -> d
     until_s = time.perf_counter() + seconds
 
     async def fetch(agent: SimulatedAgent) -> None:
-        await asyncio.sleep(random.uniform(0, REPORT_S))
+        await asyncio.sleep(agent.phase * REPORT_S)
         while (left_s := until_s - time.perf_counter()) > 0:
             percent = round(100 * (1 - left_s / seconds))
             await agent.report(AgentReport(bytes(32), "fetching", max(0, percent), GB))

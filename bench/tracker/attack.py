@@ -77,7 +77,8 @@ def places(cores: Sequence[int], trackers: int) -> list[set[int]]:
 def run_on(pid: int, cores: set[int]) -> None:
     """Let all threads of a process run on these cores alone."""
     for thread in psutil.Process(pid).threads():
-        os.sched_setaffinity(thread.id, cores)
+        with suppress(ProcessLookupError):  # the thread has ended
+            os.sched_setaffinity(thread.id, cores)
 
 
 def cpu_s(pid: int) -> float:
@@ -107,12 +108,14 @@ class Slices:
         self._passed_s = self._ran_s = self._waited_s = 0.0
 
     def add(self) -> None:
-        """One more: call one after the other."""
+        """One more: call one after the other, each at least once."""
         begun = time.monotonic(), cpu_s(self._leader), waited_s(self._leader)
-        while time.monotonic() < begun[0] + self._seconds:
+        while True:
             for name in self._calls:
                 self._call(name)
                 time.sleep(PACE_S)
+            if time.monotonic() >= begun[0] + self._seconds:
+                break
         self._passed_s += time.monotonic() - begun[0]
         self._ran_s += cpu_s(self._leader) - begun[1]
         self._waited_s += waited_s(self._leader) - begun[2]
@@ -163,8 +166,7 @@ class Bed:
 
     def round(self, kind: str) -> dict[str, float]:
         """Slices without and with one kind of attack, in turns."""
-        self._cluster.wait_ready()
-        self._share_out()
+        self._share_out(self._cluster.wait_ready())
         term = self._term()
         leader = self._cluster.pid(self._targets[0]) or 0
         with TrackerClient(self._endpoints()) as client:
@@ -195,10 +197,9 @@ class Bed:
             "elections": float(self._term() - term),
         }
 
-    def _share_out(self) -> None:
+    def _share_out(self, leader: str) -> None:
         """Give each tracker its cores. The leader may have changed since the last round."""
         if self._cores:
-            leader = self._status()["leader"]
             nodes = sorted(self._cluster.nodes, key=lambda node: node != leader)
             *own, rest = places(self._cores, len(nodes))
             for node, cores in zip(nodes, own, strict=True):
@@ -244,11 +245,8 @@ class Bed:
         return [str(place.endpoint) for place in self._layout.nodes if place.node in self._targets]
 
     def _term(self) -> int:
-        return int(self._status()["term"])
-
-    def _status(self) -> dict[str, Any]:
         with TrackerClient(self._cluster.endpoints) as client:
-            return client.status(deadline_s=CALL_DEADLINE_S)
+            return int(client.status(deadline_s=CALL_DEADLINE_S)["term"])
 
     def _processes(self) -> list[psutil.Process]:
         pids = [self._cluster.pid(node) for node in self._cluster.nodes]

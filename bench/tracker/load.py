@@ -24,12 +24,14 @@ import msgpack
 from bench.harness import measure
 from tracker_raft import wire
 from tracker_raft.config import PROTOCOL_VERSION, MachineLimits
+from tracker_raft.errors import Refused, from_wire
 from tracker_raft.protocol import commands
 
 FRAME_BYTES_MAX = 1024 * 1024
 FIRST_ID = 1 << 20
 """From here on msgpack writes an id in five bytes, the same for all."""
 TICK_S = 0.002
+SESSIONS_S = 30
 WINDOW = MachineLimits().session_window_max - 1
 PIECE_BYTES = 512 * 1024
 LOOKED_AT = 4
@@ -275,7 +277,8 @@ class Generator:
     async def closed_loop(
         self, requests: Requests, under_way: int, seconds: float, deadline_s: float = 30.0
     ) -> Counted:
-        """Keep ``under_way`` requests on each connection for so long."""
+        """Keep ``under_way`` requests on each connection for so long, and until one has succeeded.
+        Raises TimeoutError if none does within ``deadline_s`` more."""
         counted = self._begin(deadline_s)
         begun = time.perf_counter()
         owed = dict.fromkeys(self._lines, under_way)
@@ -298,6 +301,10 @@ class Generator:
             line._told = again
         refill()
         await asyncio.sleep(seconds)
+        while not counted.good:
+            if time.perf_counter() > begun + seconds + deadline_s:
+                raise TimeoutError(f"no request succeeded in {deadline_s:g} s: {counted}")
+            await asyncio.sleep(TICK_S)
         counted.seconds = time.perf_counter() - begun
         self._counting = False
         owed.clear()
@@ -367,7 +374,7 @@ class Generator:
 
 
 async def sessions(endpoint: str, count: int, tls: ssl.SSLContext | None = None) -> list[int]:
-    """That many new request sessions."""
+    """That many new request sessions. It asks again while the tracker is busy or has no leader."""
     host, _, port = endpoint.rpartition(":")
     reader, writer = await asyncio.open_connection(
         host, int(port), ssl=tls, server_hostname=None if tls is None else ""
@@ -375,18 +382,27 @@ async def sessions(endpoint: str, count: int, tls: ssl.SSLContext | None = None)
     try:
         hello = {"id": 0, "op": "hello", "protocol": PROTOCOL_VERSION}
         writer.write(wire.encode(hello, FRAME_BYTES_MAX))
-        for number in range(1, count + 1):
-            body = {"id": number, "op": "open_session", "deadline_ms": 30_000}
+
+        def ask(number: int) -> None:
+            body = {"id": number, "op": "open_session", "deadline_ms": SESSIONS_S * 1000}
             writer.write(wire.encode(body, FRAME_BYTES_MAX))
+
+        for number in range(1, count + 1):
+            ask(number)
         found: list[int] = []
+        until_s = time.monotonic() + SESSIONS_S
         while len(found) < count:
             length = wire.frame_length(await reader.readexactly(4), FRAME_BYTES_MAX)
             reply: dict[str, Any] = wire.decode_body(await reader.readexactly(length))
             if reply["id"] == 0:
                 continue
-            if "ok" not in reply:
+            if "ok" in reply:
+                found.append(int(reply["ok"]["session"]))
+            elif isinstance(from_wire(reply), Refused) or time.monotonic() > until_s:
                 raise RuntimeError(f"no session: {reply}")
-            found.append(int(reply["ok"]["session"]))
+            else:
+                await asyncio.sleep(TICK_S)
+                ask(reply["id"])
         return found
     finally:
         writer.close()

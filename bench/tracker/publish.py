@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
-import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
@@ -26,6 +25,7 @@ import click
 
 from bench.harness import clients, fleets, measure
 from bench.harness.clients import Client, Place, Tally
+from bench.harness.waiting import wait_quiet
 from bench.rivals import etcd, stock
 from bench.rivals.tracker_clients import EtcdPuts, StockPuts
 from bench.tracker.our_clients import OurBatches, OurPublishes, our_publishes
@@ -36,9 +36,6 @@ SIZES = (1, 64, 256, 1000)
 BATCHERS = (4, 16)
 """So many clients send many operations at once. In frames only the first number of them: a tracker
 that was not busy yet refuses what is beyond a thousand operations."""
-QUIET_S, QUIET_SHARE, QUIET_MAX_S = 0.3, 0.15, 30.0
-"""A fleet that took no more of one core for so long has nothing to do; beyond the last it is
-measured all the same."""
 COLUMNS = ("per_s", "p50_ms", "p99_ms", "cpu_us", "client_cores", "failed")
 
 
@@ -70,16 +67,6 @@ class Contender:
         found: Place = self._fleet.client_place[node]
         return found
 
-    def _wait_quiet(self) -> None:
-        """What the run before left to be done (a snapshot, above all) is not counted here."""
-        until_s, before_s = time.monotonic() + QUIET_MAX_S, self._cpu_s()
-        while time.monotonic() < until_s:
-            time.sleep(QUIET_S)
-            now_s = self._cpu_s()
-            if now_s - before_s < QUIET_SHARE * QUIET_S:
-                break
-            before_s = now_s
-
     def _cpu_s(self) -> float:
         return sum(fleets.cpu_s(self._fleet).values())
 
@@ -89,7 +76,9 @@ class Contender:
         """``count`` clients, so many operations in each of their requests. The first of them is at
         the leader, or so many nodes further."""
         found = self.places
-        self._wait_quiet()
+        wait_quiet(
+            self._cpu_s
+        )  # what the run before left to do, such as a snapshot, is not counted
 
         async def run() -> dict[str, float]:
             tally, places, make = Tally(), found[first:] + found[:first], self._make

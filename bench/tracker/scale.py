@@ -88,7 +88,7 @@ def catch_up(fleet: fleets.OurFleet, operations: int) -> dict[str, float]:
     async def some() -> int:
         tally = Tally()
         made = await our_publishes(tally, places, WRITERS, BATCH)
-        await clients.closed_loop(tally, made, PUBLISH_S, lambda: 0.0, warm_s=0.0)
+        await clients.closed_loop(tally, made, PUBLISH_S, time.process_time, warm_s=0.0)
         return tally.operations
 
     while published < operations:

@@ -10,6 +10,7 @@ import os
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from tracker_raft.cli.group import main
@@ -19,7 +20,7 @@ def slowed(sync: Callable[[int], None], file: Path) -> Callable[[int], None]:
     """``sync`` with what ``file`` says beside it."""
 
     def synced(handle: int) -> None:
-        if file.exists():
+        with suppress(FileNotFoundError):
             time.sleep(float(file.read_text() or 0) / 1000)
         sync(handle)
 

@@ -1,0 +1,33 @@
+"""Waits that have a limit: for a condition, and for processes to finish their work."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+LIMIT_S = 300.0
+QUIET_S, QUIET_SHARE, QUIET_MAX_S = 0.3, 0.15, 30.0
+"""Processes that took less than this share of one core for so long have nothing to do. After the
+last, the benchmark goes on all the same."""
+
+
+def wait_until(
+    condition: Callable[[], object], what: str, *, poll_s: float = 0.02, limit_s: float = LIMIT_S
+) -> None:
+    """Raises TimeoutError, which names ``what``."""
+    until_s = time.monotonic() + limit_s
+    while not condition():
+        if time.monotonic() > until_s:
+            raise TimeoutError(f"not within {limit_s:g} s: {what}")
+        time.sleep(poll_s)
+
+
+def wait_quiet(cpu_s: Callable[[], float]) -> None:
+    """Wait until the CPU time of some processes is flat."""
+    until_s, before_s = time.monotonic() + QUIET_MAX_S, cpu_s()
+    while time.monotonic() < until_s:
+        time.sleep(QUIET_S)
+        now_s = cpu_s()
+        if now_s - before_s < QUIET_SHARE * QUIET_S:
+            return
+        before_s = now_s
