@@ -8,8 +8,10 @@ import pytest
 from tests.sim.fleet import push_mutants, random_runs, sweep, switch_mutants
 from tests.sim.fleet.mutants import MUTANTS
 from tests.sim.fleet.promises import Promise
+from tests.sim.fleet.seeded_run import play_seeds
 from tests.sim.fleet.stories import STORIES
 from tests.sim.fleet.world import Fleet
+from tests.sim.seeds import seed_ranges
 
 LONG_STORIES = {"many_versions_have_no_source", "empty_hosts_come_after_many_full_ones"}
 EVERY = {
@@ -52,22 +54,14 @@ def test_each_call_fails_in_turn(scene, fault, every, tmp_path):
     assert at > 0
 
 
-@pytest.mark.parametrize(
-    "seeds",
-    [
-        pytest.param(range(3), marks=pytest.mark.full),
-        pytest.param(range(3, 100), marks=pytest.mark.slow),
-    ],
-    ids=str,
-)
+@pytest.mark.parametrize("seeds", seed_ranges(3))
 def test_mixed_faults(seeds, tmp_path):
-    evictions = 0
-    for seed in seeds:
-        print(f"python -m tests.sim.fleet -v random --first {seed} --seeds 1")
-        with Fleet(tmp_path / "fleet") as fleet:
-            random_runs.play(fleet, seed)
-            evictions += fleet.checks.evictions
-    assert evictions > len(seeds)
+    def evictions(fleet):
+        return fleet.checks.evictions
+
+    assert sum(play_seeds(Fleet, random_runs.play, seeds, tmp_path, "random", evictions)) > len(
+        seeds
+    )
 
 
 @pytest.mark.full

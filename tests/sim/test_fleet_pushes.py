@@ -8,6 +8,8 @@ import pytest
 from tests.sim.fleet import push_stories
 from tests.sim.fleet.push_mutants import MUTANTS
 from tests.sim.fleet.pushes import FAULTS, PushFleet
+from tests.sim.fleet.seeded_run import play_seeds
+from tests.sim.seeds import seed_ranges
 
 
 @pytest.fixture(autouse=True)
@@ -34,22 +36,13 @@ def test_each_call_fails_in_turn(fault, tmp_path):
     assert {"check_push", "stage", "copies", "commit_stage", "end_stage"} <= failed
 
 
-@pytest.mark.parametrize(
-    "seeds",
-    [
-        pytest.param(range(5), marks=pytest.mark.full),
-        pytest.param(range(5, 100), marks=pytest.mark.slow),
-    ],
-    ids=str,
-)
+@pytest.mark.parametrize("seeds", seed_ranges(5))
 def test_pushes_race(seeds, tmp_path):
-    ends = set()
-    for seed in seeds:
-        print(f"python -m tests.sim.fleet -v push --only races --first {seed} --seeds 1")
-        with PushFleet(tmp_path / "fleet") as fleet:
-            push_stories.race(fleet, seed)
-            ends |= {one.error.code for one in fleet.pushes if one.error}
-    assert "conflict" in ends, "no push was overtaken"
+    def errors(fleet):
+        return {one.error.code for one in fleet.pushes if one.error}
+
+    ends = play_seeds(PushFleet, push_stories.race, seeds, tmp_path, "push --only races", errors)
+    assert "conflict" in set().union(*ends), "no push was overtaken"
 
 
 @pytest.mark.parametrize("mutant", MUTANTS)

@@ -6,10 +6,12 @@ from itertools import count
 import pytest
 
 from tests.sim.fleet import switch_runs
+from tests.sim.fleet.seeded_run import play_seeds
 from tests.sim.fleet.servers import SwitchFleet
 from tests.sim.fleet.sweep import FAULTS
 from tests.sim.fleet.switch_mutants import MUTANTS
 from tests.sim.fleet.switch_stories import STORIES
+from tests.sim.seeds import seed_ranges
 
 EVERY = {"unanswered": 3, "late": 5, "kill": 19, "cut-any": 13, "lasting-ENOSPC": 11}
 """CI fails one in so many calls."""
@@ -42,22 +44,15 @@ def test_each_call_fails_in_turn(fault, every, tmp_path):
     assert at > 0
 
 
-@pytest.mark.parametrize(
-    "seeds",
-    [
-        pytest.param(range(6), marks=pytest.mark.full),
-        pytest.param(range(6, 100), marks=pytest.mark.slow),
-    ],
-    ids=str,
-)
+@pytest.mark.parametrize("seeds", seed_ranges(6))
 def test_mixed_faults(seeds, tmp_path):
-    reached = set()
-    for seed in seeds:
-        print(f"python -m tests.sim.fleet -v switch --only random --first {seed} --seeds 1")
-        with SwitchFleet(tmp_path / "fleet") as fleet:
-            switch_runs.play(fleet, seed)
-            reached |= fleet.checks.reached
-    assert reached == {"halted", "returned", "superseded", "interrupted", "together"}
+    def states(fleet):
+        return {*fleet.checks.reached}
+
+    each = play_seeds(
+        SwitchFleet, switch_runs.play, seeds, tmp_path, "switch --only random", states
+    )
+    assert set().union(*each) == {"halted", "returned", "superseded", "interrupted", "together"}
 
 
 @pytest.mark.full

@@ -4,7 +4,8 @@
 * :mod:`trackers`, :mod:`turns`, :mod:`transfers`, :mod:`versions`: what stands in for sockets,
   threads and pushed files.
 * :mod:`promises` and :mod:`checks`: what must hold.
-* :mod:`sweep`, :mod:`stories`, :mod:`random_runs`: what happens.
+* :mod:`sweep`, :mod:`stories`, :mod:`random_runs`: what happens. :mod:`seeded_run`: the faults
+  that runs share.
 * :mod:`mutants`: the code without its safeguards.
 * :mod:`pushes`: publishers that run ``push``, with :mod:`push_checks`, :mod:`push_stories` and
   :mod:`push_mutants`.

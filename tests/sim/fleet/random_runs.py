@@ -9,7 +9,7 @@ from contextlib import suppress
 from random import Random
 
 from tests.sim.fleet.promises import Promise, require
-from tests.sim.fleet.trackers import FAILURES
+from tests.sim.fleet.seeded_run import SeededRun
 from tests.sim.fleet.world import SETTLE_S
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import commands
@@ -28,10 +28,9 @@ def play(fleet, seed):
     RandomRun(fleet, seed).play()
 
 
-class RandomRun:
-    def __init__(self, fleet, seed):
-        self._fleet, self._random = fleet, Random(seed)
-        self._joined = 0
+class RandomRun(SeededRun):
+    HOSTS_MIN, DOWN_S = 2, (0, 5, 90)
+    DISK_ERRORS, FAILS_WITHIN, CUT_WITHIN = (errno.ENOSPC, errno.EROFS, errno.EIO), 30, 40
 
     def play(self):
         fleet, choice = self._fleet, self._random.choice
@@ -62,9 +61,6 @@ class RandomRun:
         """Kept versions. The first letter of a peer id is its zone."""
         several = (name for name, wanted in self._fleet.wanted.items() if wanted > 1)
         return [name for name in several if len({one[0] for one in self._fleet.counted(name)}) == 1]
-
-    def _host(self):
-        return self._random.choice([*self._fleet.hosts.values()])
 
     def _stored(self, host):
         versions = [one for one in self._fleet.versions.values() if host.holds(one)]
@@ -150,28 +146,11 @@ class RandomRun:
         (host := self._host()).heal()
         return host
 
-    def lose(self):
-        if len(self._fleet.hosts) <= 2:
-            return None
-        self._fleet.lose(host := self._host())
-        return host
-
     def power_cut(self):
-        """Now, or in the middle of a step."""
-        host, keep = self._host(), Random(self._random.random())
-        if self._random.random() < 0.5:
-            host.crash(keep, self._random.choice((0, 5, 90)))
-            return host, "now"
-        host.after_cut = keep
-        host.disk.cut_at(self._random.randrange(40))
-        return host
+        return self._crash(self._host(), Random(self._random.random()))
 
     def kill(self):
         (host := self._host()).crash(None)
-        return host
-
-    def restart(self):
-        (host := self._host()).stop(self._random.choice((0, 5, 90)))
         return host
 
     def rot(self):
@@ -185,18 +164,3 @@ class RandomRun:
         if version is not None and host.path(version).exists():
             host.tamper(version, self._random.choice(("replaced", "removed", "added")))
         return host, version and version.content.hex()[:8]
-
-    def break_disk(self):
-        host, number = self._host(), self._random.choice((errno.ENOSPC, errno.EROFS, errno.EIO))
-        at, count = self._random.randrange(30), self._random.choice((1, 10, None))
-        host.disk.fail(number, at=at, count=count)
-        return host, errno.errorcode[number], at, count
-
-    def cut(self):
-        (host := self._host()).client.is_cut = True
-        return host
-
-    def lose_calls(self):
-        host, random = self._host(), Random(self._random.random())
-        host.client.fails = lambda operation: random.choice((None, None, None, *FAILURES))
-        return host

@@ -6,6 +6,7 @@ import errno
 from random import Random
 
 from tests.sim.fleet.promises import Promise, require
+from tests.sim.fleet.seeded_run import SeededRun
 from tests.sim.fleet.servers import FAILS, HANGS
 from tests.sim.fleet.sweep import FAULTS, LASTS_S
 from tests.sim.fleet.switch_stories import NAME, all_run, serving
@@ -39,13 +40,15 @@ def play(fleet, seed):
     SwitchRun(fleet, seed).play()
 
 
-class SwitchRun:
+class SwitchRun(SeededRun):
+    HOSTS_MIN, DOWN_S = 3, (0, 0, 5, 90)
+    DISK_ERRORS, FAILS_WITHIN, CUT_WITHIN = (errno.ENOSPC, errno.ENOSPC, errno.EIO), 10, 15
+
     def __init__(self, fleet, seed):
-        self._fleet, self._random = fleet, Random(seed)
+        super().__init__(fleet, seed)
         self._names = NAMES[: self._random.choice((1, 1, 2))]
         paces = 1, 1, 1, 2, "50%", None
         self._at_once = {f"{name}@stable": self._random.choice(paces) for name in self._names}
-        self._joined = 0
 
     def play(self):
         fleet, choice = self._fleet, self._random.choice
@@ -59,7 +62,7 @@ class SwitchRun:
         changes = [self.unplace, self.join, self.job, self.job, fleet.trackers.load_snapshot]
         crashes = [self.kill, self.kill, self.power_cut, self.power_cut, self.restart, self.lose]
         trackers = [self.kill_leader, self.kill_leader, self.cut, self.lose_calls, self.slow_down]
-        others = [self.fill_disk, self.exhaust, fleet.trackers.deliver, fleet.trackers.deliver]
+        others = [self.break_disk, self.exhaust, fleet.trackers.deliver, fleet.trackers.deliver]
         for _ in range(EVENTS):
             event = choice([*work, *changes, *crashes, *trackers, *others])
             fleet.note("*", event.__name__, event() or "")
@@ -147,56 +150,22 @@ class SwitchRun:
     def heal(self):
         self._fleet.heal()
 
-    def lose(self):
-        if len(self._fleet.hosts) <= 3:
-            return None
-        self._fleet.lose(host := self._host())
-        return host
-
     def kill(self):
-        return self._crash(None)
+        return self._crash(self._host(), None)
 
     def power_cut(self):
-        return self._crash(Random(self._random.random()))
-
-    def _crash(self, keep):
-        """Now, or in the middle of a step."""
-        host = self._host()
-        if self._random.random() < 0.5:
-            host.crash(keep, self._random.choice((0, 0, 5, 90)))
-            return host, "now"
-        host.after_cut = keep
-        host.disk.cut_at(self._random.randrange(15))
-        return host
-
-    def restart(self):
-        (host := self._host()).stop(self._random.choice((0, 0, 5, 90)))
-        return host
+        keep = Random(self._random.random())
+        return self._crash(self._host(), keep)
 
     def kill_leader(self):
         how = self._random.choice(FAILURES), self._random.choice((1, 1, 4, 10))
         self._fleet.kill_leader(*how)
         return how
 
-    def cut(self):
-        (host := self._host()).client.is_cut = True
-        return host
-
-    def lose_calls(self):
-        host, random = self._host(), Random(self._random.random())
-        host.client.fails = lambda operation: random.choice((None, None, None, *FAILURES))
-        return host
-
     def slow_down(self):
         client = (host := self._host()).client
         client.delay_s, client.lag_s = self._random.choice((0, 2, 4)), self._random.choice((0, 5))
         return host, client.delay_s, client.lag_s
-
-    def fill_disk(self):
-        host, number = self._host(), self._random.choice((errno.ENOSPC, errno.ENOSPC, errno.EIO))
-        at, count = self._random.randrange(10), self._random.choice((1, 10, None))
-        host.disk.fail(number, at=at, count=count)
-        return host, errno.errorcode[number], at, count
 
     def exhaust(self):
         if (server := (host := self._host()).server) is not None:
