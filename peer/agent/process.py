@@ -6,7 +6,6 @@ the store's lock (:func:`peer.agent.ownership.owned`), and the socket leads to t
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shlex
 import signal
@@ -26,7 +25,7 @@ from tracker_raft.cluster.process import GONE_POLL_S, KILL_TIMEOUT_S
 from tracker_raft.cluster.state import ProcessMark
 from tracker_raft.errors import LocalError
 from tracker_raft.structs import dataclass
-from tracker_raft.system.own_files import open_own
+from tracker_raft.system.own_files import is_locked
 
 STOP_GRACE_S: Final = 30.0
 """Between SIGTERM and SIGKILL."""
@@ -109,31 +108,17 @@ def agent_of(store: Path) -> AgentProcess | None:
     """The agent that uses ``store``, if there is one. Raises :class:`LocalError` if its process
     cannot be identified."""
     lock = store / OWNER_NAME
-    if not _is_locked(lock):
+    if not is_locked(lock):
         return None
     holders = [*_writers(os.path.realpath(lock))]
     if len(holders) == 1:
         return AgentProcess(holders[0], store, _unit(holders[0].pid))
-    if not _is_locked(lock):
+    if not is_locked(lock):
         return None
     raise LocalError(
         f"an agent uses the store {store}, but this command cannot identify its process. If the "
         f"agent runs in a container, stop that container"
     )
-
-
-def _is_locked(lock: Path) -> bool:
-    try:
-        fd = open_own(lock, os.O_RDONLY)
-    except (FileNotFoundError, NotADirectoryError):
-        return False
-    try:
-        fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
-    finally:
-        os.close(fd)
-    return False
 
 
 def _writers(path: str) -> Iterator[ProcessMark]:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from tracker_raft.errors import LocalError
-from tracker_raft.system.own_files import make_directories, open_own, read_own, user_name
+from tracker_raft.system.own_files import is_locked, make_directories, open_own, read_own, user_name
 from tracker_raft.system.user_dirs import user_state
 
 log = logging.getLogger(__name__)
@@ -51,7 +51,7 @@ def _record(directory: Path, tracker: SingleTracker, stack: ExitStack) -> None:
     make_directories(directory)
     for old in directory.glob("*.json"):
         with suppress(OSError, LocalError):
-            if not _is_locked(old):
+            if not is_locked(old):
                 old.unlink()
     # The file gets its final name only when it is locked and complete.
     new = directory / f"{os.urandom(8).hex()}.new"
@@ -71,17 +71,6 @@ def _remove(*paths: Path) -> None:
             path.unlink()
 
 
-def _is_locked(path: Path) -> bool:
-    descriptor = open_own(path, os.O_RDONLY)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
-    finally:
-        os.close(descriptor)
-    return False
-
-
 def own_trackers() -> list[SingleTracker]:
     """The trackers that this user runs now, in the order of their directories."""
     found: dict[Path, SingleTracker] = {}
@@ -89,7 +78,7 @@ def own_trackers() -> list[SingleTracker]:
     with suppress(OSError):
         for path in () if state is None else (state / RECORDS).glob("*.json"):
             with suppress(OSError, LocalError, ValueError):
-                match _is_locked(path) and json.loads(read_own(path)):
+                match is_locked(path) and json.loads(read_own(path)):
                     case {"data_dir": str(place), "address": str(address)}:
                         found[Path(place)] = SingleTracker(Path(place), address)
     return sorted(found.values())

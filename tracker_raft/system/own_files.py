@@ -8,6 +8,7 @@ and they are not links. File modes are explicit and do not depend on the umask.
 from __future__ import annotations
 
 import errno
+import fcntl
 import grp
 import os
 import pwd
@@ -136,6 +137,22 @@ def read_own(path: Path) -> str:
     """The text of a file, opened by :func:`open_own`. May raise ``UnicodeDecodeError``."""
     with os.fdopen(open_own(path, os.O_RDONLY), encoding="utf-8") as file:
         return file.read()
+
+
+def is_locked(path: Path) -> bool:
+    """Whether a process holds an exclusive ``flock`` on a file. False if there is no such file.
+    Raises as :func:`open_own`."""
+    try:
+        handle = open_own(path, os.O_RDONLY)
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+    try:
+        fcntl.flock(handle, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    finally:
+        os.close(handle)
+    return False
 
 
 def write_whole(path: Path, content: bytes) -> None:
