@@ -159,14 +159,9 @@ ORPHAN_GRACE_S = 5.0
     help="Give a new cluster an identity even on a loopback address. On other addresses, a new "
     "cluster gets an identity unless you pass --insecure.",
 )
-@click.option(
-    "--trust",
-    type=click.Choice([one.value for one in SignerTrust]),
-    cls=OrVariable,
-    envvar="P2P_NODE_TRUST",
-    help="Whose signatures hosts accept: the first signer of each name (pinned), or every "
-    "publisher whom the cluster admits (cluster). Join lines carry it. The option applies only at "
-    "the first start of a cluster; 'trust' changes it later. Default: pinned.",
+@own_identity.trust_option(
+    "The option applies only at the first start of a cluster; 'trust' changes it later. "
+    "Default: pinned."
 )
 @click.option(
     "--http",

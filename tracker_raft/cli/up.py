@@ -11,9 +11,10 @@ import click
 
 from tracker_raft.cli.backup import authorities_option, restore_here
 from tracker_raft.cli.common import APP, emit_json, given_path, json_option
+from tracker_raft.cli.own_identity import trust_option
 from tracker_raft.cli.selection import default_data_dir, remember_cluster
 from tracker_raft.cli.status import live_page, print_nodes
-from tracker_raft.cli.value_types import Duration, OrVariable
+from tracker_raft.cli.value_types import Duration
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.launch import LOG_LINES_SHOWN
@@ -23,7 +24,7 @@ from tracker_raft.cluster.supervise import ATTEMPTS_MAX, Supervisor
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.output.log_format import FORMATS
-from tracker_raft.output.printing import echo
+from tracker_raft.output.printing import echo, with_typed_options
 from tracker_raft.system.stopping import stopped_by_signals
 
 WATCH_POLL_S = 0.25
@@ -81,15 +82,7 @@ WATCH_POLL_S = 0.25
     "--insecure, every user of this machine has full access. --secure also converts an insecure "
     "cluster. Default: a new cluster is secure, and an existing cluster stays as it is.",
 )
-@click.option(
-    "--trust",
-    type=click.Choice([one.value for one in SignerTrust]),
-    cls=OrVariable,
-    envvar="P2P_NODE_TRUST",
-    help="Whose signatures hosts accept: the first signer of each name (pinned), or every "
-    "publisher whom the cluster admits (cluster). Join lines carry it. Default: pinned for a new "
-    "cluster; an existing cluster keeps its setting.",
-)
+@trust_option("Default: pinned for a new cluster; an existing cluster keeps its setting.")
 @click.option(
     "--election-timeout",
     "election_timeout_ms",
@@ -181,7 +174,8 @@ def _announce(cluster: Cluster, as_json: bool, detach: bool) -> list[NodeReport]
         echo(page)
     echo(f"data in {cluster.data_dir}")
     if detach:
-        echo(f"running in the background; see '{APP} status', stop with '{APP} down'")
+        hint = f"see '{APP} status', stop with '{APP} down'"
+        echo(with_typed_options(f"running in the background; {hint}"))
     else:
         echo("Ctrl-C stops all")
     return reports
