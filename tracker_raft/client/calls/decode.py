@@ -26,7 +26,6 @@ from tracker_raft.protocol.commands import (
     check_key,
     parse_content_hex,
 )
-from tracker_raft.protocol.plain_words import in_words
 
 T = TypeVar("T")
 
@@ -60,8 +59,8 @@ def read_reply(operation: Operation, reply: Reply, reader: Callable[[dict[str, A
         reads = (*commands.READS, commands.WatchChanges)
         cls = BadRequest if isinstance(operation, reads) else OutcomeUnknown
         raise cls(
-            f"the reply of {reply.endpoint} to {in_words(operation.op)} cannot be decoded by this "
-            f"version: {error!r}"
+            f"the reply of {reply.endpoint} to {operation.op} cannot be decoded by this version: "
+            f"{error!r}"
         ) from error
 
 

@@ -9,7 +9,6 @@ from tracker_raft.client.calls.decode import flag_of, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import Operation
-from tracker_raft.protocol.plain_words import in_words
 
 T = TypeVar("T")
 
@@ -47,6 +46,6 @@ def check_advance(
     make a listing last for ever."""
     if after <= before:
         raise BadRequest(
-            f"a page of {reply.endpoint} for {in_words(operation.op)} ends at {after!r:.200}, "
-            f"expected a place after {before!r:.200}"
+            f"a page of {reply.endpoint} for {operation.op} ends at {after!r:.200}, expected a "
+            f"place after {before!r:.200}"
         )
