@@ -15,10 +15,11 @@ from pathlib import Path
 
 import pytest
 from processes import processes_naming
-from waiting import wait_until
+from waiting import bytes_at, wait_until
 
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster import ports as cluster_ports
+from tracker_raft.cluster.process import Processes
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, LocalError, NotFound
@@ -112,6 +113,31 @@ def test_data_and_addresses_survive_down_and_up(tmp_path: Path) -> None:
         assert term >= 2, "it remembers the term it led before"
 
 
+HALF_ENDED = """
+import ctypes, threading
+threading.Thread(target=threading.Event().wait).start()
+ctypes.CDLL(None).pthread_exit(0)
+"""
+"""As a killed node for a moment: its main thread has ended, and another one holds its ports."""
+
+
+def test_a_node_runs_until_its_last_thread_has_ended(tmp_path: Path) -> None:
+    """Broken: ``restart`` from another process finds the ports of the killed node in use."""
+    parent, other = Processes(tmp_path, tied=False), Processes(tmp_path, tied=False)
+    parent.spawn("n1", [sys.executable, "-c", HALF_ENDED, "--id", "n1"])
+    try:
+        process = parent.find("n1")
+        assert process is not None
+        stat = Path(f"/proc/{process.pid}/stat")
+        wait_until(lambda: b") Z " in (bytes_at(stat) or b""), "its main thread has ended")
+        assert other.find("n1") is not None
+        other.kill("n1")
+        assert parent.find("n1") is None
+    finally:
+        parent.kill("n1")
+        parent.close()
+
+
 FORK = """
 import os, sys
 from tracker_raft.cluster import Cluster
@@ -129,6 +155,7 @@ def test_a_tracker_without_its_directory_stops(tmp_path: Path, how: str) -> None
     """Broken: writes are acknowledged that are in no file, by a process that no ``down`` finds."""
     with Cluster.up(1, data_dir=tmp_path / "c") as cluster:
         place, log = cluster.data_dir / "n1", cluster.data_dir / "n1.log"
+        wait_until((place / "identity" / "trackers.txt").exists, "a thread has written its file")
         if how == "removed":
             shutil.rmtree(place)
         else:

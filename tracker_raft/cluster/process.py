@@ -68,7 +68,9 @@ class Processes:
         if child and child.pid == mark.pid:
             return mark.process() if child.returncode is None else None
         process = mark.process()
-        return process if process is not None and _is_node(process, node) else None
+        if process is None or not (_is_node(process, node) or _is_ending(process)):
+            return None
+        return process
 
     def _find_unmarked(self, node: str) -> psutil.Process | None:
         """Find the process of a node whose mark was deleted, by its user and command line, and
@@ -253,6 +255,16 @@ def _is_node(process: psutil.Process, node: str, place: str | None = None) -> bo
         return False
     wanted = [("--id", node)] if place is None else [("--id", node), ("--data-dir", place)]
     return all(pair in pairwise(words) for pair in wanted)
+
+
+def _is_ending(process: psutil.Process) -> bool:
+    """A process that exits loses its command line before it releases its ports and locks."""
+    try:
+        return not process.cmdline()
+    except psutil.ZombieProcess:  # its main thread has ended, and others may not have
+        return True
+    except psutil.NoSuchProcess:
+        return False
 
 
 def _is_zombie(process: psutil.Process) -> bool:
