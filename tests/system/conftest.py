@@ -16,6 +16,7 @@ from machines import install_stand_in, network
 from page_reader import PEOPLE, ROOT_HOME, PageReader, sections
 from patient_status import patient_status  # noqa: F401 a fixture
 from processes import processes_naming
+from waiting import LIMIT_S
 
 from tracker_raft.cli.group import main
 
@@ -31,6 +32,12 @@ rm -rf /var/lib/p2p-* /var/log/p2p-* /var/backups/p2p-cluster /home/carol /srv/h
 mkdir -p /etc/systemd/system {ROOT_HOME}
 """
 """For a simulated machine, which begins with the files of one that may have followed the guide."""
+
+
+@pytest.fixture(autouse=True)
+def _patient_hints(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A slow tracker does not cost a message its "Did you mean"."""
+    monkeypatch.setattr("tracker_raft.cli.near_names.ASK_S", LIMIT_S)
 
 
 @pytest.fixture

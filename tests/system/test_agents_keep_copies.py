@@ -11,6 +11,7 @@ from peer_limits import command
 from waiting import wait_until
 
 from peer import Peer
+from peer.store import ContentStore
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster import Cluster
@@ -62,8 +63,13 @@ def test_a_drain_moves_the_last_copy_of_a_tagged_version(site, tmp_path):
         wait_until(lambda: site.client.copies("m").is_complete, "it is kept")
     site.client.keep("m", 0)
     assert site.run("tag", "m@v1", "good")[0] == 0
-    gc = "store", "gc", "--limit", "1", "--store", site.directory / "old"
-    status, said = site.run(*gc)
+
+    def gc():
+        store = ContentStore(site.directory / "old")
+        wait_until(lambda: not any(one.placed for one in store.contents()), "the agent lets go")
+        return site.run("store", "gc", "--limit", "1", "--store", store.directory)
+
+    status, said = gc()
     assert (status, "copies that the cluster needs" in said) == (status, True), said
     status, said = site.run("drain", old, "--wait", "--timeout", "1s")
     assert (status, "still needed for m@v1" in said) == (status, True), said
@@ -71,7 +77,7 @@ def test_a_drain_moves_the_last_copy_of_a_tagged_version(site, tmp_path):
     assert "no agent" in waiting.stderr.readline()
     _, new = site.agent("new")
     assert waiting.wait(60) == 0
-    assert site.run(*gc)[0] == 0
+    assert gc()[0] == 0
     assert site.client.copies("m").holders == (new,)
     assert site.run("drain", old, "--undo")[0] == 0
     assert not any(one.draining for one in site.client.agents())

@@ -84,10 +84,12 @@ def test_a_backup_under_load_has_all_that_was_acknowledged(tmp_path: Path) -> No
 
 
 def _listed(machine: TrackerMachine) -> list[dict[str, Any]]:
-    found = machine.query(List(limit=1000))
-    assert not found["more"]
-    rows: list[dict[str, Any]] = found["files"]
-    return rows
+    rows: list[dict[str, Any]] = []
+    while True:
+        found = machine.query(List(after=rows[-1]["name"] if rows else "", limit=1000))
+        rows += found["files"]
+        if not found["more"]:
+            return rows
 
 
 def test_the_next_tracker_takes_over_when_one_dies(tmp_path: Path) -> None:
@@ -164,10 +166,15 @@ def test_the_story_of_a_restore(p2p: Command, tmp_path: Path) -> None:
             next(watch)
         cluster.wait_ready()
         index = client.list(limit=1).index
-        wait_until(
-            lambda: all(row["applied"] >= index for row in cluster.status()["nodes"]), "all have it"
-        )
-        assert len({row["state_hash"] for row in cluster.status()["nodes"]}) == 1
+        rows: list[dict[str, Any]] = []
+
+        def are_even() -> bool:  # the trackers also write by themselves
+            rows[:] = cluster.status()["nodes"]
+            applied = {row["applied"] for row in rows}
+            return len(applied) == 1 and applied.pop() >= index
+
+        wait_until(are_even, "all have applied the same entries")
+        assert len({row["state_hash"] for row in rows}) == 1
         # A second backup, of the restored cluster.
         assert take_backup(client, tmp_path / "b").head.cluster == cluster.layout.cluster
 

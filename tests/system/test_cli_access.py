@@ -36,6 +36,7 @@ def founded(own_machine: Path, p2p: Command) -> Iterator[list[str]]:
     ):
         try:
             wait_until(lambda: p2p("invite", *options).returncode == 0, "it invites")
+            wait_until(lambda: " tracker " in p2p("certs", *options).stdout, "its key is known")
             yield options
         finally:
             process.terminate()
@@ -228,8 +229,7 @@ def test_a_team_gets_its_namespace(founded: list[str], p2p: Command, own_machine
 
     (owner,) = json.loads(p2p("namespace", "show", "models", "--json").stdout)["members"]
     assert (owner["name"], owner["role"]) == ("ann", "owner")
-    granting = "namespace", "grant", "models", "n1"
-    wait_until(lambda: "is publisher of" in p2p(*granting).stdout, "the key of n1 is known")
+    assert "is publisher of" in p2p("namespace", "grant", "models", "n1").stdout
     assert "has no role in 'models'" in p2p("namespace", "revoke", "models", "n1").stdout
     assert p2p("namespace", "close", "models").returncode == 0
     assert p2p("namespace", "list").stdout.splitlines()[1].split() == ["models", "owner", "closed"]
@@ -242,7 +242,6 @@ def test_who_needs_a_role_asks_for_it(
     founded: list[str], p2p: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: somebody without a role has to find out whom to ask, or never learns the answer."""
-    wait_until(lambda: "n1" in p2p("certs", *founded).stdout, "the key of n1 is known")
     assert "can decide" in p2p("namespace", "create", "models", *founded).stdout
     assert p2p("join", p2p("invite", "--as", "publisher", *founded).stdout, "--name", "ann").stdout
     asked = p2p("namespace", "request", "models", "--as", "owner", "--message", "\u200bplease")

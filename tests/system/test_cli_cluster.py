@@ -223,8 +223,10 @@ def test_the_foreground_tells_what_happens_and_stops_cleanly(p2p: Command) -> No
         assert head == ["node", "address", "role", "pid"]
         line_with(process, "Ctrl-C stops all")
         killed = p2p("kill", "leader").stdout.split()[1]
-        line_with(process, f"{killed} is gone")
-        assert f"  {killed} leads" not in line_with(process, " leads (term ")
+        said = ""  # a round that began before the kill may see the new leader first
+        while f"{killed} is gone" not in said or " leads (term " not in said:
+            said += line_with(process, "")
+        assert f"  {killed} leads" not in said
         p2p("restart", killed)
         line_with(process, f"{killed} is back")
         p2p("pause", killed)

@@ -55,14 +55,15 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
             "m@stable is placed, but no host with gpu=h200,zone=a has an agent now; "
             "agents that start later fetch it\n"
         )
-        assert "'p2p-cluster agent' starts one on this host" in run("agents").stderr
+        same = " ".join(trackers)
+        assert f"'p2p-cluster agent {same}' starts one on this host" in run("agents").stderr
         assert "m@stable is: run 'p2p-cluster rollout m@stable" in run("rollout", "m@v1").stderr
         hopeless = run("rollout", "m@stable", "--wait")
         assert "p2p-cluster unplace m@stable --on gpu=h200,zone=a" in early.stderr
         assert (hopeless.exit_code, hopeless.stderr) == (
             1,
-            "error: m@stable: no agent matches. 'p2p-cluster agents' lists the hosts with their "
-            "labels, and 'p2p-cluster placements' the labels that are wanted\n",
+            f"error: m@stable: no agent matches. 'p2p-cluster agents {same}' lists the hosts with "
+            f"their labels, and 'p2p-cluster placements {same}' the labels that are wanted\n",
         )
 
         with pytest.raises(NotFound, match="report it again"):

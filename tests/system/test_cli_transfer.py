@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import random
 import signal
 import subprocess
@@ -142,7 +143,7 @@ def test_a_share_whose_file_changes_ends_with_an_error(trackers: str, tmp_path: 
     source.write_bytes(bytes(MIB))
     with running(trackers, "share", source, "--name", "n", "--json") as share:
         line(share)
-        source.write_bytes(b"other")
+        os.truncate(source, 5)  # in one step: a rewritten file is empty for a moment
         _, said = share.communicate(timeout=60)
     assert share.returncode == 1
     error = json.loads(said)

@@ -27,7 +27,8 @@ def test_the_image_gets_all_that_the_program_needs(tmp_path: Path) -> None:
         for name in names.split():
             source = ROOT / name
             if source.is_dir():
-                shutil.copytree(source, tmp_path / target, ignore=shutil.ignore_patterns("*.pyc"))
+                caches = shutil.ignore_patterns("__pycache__")  # other tests write there meanwhile
+                shutil.copytree(source, tmp_path / target, ignore=caches)
             else:
                 shutil.copy(source, tmp_path / target)
     for name, place in (("parts", tmp_path), ("all", ROOT)):

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from waiting import wait_until
 
 from tracker_raft import Cluster, TrackerClient
 from tracker_raft.backup.take import take_backup
@@ -53,6 +54,9 @@ def test_a_dead_tracker_is_the_one_problem(p2p: Command, tmp_path: Path) -> None
     with Cluster.up(3, data_dir=tmp_path / "c") as cluster:
         with TrackerClient(cluster.endpoints) as client:
             take_backup(client, tmp_path / "backup")
+        wait_until(  # the followers may find each other last
+            lambda: all(len(one.get("links")) == 2 for one in cluster.reports()), "all are linked"
+        )
         named = ("doctor", "--json", "--data-dir", cluster.data_dir)
         done = p2p(*named)
         severities = {one["check"]: one["severity"] for one in json.loads(done.stdout)}

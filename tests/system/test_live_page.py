@@ -109,7 +109,8 @@ def test_the_page_shows_failures_and_outlives_its_tracker(
             "reports to the restarted tracker",
         )
 
-        (source,) = (node for node in cluster.nodes if f"seen by {node}" in page.text(".where"))
+        where = page.text(".where")  # once: the page leaves a tracker that is slow
+        (source,) = (node for node in cluster.nodes if f"seen by {node}" in where)
         cluster.kill(source)
         page.wait_for(
             "another source", ".where", lambda text: "seen by" in text and source not in text

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import random
 import re
+import subprocess
+import sys
 import threading
 
 import pytest
@@ -275,13 +277,24 @@ def test_rm_warns_of_tags_and_placements(cluster, client):
     client.unplace("g@stable")
 
 
+PATIENT_AT_THE_END = """
+import peer.__main__, peer.cli.transfer
+peer.cli.transfer.LEAVING_S = 60
+peer.__main__.main()
+"""
+
+
 @pytest.mark.full
 def test_share_warns_only_when_it_leaves_with_the_only_copy(cluster, source):
     def share_and_stop():
-        with cluster.agents.run("publisher", "share", source, "--name", "h") as share:
-            while "serving" not in share.line(60):
-                pass
-        return (cluster.data_dir.parent / "hosts/publisher" / f"{share.label}.err").read_text()
+        words = "share", source, "--name", "h", "--trackers", ",".join(cluster.endpoints)
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        with subprocess.Popen([sys.executable, "-c", PATIENT_AT_THE_END, *words], **pipes) as share:
+            try:
+                assert any("serving" in line for line in share.stdout)
+            finally:
+                share.terminate()
+            return share.communicate()[1]
 
     assert "this was the only copy of h@v1" in share_and_stop()
     peer.push(source, "h", trackers=cluster.endpoints)

@@ -7,6 +7,7 @@ import pickle
 import re
 import shlex
 import threading
+from functools import partial
 
 import pytest
 from click.testing import CliRunner
@@ -56,7 +57,8 @@ def test_a_release_is_one_command_and_its_advice_works(cluster, tmp_path):
     good, broken = weights(tmp_path, "good"), weights(tmp_path, "broken")
     early = run(cluster, *push, good)
     assert early.exit_code == 1
-    assert "nothing was published. Run 'p2p-cluster place m@stable'" in early.stderr
+    place = f"p2p-cluster place m@stable --trackers {cluster.endpoints[0]}"
+    assert f"nothing was published. Run '{place}'" in early.stderr
     assert run(cluster, "place", "m@stable", "--at-once", "25 %").exit_code == 0
     assert run(cluster, "placements").stdout.split()[-1] == "25%"
 
@@ -73,10 +75,11 @@ def test_a_release_is_one_command_and_its_advice_works(cluster, tmp_path):
     assert "mismatch" in failed.stderr and "\x1b" not in failed.stdout + failed.stderr
     assert "halted: m@stable" in run(cluster, "placements").stderr
     back, retry = map(shlex.split, re.findall(r"'p2p-cluster (.*?)'", failed.stderr))
-    assert run(cluster, *retry).exit_code == 1
+    as_typed = partial(CliRunner().invoke, main, env={"P2P_AGENT": "none"})
+    assert as_typed(retry).exit_code == 1
     (tmp_path / "repaired").touch()
-    assert run(cluster, *retry).exit_code == 0
-    assert run(cluster, *back).exit_code == 0
+    assert as_typed(retry).exit_code == 0
+    assert as_typed(back).exit_code == 0
     assert run(cluster, "rollout", "m@stable", "--wait").exit_code == 0
     assert (tmp_path / "paths/m@stable/weights").read_text() == "good"
     assert "again with --at-once 25%" in run(cluster, "place", "m@stable").stderr
@@ -106,9 +109,9 @@ def test_python_gets_the_rollouts_or_an_error_with_the_push(cluster, tmp_path, m
     monkeypatch.setattr(Push, "wait", interrupt)
     stopped = run(cluster, "push", tmp_path / "third", "--name", "m", "--wait")
     assert stopped.exit_code == 130
-    assert (
-        "the rollout goes on. To wait again, run 'p2p-cluster rollout m --wait'" in stopped.stderr
-    )
+    again = f"p2p-cluster rollout m --wait --trackers {cluster.endpoints[0]}"
+    assert f"the rollout goes on. To wait again, run '{again}'" in stopped.stderr
+    assert run(cluster, "rollout", "m", "--wait").exit_code == 0  # or its command outlives the test
 
 
 @pytest.mark.parametrize("value", ["0", "-1", "150%", "1.5", "0%", "", "many"])

@@ -14,7 +14,9 @@ pytestmark = pytest.mark.full
 SUITE = """
 import pytest
 from tracker_raft import TrackerClient
+from tracker_raft.cluster import status
 
+status.ASK_TIMEOUT_S = 60  # a tracker that seems silent would be replaced
 pytestmark = pytest.mark.tracker_cluster(nodes=1, log_level="debug")
 seen = []
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from patient import patient_client
 from waiting import wait_until
 
 from tracker_raft import Cluster, TrackerClient
@@ -108,7 +109,7 @@ def test_one_of_three_is_enough_and_the_others_stay_out(p2p: Command, tmp_path: 
         with (
             node(new, "n2", directories["n2"], new.cluster) as second,
             node(new, "n3", directories["n3"], new.cluster),
-            TrackerClient(new.endpoints[1:]) as client,
+            patient_client(new.endpoints[1:]) as client,  # they have yet to start and to elect
         ):
             assert names(client) == sorted(f"f{number}" for number in range(20))
             publish(client, "later")
@@ -142,7 +143,7 @@ def test_what_an_old_backup_lacks_the_last_node_has(p2p: Command, tmp_path: Path
     layout = Layout("rescued", "", (place,))
     with (
         node(layout, "n1", alone, "rescued"),
-        TrackerClient([str(place.endpoint)]) as client,
+        patient_client([str(place.endpoint)]) as client,
     ):
         assert names(client) == ["f"]
         take_backup(client, tmp_path / "b")

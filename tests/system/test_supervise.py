@@ -12,9 +12,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from patient import patient_client
 from waiting import LIMIT_S
 
-from tracker_raft import Cluster, TrackerClient
+from tracker_raft import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 
@@ -87,7 +88,7 @@ def test_a_tracker_that_cannot_start_says_why_in_its_log_format(
 def test_a_request_is_found_by_its_ids(tmp_path: Path) -> None:
     """Broken: what a client asked cannot be found in the logs of the trackers."""
     with Cluster.up(1, data_dir=tmp_path / "c", log_level="debug", log_format="json") as cluster:
-        with TrackerClient(cluster.endpoints) as client:
+        with patient_client(cluster.endpoints) as client:  # a retry would be logged too
             fields: dict[str, Any] = {"size": 1, "manifest_bytes": 100, "piece_bytes": 524288}
             client.publish("f", content=b"c" * 32, **fields)
         lines = [json.loads(line) for line in cluster.log_path("n1").read_text().splitlines()]

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from waiting import wait_until
 
 from tracker_raft import Cluster, TrackerClient
 from tracker_raft.cli.verify import verify_command
@@ -77,6 +78,7 @@ def test_a_cluster_that_served_is_good_node_by_node(p2p: Command, tmp_path: Path
             for number in range(5):
                 content = sha256(str(number).encode()).digest()
                 client.publish(f"f{number}", content=content, **fields)
+            wait_until(lambda: cluster.status()["nodes"][0]["applied"] >= client.seen, "n1 has all")
         cluster.wait_ready()
     before = everything(directory)
     told = p2p("verify", directory)
