@@ -199,6 +199,32 @@ def test_somebody_publishes_other_files_meanwhile(world: World) -> None:
     assert (world.directory / "copy").read_bytes() == DATA[:-1]
 
 
+def test_the_search_for_a_published_manifest_ends_with_the_fetch(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: a closed peer goes on asking the trackers for peers, until its stall time-out."""
+    cancel, searches, search = threading.Event(), list[Download](), Download.list
+
+    def publish(_: Handler, number: int) -> bool:
+        if number == 2:  # nobody has this content
+            numbers = {"size": 1, "manifest_bytes": 100, "piece_bytes": MIB}
+            world.client.publish(NAME, content=bytes(32), **numbers)
+        return False
+
+    def cancelled_meanwhile(download: Download) -> object:
+        searches.append(download)
+        cancel.set()
+        return search(download)
+
+    monkeypatch.setattr(Download, "list", cancelled_meanwhile)
+    world.server.answer_first = publish
+    world.client.bind_origin(NAME, world.server.url)
+    with pytest.raises(Cancelled):
+        world.fetch(world.peer(), cancel=cancel)
+    wait_until(lambda: searches[0].ended, "the search ends")
+    assert isinstance(searches[0].error, Cancelled)
+
+
 def test_a_file_with_another_hash_is_not_published(world: World) -> None:
     """Broken: a manipulated download reaches every machine."""
     world.client.bind_origin(NAME, world.server.url, sha256=bytes(32))

@@ -32,6 +32,7 @@ from peer.transfer.fetcher.sources import Sources
 from tracker_raft.errors import LocalError, NotFound, Unavailable
 from tracker_raft.output.hints import quoted_command
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, FileRecord, parse_content_hex
+from tracker_raft.system.cancel import interrupting
 
 if TYPE_CHECKING:
     from peer.transfer.origin.fetching import Read
@@ -199,8 +200,8 @@ class Fetcher:
             return sources.download(resolved, source=source)
 
         def final() -> Manifest:
-            options = DownloadOptions()
-            return self.list_files(FetchRequest(name, options, signed_by=request.signed_by))
+            asked = FetchRequest(name, DownloadOptions(), signed_by=request.signed_by)
+            return self.list_files(replace(asked, cancel=interrupting()))  # ends with the download
 
         trackers, peer, allowed = sources.trackers, sources.peer, sources.settings.origins
         cancel, until_s = request.cancel, request.options.until_s
