@@ -91,6 +91,8 @@ class BoundNames:
         one, and thus the same place."""
         self._contents: dict[tuple[str, bytes], bytes] = {}
         """What was read, by name and draft."""
+        self.kept = 0
+        """How many reads have brought their content into the store."""
         self._waiting: dict[str, Read | None] = {}
         """The placed names, each with its result while it waits for a version."""
         self._placed = PlacedJobs(
@@ -134,6 +136,12 @@ class BoundNames:
         """The read of ``name``, which begins if there is none. Each call needs one of
         :meth:`leave`. Raises what :meth:`Jobs.join` raises."""
         return self._reads.join(name, partial(BoundRead, name, self._attempt))
+
+    def join_since(self, name: str, kept: int) -> BoundRead | None:
+        """:meth:`join`, for a caller that did not find ``name`` when :attr:`kept` had this value.
+        None: it must look again, or it might read the origin a second time."""
+        with self._lock:
+            return self.join(name) if kept == self.kept else None
 
     def leave(self, read: BoundRead, *, linger_s: float = 0.0) -> None:
         """A caller needs it no more. What has arrived is kept for the next one."""
@@ -234,6 +242,7 @@ class BoundNames:
         self._peer.publish_read(name, read, stored)
         with self._lock:
             self._contents[name, draft] = bytes(read.fetched.content)
+            self.kept += 1
             if len(self._contents) > REMEMBERED_MAX:
                 del self._contents[next(iter(self._contents))]
         read_bytes, seconds = read.fetched.bytes_read, read.fetched.seconds

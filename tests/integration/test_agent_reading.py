@@ -18,7 +18,9 @@ from peer_world import QUICK, small_pieces
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
+from peer.agent.bound import BoundNames
 from peer.files.store import Store
+from peer.gateways.http.bound import BoundFiles
 from peer.reading import lookups, pieces
 from peer.transfer.download import connections
 from peer.transfer.download.connection import DownloadConnection
@@ -46,8 +48,9 @@ def _patient(monkeypatch):
 
 
 @pytest.fixture
-def host(tmp_path):
+def host(tmp_path, monkeypatch):
     """An agent with an empty store, and a peer that shares the directory "d" and the file "f"."""
+    monkeypatch.setattr(pieces, "BUDGET", pieces.Budget())  # without what earlier tests hold
     (tmp_path / "d").mkdir()
     (tmp_path / "d/large").write_bytes(DATA)
     (tmp_path / "d/empty").touch()
@@ -153,7 +156,7 @@ def test_a_read_that_comes_while_the_idle_peer_is_left_dials_it_again(host, monk
 
     def trade_and_hold(connection, *arguments):
         trade(connection, *arguments)
-        if connection.rested:
+        if connection.rested and connection.bytes_verified:  # not before the first read
             leaving.set()
             assert wanted.wait(LIMIT_S)
 
@@ -261,8 +264,50 @@ def test_readers_share_one_read_of_the_origin(world, may_publish):
     assert all(one.body == DATA for one in replies)
     assert ask(world.agent, f"/content/{NAME}", Range="bytes=5-9").body == DATA[5:10]
     assert b'"event": "done"' in ask(world.agent, f"/fetch/{NAME}").body
+    wait_until(lambda: world.server.sent >= len(DATA), "the bytes are counted")
     assert world.server.sent == len(DATA)
     assert len(list(world.client.files())) == may_publish
+
+
+@pytest.mark.parametrize("may_publish", [True, False])
+@pytest.mark.parametrize(
+    ("page", "owner", "step"),
+    [
+        ("content", BoundNames, "content_of"),
+        ("content", BoundNames, "join_since"),
+        ("content", BoundFiles, "directory"),
+        ("fetch", BoundNames, "content_of"),
+    ],
+)
+def test_a_read_of_the_origin_that_ends_during_a_request_serves_it(
+    world, monkeypatch, page, owner, step, may_publish
+):
+    """Broken: the request finds nothing, or the origin is read a second time."""
+    world.client.bind_origin(NAME, world.server.url)
+    if not may_publish:
+        world.client.refused["publish"] = Forbidden("it only reads")
+    real = getattr(owner, step)
+
+    def overtaken(*arguments):
+        monkeypatch.setattr(owner, step, real)
+        result = real(*arguments)
+        late.append(result)
+        assert go_on.wait(LIMIT_S)
+        return result
+
+    late, go_on = [], threading.Event()
+    monkeypatch.setattr(owner, step, overtaken)
+    with ThreadPoolExecutor(1) as pool:
+        reply = pool.submit(ask, world.agent, f"/{page}/{NAME}")
+        try:
+            wait_until(lambda: late, "the request is held")
+            assert b'"event": "done"' in ask(world.agent, f"/fetch/{NAME}").body
+        finally:
+            go_on.set()
+        body = reply.result(LIMIT_S).body
+    assert body == DATA if page == "content" else b'"event": "done"' in body
+    wait_until(lambda: world.server.sent >= len(DATA), "the bytes are counted")
+    assert world.server.sent == len(DATA)
 
 
 @pytest.mark.parametrize("headers", [{}, {"Range": "bytes=0-9"}])

@@ -25,14 +25,16 @@ from tracker_raft.errors import P2PError
 
 class BoundFiles:
     """All of a name is read into the store. Any thread. The methods return None if the name is
-    published by now, or not bound. They raise what reading an origin raises."""
+    published by now or not bound, or if a read has ended since ``kept``
+    (:meth:`BoundNames.join_since`). They raise what reading an origin raises."""
 
     def __init__(self, bound: BoundNames, reader: Reader, cancel: Cancel) -> None:
         self._bound, self._reader, self._cancel = bound, reader, cancel
 
-    def open(self, name: str, path: str) -> tuple[VerifiedFile, bytes] | None:
+    def open(self, name: str, path: str, kept: int) -> tuple[VerifiedFile, bytes] | None:
         """A file, and the id of the draft, which names this state of the origin."""
-        read = self._bound.join(name)
+        if (read := self._bound.join_since(name, kept)) is None:
+            return None
         with ExitStack() as ends:
             ends.callback(self._leave, read, complete=False)
             if (download := _described(read, self._cancel)) is None:
@@ -41,9 +43,10 @@ class BoundFiles:
             ends.pop_all()
         return VerifiedFile(source, self._cancel), download.content
 
-    def directory(self, name: str) -> Manifest | None:
+    def directory(self, name: str, kept: int) -> Manifest | None:
         """The draft, if it is a directory. The read goes on for a while."""
-        read = self._bound.join(name)
+        if (read := self._bound.join_since(name, kept)) is None:
+            return None
         try:
             download = _described(read, self._cancel)
         finally:
@@ -56,8 +59,8 @@ class BoundFiles:
 
 
 def _described(read: BoundRead, cancel: Cancel) -> Download | None:
-    """Wait until the files of ``read`` are known. None: it has ended, and the name is published
-    or unbound. Raises the error of the read."""
+    """Wait until the files of ``read`` are known. None: it has ended, and the name is stored,
+    published or unbound. Raises the error of the read."""
     while not read.done.done() and not cancel.is_set():
         replaced, download = read.replaced, read.download
         if download is not None:

@@ -30,7 +30,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from peer.agent.bound import BoundNames
+from peer.agent.bound import BoundNames, BoundRead
 from peer.agent.client import events
 from peer.agent.fetches import Fetches
 from peer.content.manifest import Manifest
@@ -151,13 +151,15 @@ class Interface:
     # -- fetching ---------------------------------------------------------------------------------
 
     def _fetch(self, reference: str, request: Request) -> Response:
+        kept = self._bound.kept
         try:
             content = parse_content_hex(reference) or self._look_up(reference, request)
         except NotFound:
             if (draft := self._draft_of(reference)) is None:
                 content = self._look_up(reference, request)  # it may be published by now
             elif not (content := self._bound.content_of(reference, draft) or b""):
-                return self._fetch_bound(reference)
+                read = self._bound.join_since(reference, kept)
+                return self._fetch(reference, request) if read is None else self._fetch_bound(read)
         if self._store.find(content) is not None:
             done = {"event": events.DONE, "content": content.hex(), **self._place()}
             return Response(200, _event(done), EVENTS)
@@ -170,13 +172,13 @@ class Interface:
         )
         return Response(200, kind=EVENTS, parts=parts, end=leave)
 
-    def _fetch_bound(self, name: str) -> Response:
-        def last(read: Read | None) -> dict[str, Any]:
-            if read is None:
-                return events.of_failure(Unavailable(f"{name} has changed meanwhile; ask again"))
-            return events.of_fetched(read.fetched)
+    def _fetch_bound(self, read: BoundRead) -> Response:
+        def last(result: Read | None) -> dict[str, Any]:
+            if result is None:
+                changed = Unavailable(f"{read.name} has changed meanwhile; ask again")
+                return events.of_failure(changed)
+            return events.of_fetched(result.fetched)
 
-        read = self._bound.join(name)
         parts = self._events(read.done, lambda: events.of_progress(read.progress()), last)
         return Response(200, kind=EVENTS, parts=parts, end=partial(self._bound.leave, read))
 
@@ -292,13 +294,22 @@ class Interface:
 
     def _at_origin(self, name: str, path: str, request: Request) -> Response | None:
         """None: the name is not bound, or is published by now."""
+        while True:
+            kept = self._bound.kept
+            response = self._read_or_arriving(name, path, request, kept)
+            if response is not None or kept == self._bound.kept:  # else it may be in the store now
+                return response
+
+    def _read_or_arriving(
+        self, name: str, path: str, request: Request, kept: int
+    ) -> Response | None:
         if (draft := self._draft_of(name)) is None:
             return None
         if (content := self._bound.content_of(name, draft)) is not None:
             return self._published(content, path, request)
-        if not path and (directory := self._bound_files.directory(name)) is not None:
+        if not path and (directory := self._bound_files.directory(name, kept)) is not None:
             return _listed(directory)
-        if (opened := self._bound_files.open(name, path)) is None:
+        if (opened := self._bound_files.open(name, path, kept)) is None:
             return None
         file, draft = opened
         return self.responder.file(request, file, tag=f'"{draft.hex()}"', kind=_kind_of(path))
