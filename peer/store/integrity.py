@@ -95,10 +95,12 @@ class Integrity:
             damaged.append("manifest")
             return
         manifest = found[0]
-        self._check_changed(entry)
+        lost = self._check_changed(entry)
         if not entry.exists():  # a file was damaged
             entry = self._layout.incoming(entry.content)
-        sources = list(self._inventory.sources(manifest))
+        # An agent may have repaired those already. They are reported all the same.
+        pairs = zip(self._inventory.keys(manifest), self._inventory.sources(manifest), strict=True)
+        sources = [None if key in lost else source for key, source in pairs]
         check = VerificationPass(manifest, partial(self._save_position, entry), self._disk)
         try:
             yield from check.run(sources, entry.reached() if resume else 0)
@@ -130,6 +132,10 @@ class Integrity:
 
     def check(self, files: Iterable[PublishedFile], progress: Progress = _ignore) -> bool:
         """See :meth:`~peer.store.ContentStore.check`."""
+        return not self._set_damaged_aside(files, progress)
+
+    def _set_damaged_aside(self, files: Iterable[PublishedFile], progress: Progress) -> set[bytes]:
+        """Returns the keys of the files that are damaged or missing."""
         seen, damaged = set[bytes](), dict[bytes, StoredFile | None]()
         for file in files:
             key = file_key(file.entry, file.piece_bytes)
@@ -151,17 +157,19 @@ class Integrity:
                     )
         if damaged:
             self._changes.take_out(damaged)
-        return not damaged
+        return set(damaged)
 
-    def _check_changed(self, entry: ContentDirectory) -> None:
-        """Hash the files of a content that do not look as they were stored."""
+    def _check_changed(self, entry: ContentDirectory) -> set[bytes]:
+        """Hash the files of a content that do not look as they were stored. Returns the keys of
+        the damaged and missing ones."""
         found = self._inventory.manifest(entry)
         if found is None:
             self._changes.take_out({}, entry.content)
-            return
+            return set()
         manifest = found[0]
         pairs = zip(manifest.files, self._inventory.sources(manifest), strict=True)
-        self.check(PublishedFile(file, manifest.piece_bytes) for file, at in pairs if at is None)
+        changed = (PublishedFile(file, manifest.piece_bytes) for file, at in pairs if at is None)
+        return self._set_damaged_aside(changed, _ignore)
 
     # -- power cuts -------------------------------------------------------------------------------
 

@@ -343,9 +343,10 @@ def test_a_damaged_file_is_fetched_again(
     """Broken: a host loses what it should have when its disk fails, or serves wrong bytes.
     ``finder``: who finds the damage; a command is another process, ``p2p-cluster store verify``."""
     shared = made(tmp_path / "a")
+    watch_s = 0.1 if finder == "monitor" else 3600
     with (
         peer_of(trackers, agent=False) as giver,
-        running_agent(tmp_path / "store", trackers, socket) as agent,
+        running_agent(tmp_path / "store", trackers, socket, watch_s=watch_s) as agent,
         peer_of(trackers, agent=str(socket)) as peer,
     ):
         content = giver.share(tmp_path / "a", "a").content
@@ -442,12 +443,14 @@ def test_rotten_bytes_are_not_offered_again(
             content = shared.content
             trackers.place("a")
             wait_until(lambda: agent.store.contents(), "it is here")
+            wait_until(lambda: trackers.rollout("a").is_complete, "the agent has its path")
         found = agent.store.find(content)
         assert found is not None
         place = Path(found.sources[0].path)
         place.chmod(0o600)
-        place.write_bytes(bytes(SIZE))
-        os.utime(place, ns=(STORED_NS, STORED_NS))
+        with place.open("r+b", buffering=0) as file:  # the agent may set it aside meanwhile
+            file.write(bytes(SIZE))
+            os.utime(file.fileno(), ns=(STORED_NS, STORED_NS))
         known = threading.Event()
 
         def look(_: Progress) -> None:

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 from agent_world import running_agent, socket_directory
-from content_store_driver import put, rot, stored_files
+from content_store_driver import put, random_file, rot, stored_files
 from machine_client import MachineClient
 from peer_limits import be_patient, impatient
 from peer_world import QUICK, small_pieces
@@ -26,6 +26,8 @@ from peer.agent.ownership import listening
 from peer.files.scan import scan
 from peer.files.store import Store
 from peer.store import ContentStore
+from peer.store.changes import Changes
+from peer.transfer.announce.file_monitor import FileMonitor
 from tracker_raft.errors import Damaged, LocalError
 
 DATA = random.Random(1).randbytes(1_000_000)
@@ -53,6 +55,8 @@ def host(request, tmp_path):
         trackers.place("a")
         wait_until(agent.store.contents, "it is stored")
         wait_until(lambda: not ask(agent, "/contents")[1].count(b"fetching"), "the fetch has ended")
+        # Until then the agent syncs the file and links it, and would notice that it is touched.
+        wait_until(lambda: trackers.rollout("a").is_complete, "it is ready")
         trackers.unplace("a")
         (file,) = stored_files(agent.store)
         yield SimpleNamespace(
@@ -98,6 +102,24 @@ def test_a_link_says_when_it_was_verified(host, tmp_path):
     rot(host.file, ROTTEN)
     host.program.fetch("a", tmp_path / "link", link=True, verify=True, update=True)
     assert (tmp_path / "link").read_bytes() == DATA
+
+
+def test_verify_reports_a_changed_file_that_is_repaired_at_once(tmp_path, monkeypatch):
+    """An agent begins the repair as soon as the file is set aside."""
+    store, scanned = ContentStore(tmp_path / "store"), random_file(tmp_path / "a")
+    content, take_out = put(store, scanned), Changes.take_out
+    (file,) = stored_files(store)
+    file.chmod(0o600)
+    file.write_bytes(bytes(scanned.manifest.size))
+
+    def repaired(*arguments):
+        monkeypatch.setattr(Changes, "take_out", take_out)
+        take_out(*arguments)
+        put(ContentStore(store.directory), scanned)
+
+    monkeypatch.setattr(Changes, "take_out", repaired)
+    assert store.verify(content) == [""]
+    assert store.find(content) and store.verify(content) == []
 
 
 def test_a_touched_file_is_not_fetched_again(host, tmp_path):
@@ -155,7 +177,11 @@ def test_without_a_source_damage_is_an_error(host, tmp_path, way):
 
 @pytest.mark.full
 @pytest.mark.parametrize("host", [{"watch_s": 0.1}], indirect=True)
-def test_a_peer_reveals_one_rotten_piece_and_is_served_after_the_repair(host, tmp_path):
+def test_a_peer_reveals_one_rotten_piece_and_is_served_after_the_repair(
+    host, tmp_path, monkeypatch
+):
+    # While ``rot`` writes, the file has another time, and that would reveal the damage first.
+    monkeypatch.setattr(FileMonitor, "_look", lambda *_: None)
     data = random.Random(2).randbytes(64_000_000)
     (tmp_path / "b").write_bytes(data)
     store = host.agent.store
