@@ -156,6 +156,29 @@ def test_a_place_can_be_lost_while_the_protocol_is_made() -> None:
     assert problems == []
 
 
+def test_a_connection_that_is_opened_as_the_port_closes_is_closed() -> None:
+    """Broken: its socket stays open until the collector finds it, and its place stays taken."""
+
+    async def story() -> None:
+        async with listening() as port:
+            acceptor, sockets = port.acceptor, list[socket.socket]()
+
+            def closing(place: Place) -> asyncio.BaseProtocol:
+                sockets.append(place.holder.socket)
+                asyncio.get_running_loop().call_soon(acceptor.close)
+                return asyncio.Protocol()
+
+            acceptor._factory = closing
+            _, writer = await dial(port)
+            writer.write(b"\0")
+            await until(lambda: sockets and not acceptor._tasks)
+            writer.close()
+            with sockets[0] as accepted:
+                assert (accepted.fileno(), acceptor.admission.pending) == (-1, 0)
+
+    run(story)
+
+
 def test_who_is_silent_is_told_and_closed_in_time_and_who_is_too_much_at_once() -> None:
     """Broken: silent connections stay, or newcomers are kept out by them."""
 

@@ -258,7 +258,13 @@ class Acceptor:
             self._problem(f"a connection was not opened: {error!r}")
             return
         self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(partial(self._connected, connection, pending.place))
+
+    def _connected(self, connection: socket.socket, place: Place, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if task.cancelled():  # perhaps before its first step, so that it has closed nothing
+            self.admission.leave(place)
+            connection.close()
 
     def _shaken(self, pending: PendingConnection, error: Exception | None) -> None:
         """The TLS handshake is over: it succeeded, failed, or the place was given to another
