@@ -67,7 +67,7 @@ def test_packets_are_lost_in_the_direction_that_is_named() -> None:
             assert heard("n2", "n1")
             assert not heard(CLIENTS, "n1")
             assert heard(CLIENTS, "n2")
-            with network.changed({("n2", "n1"): Conditions(loss=0.9999)}):
+            with network.changed({("n2", "n1"): Conditions(loss=1 - 1e-12)}):
                 assert not heard("n2", "n1")
         assert heard("n1", "n2")
         with pytest.raises(BadRequest, match="cannot delay them, so nothing was changed"):
@@ -105,7 +105,7 @@ def test_nothing_is_left_of_a_killed_run(tmp_path: Path, monkeypatch: pytest.Mon
     def cables() -> str:
         return subprocess.run(["ip", "-4", "addr"], capture_output=True, text=True).stdout
 
-    wait_until(lambda: subnet not in cables(), "the cable is gone")
+    wait_until(lambda: f"{subnet}." not in cables(), "the cable is gone")
 
 
 def test_who_is_not_root_is_told_what_to_do(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -40,7 +40,7 @@ CLIENT_PORT = 7000
 COMMAND_TIMEOUT_S = 20.0
 TOOLS = {"ip": "iproute2", "nft": "nftables", "nsenter": "util-linux", "unshare": "util-linux"}
 """With their Debian packages."""
-LOSS_STEPS = 10_000
+LOSS_STEPS = 1_000_000_000
 
 RULES = """\
 table bridge faults {
@@ -236,9 +236,8 @@ class NamespaceNetwork(Network):
                     "network namespaces drop packets and cannot delay them, so nothing was "
                     "changed; start the cluster with network='proxy'"
                 )
-            share = (
-                "" if one.cut else f"numgen random mod {LOSS_STEPS} < {one.loss * LOSS_STEPS:.0f} "
-            )
+            lost = min(round(one.loss * LOSS_STEPS), LOSS_STEPS - 1)  # nft accepts no more
+            share = "" if one.cut else f"numgen random mod {LOSS_STEPS} < {lost} "
             ends = f"ip saddr {self._address[source]} ip daddr {self._address[target]}"
             lines.append(f"add rule bridge faults arriving {ends} {share}drop")
         _run([*self._hub.enter, "nft", "-f", "-"], "\n".join(lines) + "\n")
