@@ -41,7 +41,9 @@ def test_added_connections_get_requests_and_end_without_loss(world, wanted):
             gate.open()
         done.result(LIMIT_S)
     assert download.snapshot()["bytes_done"] == 512 * PIECE
-    assert world.seeders["seeder"].bytes_sent == 512 * PIECE
+    seeder = world.seeders["seeder"]
+    wait_until(lambda: seeder.bytes_sent >= 512 * PIECE, "the bytes are counted")
+    assert seeder.bytes_sent == 512 * PIECE
 
 
 def test_a_peer_without_a_place_for_more_is_not_given_up(world, wanted, monkeypatch):

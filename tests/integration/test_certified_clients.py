@@ -291,11 +291,16 @@ def test_a_certificate_that_is_due_is_renewed_while_the_tracker_runs(
         keeping.cancel()
         assert own.principal.key == key
         ann = authorities.credentials(AccessRole.READER, "ann")
-        listener = await asyncio.start_server(lambda *_: None, "127.0.0.1", 0, ssl=context)
+        accepted = asyncio.Queue[asyncio.StreamWriter]()
+        listener = await asyncio.start_server(
+            lambda _, writer: accepted.put_nowait(writer), "127.0.0.1", 0, ssl=context
+        )
         place = listener.sockets[0].getsockname()
         tls = ann.client(Trust.TRACKERS)
         _, writer = await asyncio.open_connection(*place, ssl=tls, server_hostname="")
-        writer.close()
+        for end in writer, await accepted.get():
+            end.close()
+            await end.wait_closed()
         listener.close()
 
     asyncio.run(asyncio.wait_for(whole(), WAIT_S))

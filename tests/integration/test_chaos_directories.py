@@ -68,4 +68,8 @@ def test_trackers_of_a_killed_run_are_ended(tmp_path: Path) -> None:
     (removed,) = remove_leftovers()
     assert not removed.exists()
     wait_until(lambda: node is None or node.process() is None, "the tracker is gone")
-    assert not any(str(removed) in " ".join(one.cmdline()) for one in psutil.Process().children())
+
+    def commands() -> list[str]:  # None for a zombie, which an earlier test may have left
+        return [" ".join(one.info["cmdline"] or ()) for one in psutil.process_iter(["cmdline"])]
+
+    wait_until(lambda: not any(str(removed) in one for one in commands()), "no process is left")

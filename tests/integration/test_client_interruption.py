@@ -16,7 +16,7 @@ from patient import PATIENT
 from waiting import LIMIT_S, wait_until
 
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.transport import interruption
+from tracker_raft.client.transport import interruption, requester
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.config import Address
@@ -27,7 +27,7 @@ from tracker_raft.system.cancel import Cancel, interrupted_by
 
 LONG_S = 4 * LIMIT_S
 LIMITS = "deadline_s attempt_timeout_s connect_timeout_s silence_s backoff_min_s backoff_max_s"
-ENDLESS = replace(PATIENT, **dict.fromkeys(LIMITS.split(), LONG_S))
+ENDLESS = replace(PATIENT, breaker_open_max_s=LONG_S, **dict.fromkeys(LIMITS.split(), LONG_S))
 FILE = {"content": bytes(32), "size": 1, "manifest_bytes": 100, "piece_bytes": 524288}
 
 
@@ -91,13 +91,14 @@ def test_a_write_that_was_sent_has_an_unknown_outcome():
 
 def test_a_write_in_its_back_off_did_not_happen(monkeypatch):
     with connected() as (tracker, client):
-        tracker.script(fake.serve, fake.fail("busy", 1000))
+        tracker.script(fake.serve, fake.fail("busy", round(LONG_S * 1000)))
         sleeps = entered(monkeypatch, interruption, "sleep")
         error = interrupt(partial(client.publish, "a", **FILE), sleeps)
         assert type(error) is LocalError and "did not happen" in str(error)
 
 
-def test_with_a_set_token_nothing_is_sent_but_the_end_of_the_session():
+def test_with_a_set_token_nothing_is_sent_but_the_end_of_the_session(monkeypatch):
+    monkeypatch.setattr(requester, "CLOSE_SESSION_S", LONG_S)
     cancel = Cancel()
     with connected() as (tracker, client), interrupted_by(cancel):
         client.publish("a", **FILE)

@@ -16,6 +16,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from waiting import wait_until
 
 from tracker_raft.cluster.launch import NODE_COMMAND
 from tracker_raft.cluster.ports import LOOPBACK, require_free
@@ -103,11 +104,13 @@ def test_a_port_in_use_is_named() -> None:
 
 def test_a_node_whose_mark_was_cleared_away_is_found(tmp_path: Path) -> None:
     """Broken: a cleaner of old files makes a node that runs look dead, and 'down' leaves it."""
-    waits = [sys.executable, "-c", "import signal; signal.pause()"]
+    waits = [sys.executable, "-c", "import signal; print(1, flush=True); signal.pause()"]
     words = ["--id", "n1", "--data-dir", str(tmp_path / "n1")]
     first = Processes(tmp_path, tied=False)
     first.spawn("n1", waits + words)
     try:
+        # Popen returns before the kernel shows the new command line.
+        wait_until(first.log_path("n1").read_text, "it runs")
         first.mark_path("n1").unlink()
         again = Processes(tmp_path, tied=False)
         found = again.find("n1")
