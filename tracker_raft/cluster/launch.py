@@ -43,6 +43,7 @@ from tracker_raft.settings import NO_IDENTITY
 from tracker_raft.structs import dataclass
 from tracker_raft.system.locks import lock_within
 from tracker_raft.system.own_files import write_whole
+from tracker_raft.versions import OLDEST
 
 NODES_MAX = 9
 """Nodes on one machine. Each one adds a copy of every write, but no protection against the loss of
@@ -166,14 +167,17 @@ class NodeGroup:
         ours = tuple(self.launch.command) == NODE_COMMAND
         self.processes.spawn(place.node, command, NEUTRAL if ours else None)
 
-    def start_all(self, until: float) -> None:
+    def start_all(self, until: float, *, is_new: bool = False) -> None:
         """Start every node and wait until they serve. Raises as :meth:`wait_serving`."""
         for place in self.layout.nodes:
             self.start(place)
-        self.wait_serving(self.layout.ids, until)
+        self.wait_serving(self.layout.ids, until, is_new=is_new)
 
-    def wait_serving(self, started: Sequence[str], until: float) -> None:
+    def wait_serving(self, started: Sequence[str], until: float, *, is_new: bool = False) -> None:
         """Wait until the nodes in ``started`` serve, and know the leader if one can be elected.
+
+        ``is_new``: also wait until the cluster version has risen. A node that is lost before that
+        keeps the cluster at version 1. An older cluster may have members that are not here.
 
         Raises :class:`LocalError` as soon as one of them exits, with the end of its log.
         """
@@ -190,7 +194,7 @@ class NodeGroup:
                 ready = all(report.get("leader") == leader for report in fresh)
             else:
                 ready = not electable and all(report.reachable for report in fresh)
-            if ready:
+            if ready and (not is_new or _has_risen(reports)):
                 return
             if time.monotonic() >= until:
                 said = "; ".join(map(str, reports))
@@ -218,6 +222,12 @@ class NodeGroup:
             self.processes.log_path(node).unlink(missing_ok=True)
         for name in (*self.layout.ids, DIRECTORY):
             shutil.rmtree(self.data_dir / name, ignore_errors=True)
+
+
+def _has_risen(reports: Sequence[NodeReport]) -> bool:
+    """Whether each node is at the newest cluster version that all of them support."""
+    goal = min(max(report.get("supports") or (OLDEST,)) for report in reports)
+    return all((report.get("cluster_version") or OLDEST) >= goal for report in reports)
 
 
 def bring_up(
@@ -297,7 +307,7 @@ def _start_new(
                     identities.choose_trust(directory, launch.trust)
                 layout.save(directory)
             launch.remember(directory)
-            group.start_all(until)
+            group.start_all(until, is_new=True)
             return group
         except BaseException as error:
             group.stop_all(0)
