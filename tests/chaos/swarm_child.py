@@ -29,7 +29,8 @@ LIMITS = dataclasses.replace(
 
 
 def say(**facts: object) -> None:
-    print(json.dumps(facts), flush=True)
+    """In one write: other threads and the log use the same file."""
+    os.write(sys.stdout.fileno(), f"{json.dumps(facts)}\n".encode())
 
 
 def spoil(path: Path) -> None:

@@ -7,6 +7,7 @@ import random
 import subprocess
 import sys
 
+import psutil
 import pytest
 
 import peer
@@ -30,8 +31,12 @@ def test_copies_come_back_after_each_fault(tracker_cluster, tmp_path):
 
     with kill_agent(cluster, "a1"):
         assert not agents.is_running("a1")
+    agent = psutil.Process(agents._processes["a1"].pid)
+    agent.suspend()  # else it may repair the file before this test has read it
     with rot_store(cluster, "a1"):
-        assert data not in stored("a1")
+        rotten = stored("a1")
+        agent.resume()
+    assert data not in rotten
     assert stored("a1") == [data]
     with fill_store(cluster, "a1"), TrackerClient(cluster.endpoints) as client:
         assert sum(map(len, stored("a1"))) > STORE_BYTES * 0.9

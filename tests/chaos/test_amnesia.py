@@ -36,6 +36,13 @@ def refusal(cluster: Cluster, node: str, of: str) -> str:
     return str(said(cluster, node).get("refused", {}).get(of, ""))
 
 
+def has_the_log_on_disk(cluster: Cluster, node: str) -> bool:
+    """Its own status also counts entries that a kill would lose."""
+    leading = said(cluster, cluster.leader())
+    behind = leading["behind"] or {}
+    return leading["role"] == "leader" and leading["commit"] > 1 and not behind.get(node)
+
+
 def options(of: Cluster, node: str, **other: str) -> list[str]:
     """The command line of ``node`` of this cluster, with other values for some options."""
     places = {place.node: place for place in of.layout.nodes}
@@ -92,6 +99,10 @@ def test_a_member_that_lost_its_memory_takes_no_part(
 ) -> None:
     """If this fails, a tracker whose disk was emptied helps to lose acknowledged writes."""
     cluster = tracker_cluster
+    wait_until(
+        lambda: all(len(said(cluster, node)["links"]) == 2 for node in cluster.nodes),
+        "each has met both others",
+    )
     with Workload(cluster, operations_s=100) as load:
         load.wait_for(50)
         with lose_disk(cluster, which) as (victim,):
@@ -165,7 +176,7 @@ def test_a_directory_of_another_node_or_cluster_is_refused(cluster: Cluster) -> 
 
 def test_who_was_started_with_other_members_is_not_linked(cluster: Cluster) -> None:
     """If this fails, two majorities of different lists decide two different things."""
-    wait_until(lambda: said(cluster, "n3")["log_entries"] > 1, "it has something to keep")
+    wait_until(lambda: has_the_log_on_disk(cluster, "n3"), "it has something to keep")
     cluster.kill("n3")
     (cluster.data_dir / "n3" / "members").unlink()  # as if it had met nobody yet
     raft = {place.node: place.raft for place in cluster.layout.nodes}
@@ -191,6 +202,7 @@ def test_a_list_of_members_that_is_changed_later_changes_nothing(cluster: Cluste
     """If this fails, an edited start script makes the node count another majority."""
     wait_until(lambda: said(cluster, "n3")["log_entries"] > 1, "it has met the others")
     cluster.kill("n3")
+    cluster.wait_ready()  # else n3 may come back in time to be elected
     raft = {place.node: place.raft for place in cluster.layout.nodes}
     members = f"n3={raft['n3']} n4={nobody()} n5={nobody()} n1={raft['n1']}"
     with running(cluster, "n3", members=members):

@@ -74,7 +74,8 @@ def test_what_a_damaged_disk_does_is_seen_and_mended(
         assert tracker_cluster.leader() != empty
         assert f"{empty}.lost" in strays(tracker_cluster)
     with failing_disk(tracker_cluster) as (failing,):
-        publish(client, "e")
+        publish(client, "e")  # the followers alone can commit it
+        wait_until(lambda: tracker_cluster.pid(failing) is None, "it stops")
         assert tracker_cluster.leader() != failing
     assert [file.name for file in client.files()] == ["a", "b", "c", "d", "e"]
     assert tracker_cluster.status()["degraded"] == {}

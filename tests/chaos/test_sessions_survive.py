@@ -44,6 +44,7 @@ class Writer:
                     answer = raw.ask(operation, deadline_ms=DEADLINE_MS, **envelope)
             except ConnectionError:
                 return False
+            reply.clear()  # of the refusal before
             reply.update(answer)
             return answer.get("error") not in ("no_leader", "busy", "shutting_down")
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import json
 import os
 import subprocess
 import sys
@@ -89,9 +90,17 @@ class Release:
                     lambda: "serving" in log.read_text() or process.poll() is not None, "it serves"
                 )
                 assert process.poll() is None, log.read_text()
+                if arguments[0] == "agent":
+                    wait_until(lambda: self._is_registered(log), "the trackers know the agent")
                 yield log
             finally:
                 process.terminate()
+
+    def _is_registered(self, log: Path) -> bool:
+        """An agent serves before that, and ``rollout --wait`` gives up without an agent."""
+        peer = next(line for line in log.read_text().splitlines() if line.startswith("agent "))
+        agents = json.loads(self.run("agents", "--json"))["agents"]
+        return any((one["peer"], one["state"]) == (peer.split()[1], "live") for one in agents)
 
     @contextmanager
     def cluster(self, directory: str, *options) -> Iterator[None]:

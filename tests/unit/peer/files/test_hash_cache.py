@@ -14,6 +14,7 @@ from pathlib import Path
 import msgpack
 import pytest
 from peer_world import count_reads
+from waiting import wait_until
 
 from peer.content.manifest import Manifest
 from peer.files import hash_cache, scan
@@ -43,6 +44,9 @@ def tree(tmp_path: Path) -> Path:
     (top / "a").write_bytes(b"a" * 40_000)
     (top / "d/b").write_bytes(b"b" * PIECE_BYTES)
     (top / "d/empty").touch()
+    # The cache takes these files for old, so a change must get a later time than they have.
+    born_ns, probe = (top / "d/empty").stat().st_ctime_ns, tmp_path / "probe"
+    wait_until(lambda: probe.touch() or probe.stat().st_ctime_ns > born_ns, "a tick")
     return top
 
 

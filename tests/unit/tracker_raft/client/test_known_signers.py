@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from waiting import LIMIT_S
 
 from tracker_raft.client.trust import known_signers
 from tracker_raft.client.trust.decision import Known
@@ -65,8 +66,9 @@ def test_what_one_command_remembers_the_next_one_knows(tmp_path: Path) -> None:
     assert {stat.S_IMODE(path.stat().st_mode) for path in files} == {0o600}
 
 
-def test_concurrent_fetches_lose_nothing(tmp_path: Path) -> None:
+def test_concurrent_fetches_lose_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: of two fetches at the same time, one forgets what the other has seen."""
+    monkeypatch.setattr(known_signers, "LOCK_S", LIMIT_S)  # one thread may wait for all syncs
 
     def fetch(number: int) -> None:
         put(signers_of(CLUSTER, tmp_path), known(f"f/{number}"))

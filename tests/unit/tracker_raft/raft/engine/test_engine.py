@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -76,9 +77,13 @@ def test_what_got_lost_is_sent_again_once_the_follower_asks(member: Member) -> N
     assert again == {"n2": [3, 4, 5], "n3": []}
 
 
-def test_a_follower_behind_the_log_is_sent_one_message_at_a_time(tmp_path: Path) -> None:
+def test_a_follower_behind_the_log_is_sent_one_message_at_a_time(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Broken: a leader fills the link to a lagging follower with empty messages for a whole
     heartbeat period."""
+    clock = itertools.count(1000.0, 1e-5)  # a slow sync must not depose the leader
+    monkeypatch.setattr(syncobj, "monotonicTime", lambda: next(clock))
     member = Member(tmp_path, timing=RaftTiming())
     term = member.lead()
     member.propose(5)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from journal_driver import Memory
+from waiting import wait_until
 
 from tracker_raft.raft.log.directory import Directory, Storage, ThreadWriter
 from tracker_raft.raft.log.inline_sync import RUN_MIN, STALL_S, DiskTrust
@@ -354,6 +355,7 @@ def test_closing_finishes_what_was_begun_and_reports_no_more() -> None:
     assert begun.wait(WAIT_S)
     closing = threading.Thread(target=writer.close)
     closing.start()
+    wait_until(lambda: writer._closed, "it closes")
     assert not finished.is_set()
     gate.set()
     closing.join(WAIT_S)
