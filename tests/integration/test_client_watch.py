@@ -299,7 +299,9 @@ def test_news_on_an_idle_connection_are_read_before_it_is_used_again() -> None:
 def test_a_watch_that_found_no_tracker_says_how_to_go_on() -> None:
     """Broken: after an outage nobody knows from where on changes were missed."""
     words = ["watch", "models/", "--from", "5.1", "--timeout", "0.2"]
-    run = CliRunner().invoke(main, [*words, "--trackers", str(dead_address())])
+    dead = str(dead_address())
+    run = CliRunner().invoke(main, [*words, "--trackers", dead])
     assert run.exit_code == 1, run.output
-    assert "stopped; to resume: p2p-cluster watch models/ --from 5.1\n" in run.output
+    resume = f"p2p-cluster watch models/ --from 5.1 --trackers {dead}"
+    assert f"stopped; to resume: {resume}\n" in run.output
     assert "error: watch: no tracker answered" in run.output
