@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from machines import PATH, ROOT, Machine
+from systemctl import PATIENT
 from waiting import succeeding
 
 IMAGE = (ROOT / "deploy" / "container" / "Containerfile").read_text(encoding="utf-8")
@@ -44,7 +45,7 @@ class Container:
         self._capabilities = capabilities
         self.machine = machine
         self._log = log
-        self._environment = {"PATH": PATH, **image_environment(), **environment}
+        self._environment = {"PATH": PATH, **PATIENT, **image_environment(), **environment}
         with log.open("ab") as out:
             self.process = subprocess.Popen(
                 [*machine.enter, *self._as_user(), *command],

@@ -22,14 +22,18 @@ UNITS = Path("/etc/systemd/system")
 RUN = Path("/run")
 START_S = 120.0
 STOP_S = 60.0
+PATIENT = {"P2P_NODE_ELECTION_TIMEOUT": "2000"}
+"""As for all trackers of tests: a slow machine starts no election."""
 
 
 def is_running(pid: int) -> bool:
-    """A process that has ended has no command line, even before its parent collects it."""
+    """Until it is a zombie without threads. Its command line goes earlier, while it still has its
+    files, and ``userdel`` finds its user busy."""
     try:
-        return bool(Path(f"/proc/{pid}/cmdline").read_bytes())
+        state, *fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     except (FileNotFoundError, ProcessLookupError):
         return False
+    return state not in b"ZX" or int(fields[16]) > 1
 
 
 def unescape(name: str) -> str:
@@ -59,7 +63,8 @@ class Unit:
                 words += file.read_text(encoding="utf-8").split("\n")
         pairs = (word.partition("=") for word in words if word and word[0] != "#")
         home = pwd.getpwnam(*self.values("User")).pw_dir
-        return {"PATH": os.environ["PATH"], "HOME": home, **{key: value for key, _, value in pairs}}
+        own = {key: value for key, _, value in pairs}
+        return {"PATH": os.environ["PATH"], "HOME": home, **PATIENT, **own}
 
     def words(self, line: str) -> list[str]:
         """Of a command. ``$NAME`` becomes any number of words."""

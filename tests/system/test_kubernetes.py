@@ -142,7 +142,8 @@ def test_the_manifests_make_a_fleet(installed: Path, tmp_path: Path, net: str) -
         )
         user.run(f"p2p-cluster join '{line}' && mkdir /run/a && echo {WEIGHTS} > /run/a/weights")
         wait_until(lambda: "serving" in agent.said() or agent.process.poll(), "the agent")
-        assert NODE in user.run("p2p-cluster agents"), agent.said()
+        # It serves before it registers.
+        assert NODE in user.run("p2p-cluster agents --wait 1 --timeout 60s"), agent.said()
         user.run("p2p-cluster share /run/a --name team/a --copies 1")
         assert WEIGHTS in peer.execute("cat", "/data/files/a/weights")
         user.run(f"p2p-cluster place team/a --on host={NODE}")
