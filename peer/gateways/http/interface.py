@@ -88,7 +88,8 @@ class Interface:
         except Forbidden as error:
             return refusal(error)
         if not access.is_owner(request):
-            return said(403, "this is only for programs of the user who runs the agent")
+            cure = "run yours as that user, or read through the agent's --s3 with --s3-names"
+            return said(403, f"this is only for programs of the user who runs the agent; {cure}")
         return await self.answer(request, connection)
 
     def _answer(self, request: Request) -> Response:
