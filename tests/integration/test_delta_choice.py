@@ -12,6 +12,7 @@ from test_deltas import MB, Versions, noise, stepped, travelled
 from peer.transfer.delta import sending
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.choice import Choice
+from peer.transfer.delta.exchange import DeltaExchange
 from peer.transfer.delta.parts import Part
 
 SIZE = 6 * MB
@@ -43,6 +44,23 @@ def test_only_a_metered_fast_link_keeps_to_deltas(versions, fast_link, limit):
     sent = travelled(versions.update(peer=versions.peer(limits=limits)))
     assert set(fast_link) == ({False} if limit else {False, True})
     assert (sent <= 0.03 * len(old)) == bool(limit)
+
+
+def test_a_later_connection_knows_that_its_peer_is_metered(versions, fast_link, monkeypatch):
+    outlined, chosen = DeltaExchange.outlined, []
+
+    def then_connect(exchange, run, result):
+        delta = outlined(exchange, run, result)
+        fast_link.append(False)
+        later = DeltaExchange(exchange.deltas, exchange._peer, bytes)
+        chosen.append(later.suits(run, saves_bytes=False))
+        return delta
+
+    monkeypatch.setattr(DeltaExchange, "outlined", then_connect)
+    versions.publisher = versions.peer(limits=replace(QUICK, up_bytes_s=10**10))
+    versions.publish(noise(SIZE), stepped(noise(SIZE)), keeps_old=True)
+    versions.update()
+    assert chosen[0]
 
 
 def test_prepared_patches_are_made_at_the_same_time_and_once(versions, monkeypatch):

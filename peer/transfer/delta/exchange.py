@@ -55,8 +55,6 @@ class DeltaExchange:
     def __init__(self, deltas: DeltaReceiver, peer: str, receive: Callable[[int], bytes]) -> None:
         self.deltas, self._peer, self._receive = deltas, peer, receive
         self._in_place = self._guessed_wrong = False
-        self._is_metered = False
-        """Whether the peer limits its upload; each outline says so."""
         self._outline_s = 0.0
         """Spent on outlines since a run last came by deltas."""
 
@@ -64,7 +62,8 @@ class DeltaExchange:
         """Whether to request ``run`` by deltas. ``saves_bytes``: even if that takes longer."""
         if not self.deltas.suits(self._peer, run):
             return False
-        return saves_bytes or self._is_metered or not self.deltas.is_faster_plain(run)
+        is_metered = self.deltas.metered.get(self._peer, False)
+        return saves_bytes or is_metered or not self.deltas.is_faster_plain(run)
 
     def took(self, run: Run, seconds: float, *, is_plain: bool, goes_on: bool = False) -> None:
         """A reply has kept the connection for ``seconds``. ``goes_on``: it was an outline, and the
@@ -91,7 +90,7 @@ class DeltaExchange:
         size = check_int("bytes", result.get("bytes"), 1, outline_bytes_max(spans))
         outlines = decode_outlines(self._receive(size), spans)
         self.deltas.spent(size)
-        self._is_metered = result.get("metered") is True
+        self.deltas.metered[self._peer] = result.get("metered") is True
         for span, chunks in zip(spans, outlines, strict=True):
             plan = self.deltas.plan(span, chunks)
             fits = len(plan.lacking) <= PARTS_MAX // len(spans)

@@ -101,6 +101,9 @@ class DeltaReceiver:
         self._plain, self._built = Ranges(), Ranges()
         self._bad = Counter[str]()
         self._choice = Choice(self._missing_bytes)
+        self.metered: dict[str, bool] = {}
+        """Whether a peer limits its upload. Only outlines say so, and a connection that is added
+        later may ask for none."""
 
     @property
     def bytes_saved(self) -> int:
