@@ -38,6 +38,14 @@ def run(directory: Path, story: Story) -> None:
     asyncio.run(asyncio.wait_for(whole(), WAIT_S))
 
 
+async def check_certificates(tracker: Serving) -> None:
+    """What a tracker does every second. It passes over a connection that has used up its turn and
+    waits for the next, so that wait ends first."""
+    while any(one._at_hand for one in tracker.server.connections):  # noqa: ASYNC110 nobody tells
+        await asyncio.sleep(0.001)
+    await tracker.server._close_invalid()
+
+
 def test_a_revoked_key_loses_its_connections_and_gets_no_new_ones(tmp_path: Path) -> None:
     """Broken: a lost laptop keeps its access until it disconnects, or for ever."""
 
@@ -84,7 +92,7 @@ def test_a_revoked_key_learns_nothing_from_its_watches(tmp_path: Path) -> None:
         while not len(tracker.server.requests._watches):  # noqa: ASYNC110 nobody tells
             await asyncio.sleep(0.001)
         revoked.add(lost.principal.key)
-        await tracker.server._close_invalid()
+        await check_certificates(tracker)
         assert [(await client.reply())["error"] for _ in range(2)] == ["forbidden"] * 2
         assert await client.hung_up()
 
@@ -134,10 +142,10 @@ def test_a_connection_ends_with_its_certificate(tmp_path: Path) -> None:
         client = await tracker.client(tls=ann.client(Trust.TRACKERS))
         end_s = ann.expires.timestamp()
         with patch.object(server.time, "time", lambda: end_s - 1):
-            await tracker.server._close_invalid()
+            await check_certificates(tracker)
             assert "ok" in await client.ask(op="list")
         with patch.object(server.time, "time", lambda: end_s):
-            await tracker.server._close_invalid()
+            await check_certificates(tracker)
             assert (await client.reply())["error"] == "unavailable"  # so that it connects again
             assert await client.hung_up()
 
@@ -213,10 +221,10 @@ def test_a_connection_ends_only_when_its_requests_are_answered(tmp_path: Path) -
             while not answers:  # noqa: ASYNC110 nobody tells
                 await asyncio.sleep(0.001)
             revoked.add(ann.principal.key)
-            await tracker.server._close_invalid()
+            await check_certificates(tracker)
             answers[0]({"ok": {}}, (9, 0))
             assert (await client.reply())["id"] == 7
-        await tracker.server._close_invalid()
+        await check_certificates(tracker)
         assert (await client.reply())["error"] == "forbidden" and await client.hung_up()
 
     with patch.object(server, "RENEW_PERIOD_S", WAIT_S):
