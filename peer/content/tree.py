@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from peer.content.manifest import FileEntry, Kind, Manifest
+from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.content.pieces import HASH_BYTES
 from tracker_raft.protocol.commands import FileRecord
 
@@ -53,8 +53,15 @@ class FileTree:
 
 
 def is_one_file(record: FileRecord) -> bool:
-    """Whether a content that is not empty is a single file, without its manifest. The manifest of a
-    directory of the same size is longer: it has at least as many hashes, and a path."""
+    """Whether a content is a single file, without its manifest. The manifest of a directory of the
+    same size is longer: it has at least as many hashes, and a path. One without bytes may have no
+    file, but an empty file has only two possible ids."""
     hashes = bytes(-(-record.size // record.piece_bytes) * HASH_BYTES)
-    alone = Manifest(Kind.FILE, record.piece_bytes, (FileEntry("", record.size, False, hashes),))
-    return record.manifest_bytes == len(alone.encode())
+
+    def alone(executable: bool) -> bytes:
+        entry = FileEntry("", record.size, executable, hashes)
+        return Manifest(Kind.FILE, record.piece_bytes, (entry,)).encode()
+
+    if not record.size:
+        return record.content in (content_id(alone(False)), content_id(alone(True)))
+    return record.manifest_bytes == len(alone(False))

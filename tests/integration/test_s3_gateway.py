@@ -9,7 +9,7 @@ from urllib.parse import quote, unquote_plus, urlencode
 from xml.etree import ElementTree
 
 import pytest
-from gateways import ANY_PORT, site_in
+from gateways import ANY_PORT, Fsspec, site_in
 from peer_world import Gate, send_only_for_readers
 from waiting import LIMIT_S, wait_until
 
@@ -110,6 +110,47 @@ def test_tags_versions_and_ids_are_listed_when_asked_for(site, s3):
     assert s3.read(f"{content}/a") == b"1"
     for prefix in ("n", "n@", "m@no/", "m@v1//", "/", "\x01", "x" * 600, "m@v1/../"):
         assert s3.listed(prefix) == []
+
+
+def test_names_and_versions_are_listed_without_their_peers(site, s3, monkeypatch):
+    site.publish("m", {"a": b"1"}, "old")
+    site.publish("m", b"22")
+    site.publish("no-bytes", {"a": b""})
+    site.publish("nothing", b"")
+    monkeypatch.setattr("peer.reading.reader.Reader.index", None)
+    assert s3.listed("", "/") == ["m", "no-bytes/", "nothing"]
+    assert s3.listed("m@", "/") == ["m@old/", "m@v1/", "m@v2"]
+    assert Fsspec(site).files("nothing") == {"nothing": 0}
+
+
+def test_a_listed_file_keeps_its_size_during_a_load(site, s3, monkeypatch):
+    def size():
+        return parsed(s3.ask("/p2p?prefix=m@stable").data).findtext("{*}Contents/{*}Size")
+
+    monkeypatch.setattr(holds, "PAUSE_S", 10 * LIMIT_S)
+    site.publish("m", b"1", "stable")
+    assert size() == "1"
+    site.publish("m", b"22", "stable")
+    assert (size(), s3.read("m@stable")) == ("1", b"1")
+
+
+def test_a_listing_with_the_bucket_in_the_host_name_fails(s3):
+    for query in ("list-type=2&prefix=m/", "encoding-type=url", "delimiter=/", "location"):
+        assert s3.error(f"/?{query}", Host="p2p.localhost") == (404, "NoSuchBucket")
+    for query in ("", "x-id=ListBuckets&max-buckets=9&prefix=p"):
+        assert parsed(s3.ask(f"/?{query}").data).findtext(".//{*}Name") == "p2p"
+
+
+def test_an_etag_needs_no_quotes(site, s3):
+    def statuses(tag):
+        conditions = "If_Match", "If_None_Match", "If_Range"
+        return [s3.ask("/p2p/m", Range="bytes=1-", **{one: tag}).status for one in conditions]
+
+    site.publish("m", b"one")
+    tag = s3.ask("/p2p/m", "HEAD").headers["ETag"]
+    assert statuses(tag.strip('"')) == statuses(tag) == [206, 304, 206]
+    assert statuses(tag.strip('"') + "0") == [412, 206, 200]
+    assert statuses("*") == [206, 304, 200]
 
 
 def test_names_stay_text(site, s3):

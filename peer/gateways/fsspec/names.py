@@ -172,10 +172,7 @@ class Names:
         return list(found.values())
 
     def _top(self, record: FileRecord) -> Place:
-        size: int | None = record.size
-        if not (is_one_file(record) and (record.size or "" in self._tree(record.content).sizes)):
-            size = None
-        return Place(record.content, "", size)
+        return Place(record.content, "", record.size if is_one_file(record) else None)
 
     def _inside(self, content: bytes, path: str) -> Place | None:
         tree = self._tree(content)

@@ -32,6 +32,8 @@ class Place(NamedTuple):
     hold: Hold
     is_local: bool
     """No tracker has answered, or the reference is a content id."""
+    record: FileRecord | None
+    """Of the held content; None once the reference has moved on."""
 
     def object(self, path: str, size: int) -> Object:
         key = f"{self.reference}/{path}" if path else self.reference
@@ -90,7 +92,8 @@ class Bucket:
                 "no published name, version or tag matches; 'p2p-cluster ls' lists the names"
             )
         hold = self._holds.keep(self._load, found.asked, found.content)
-        return Place(found.asked, path, hold, found.is_local or found.record is None)
+        record = found.record if found.content == hold.content else None
+        return Place(found.asked, path, hold, found.is_local or found.record is None, record)
 
     def _below(self, prefix: str, call: ListObjects) -> Iterator[Entry]:
         """A name may have files, and longer names below it."""
@@ -124,8 +127,12 @@ class Bucket:
 
     def _top(self, reference: str) -> Entry:
         place = self._place(reference)
-        index = self._reader.index(place.hold.content)
-        return place.object("", index.manifest.size) if index.is_file else Prefix(f"{reference}/")
+        if place.record is not None:  # no peer may have the manifest of an old version
+            size, is_file = place.record.size, is_one_file(place.record)
+        else:
+            index = self._reader.index(place.hold.content)
+            size, is_file = index.manifest.size, index.is_file
+        return place.object("", size) if is_file else Prefix(f"{reference}/")
 
     def _references(self, prefix: str) -> Iterator[Entry]:
         name, found = prefix.partition("@")[0], set[str]()
@@ -144,7 +151,7 @@ class Bucket:
                 continue
             if (slash := name.find("/", len(prefix))) >= 0:
                 yield name, Prefix(name[: slash + 1])
-            elif not record.size or self._holds.find(self._load, name):
+            elif self._holds.find(self._load, name):
                 yield name, self._top(name)
             elif is_one_file(record):  # no hold begins: nothing has checked its signature
                 modified_s = self._holds.modified_s(name, record.content)

@@ -19,6 +19,7 @@ _SIGNING: Final = re.compile(r"x-id|x-amz-.*|awsaccesskeyid|signature|expires", 
 _LISTING: Final = frozenset(
     ("list-type", "prefix", "delimiter", "max-keys", "encoding-type", "fetch-owner")
 ) | {"marker", "start-after", "continuation-token"}
+_OF_BUCKETS: Final = frozenset(("bucket-region", "continuation-token", "max-buckets", "prefix"))
 _ACCESS_KEY: Final = re.compile(r"(?:Credential=|^AWS )([^/:,\s]{1,128})")
 
 
@@ -73,12 +74,13 @@ def token_after(key: str) -> str:
 
 def call_of(request: Request) -> Call | GetObject | ListObjects:
     """Raises :class:`S3Error`."""
-    if request.path == "/":
+    query = {name: all_[0] for name, all_ in request.query.items() if not _SIGNING.fullmatch(name)}
+    # Other parameters are for a bucket in the host name. Clients would read this as an empty one.
+    if request.path == "/" and query.keys() <= _OF_BUCKETS:
         return Call("ListBuckets")
     bucket, _, key = request.path[1:].partition("/")
     if bucket != BUCKET:
         raise S3Error(404, "NoSuchBucket", f"the only bucket is {BUCKET}, in path style: /{BUCKET}")
-    query = {name: all_[0] for name, all_ in request.query.items() if not _SIGNING.fullmatch(name)}
     if query.get("versionId") == "null":  # what S3 calls the only version
         del query["versionId"]
     if not key and query.keys() == {"location"}:
@@ -120,10 +122,14 @@ def access_key(request: Request) -> str:
     return found[1] if (found := _ACCESS_KEY.search(text)) else ""
 
 
-def with_dates_as_tags(headers: Mapping[str, str], tag: str, modified_s: int) -> dict[str, str]:
+def as_etag_conditions(headers: Mapping[str, str], tag: str, modified_s: int) -> dict[str, str]:
     """``headers`` with each condition on a date put as one on the ETag. A condition on the ETag
-    goes first, and an invalid date is ignored (RFC 9110, section 13.2.2)."""
+    goes first, and an invalid date is ignored (RFC 9110, section 13.2.2). As at S3, the ETag may
+    lack its quotes: Amazon's SDK for Java strips them."""
     found = dict(headers)
+    for name in ("if-match", "if-none-match", "if-range"):
+        if found.get(name) == tag.strip('"'):
+            found[name] = tag
     if _time_s(headers.get("if-unmodified-since"), modified_s) < modified_s:
         found.setdefault("if-match", '""')
     if _time_s(headers.get("if-modified-since"), -1) >= modified_s:

@@ -104,7 +104,7 @@ class S3Gateway:
 
     def _object(self, request: Request, bucket: Bucket, key: str) -> Response:
         place, found = bucket.find(key)
-        conditions = calls.with_dates_as_tags(request.headers, found.tag, found.modified_s)
+        conditions = calls.as_etag_conditions(request.headers, found.tag, found.modified_s)
         request = replace(request, headers=conditions)
         headers = [("Last-Modified", formatdate(found.modified_s, usegmt=True))]
         # First without the file, so that a request that gets no bytes starts no fetch.

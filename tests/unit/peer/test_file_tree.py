@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from peer.content.manifest import FileEntry, Kind, Manifest, Symlink
+from peer.content.manifest import FileEntry, Kind, Manifest, Symlink, content_id
 from peer.content.tree import FileTree, is_one_file
 from tracker_raft.protocol.commands import FileRecord
 
@@ -37,10 +37,19 @@ def test_where_a_path_leads(path, found):
     assert sorted(tree.children[""]) == ["a", "loop", "to-b", "void"]
 
 
-def test_a_record_tells_a_file_from_a_directory():
-    def record(manifest):
-        return FileRecord("a", 1, bytes(32), manifest.size, len(manifest.encode()), PIECE)
+def record(manifest):
+    encoded = manifest.encode()
+    return FileRecord("a", 1, content_id(encoded), manifest.size, len(encoded), PIECE)
 
+
+def test_a_record_tells_an_empty_file_from_a_directory_without_bytes():
+    for executable in (False, True):
+        assert is_one_file(record(Manifest(Kind.FILE, PIECE, (FileEntry("", 0, executable, b""),))))
+    for length in range(1, 12):  # one of these manifests is as long as that of a file
+        assert not is_one_file(record(Manifest(Kind.TREE, PIECE, (), ("d" * length,))))
+
+
+def test_a_record_tells_a_file_from_a_directory():
     chance = random.Random(1)
     for _ in range(300):
         sizes = [chance.randint(1, 2 ** chance.randint(1, 27)) for _ in range(chance.randint(1, 3))]
