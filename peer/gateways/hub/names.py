@@ -83,16 +83,23 @@ class OwnNames:
     def _content(self, name: str, revision: str) -> bytes | None:
         if COMMIT.fullmatch(revision):
             return self._of_commit(name, revision)
-        trouble = None
+        trouble, has_main = None, f"own {name}@main"
         try:
             if (content := self._resolve(f"{name}@{revision}")) is not None:
+                if revision == "main":
+                    self._answers.keep(has_main, True)
                 return content
         except Unavailable as error:
             trouble = error
-        newest = self._resolve(name)
-        if newest is None or revision == "main":
-            return newest
-        raise trouble or _no_revision(name, revision)
+        if (newest := self._resolve(name)) is None:
+            return None
+        if revision != "main":
+            raise trouble or _no_revision(name, revision)
+        if trouble is None:
+            self._answers.forget(has_main)
+        elif self._answers.recall(has_main):
+            raise trouble  # the tag may mean another version than the newest
+        return newest
 
     def _of_commit(self, name: str, commit: str) -> bytes | None:
         known = self._answers.recall(f"own {name} {commit}")
