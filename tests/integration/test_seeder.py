@@ -16,6 +16,7 @@ from waiting import LIMIT_S, wait_until
 
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.transfer.protocol import messages
+from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import Lost, PeerConnection
 from peer.transfer.protocol.messages import Answered, GetManifest, GetPieces, Have, Hello
 from peer.transfer.upload import connection as upload
@@ -91,6 +92,22 @@ def test_it_serves_what_is_asked(world: World) -> None:
         assert asker.ask(GetPieces(content, 3, 4))["bytes"] == 4 * PIECE
         assert asker.payload(4 * PIECE) == data[3 * PIECE : 7 * PIECE]
     wait_until(lambda: world.seeders["seeder"].bytes_sent == 4 * PIECE, "the bytes are counted")
+
+
+def test_bytes_are_counted_before_they_arrive(world: World, monkeypatch) -> None:
+    """Broken if a push that ends at once reports less than its agents have received."""
+    content, send_file, lacking = world.seed(world.random_file(10)), Channel.send_file, []
+    seeder = world.seeders["seeder"]
+
+    def in_parts(channel, fd, offset, size):
+        lacking.append(max(offset + size - seeder.bytes_sent, 0))
+        return send_file(channel, fd, offset, min(size, PIECE // 2))
+
+    monkeypatch.setattr(upload, "SMALL_BYTES", 0)
+    monkeypatch.setattr(Channel, "send_file", in_parts)
+    with Asker(seeder.address) as asker:
+        asker.payload(asker.ask(GetPieces(content, 0, 10))["bytes"])
+        assert (set(lacking), seeder.bytes_sent) == ({0}, 10 * PIECE)
 
 
 def test_a_seeder_that_closes_keeps_its_rate(world: World) -> None:

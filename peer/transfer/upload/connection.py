@@ -126,6 +126,7 @@ class UploadConnection:
         self.in_crowd = False
         """Whether its last request for pieces asked for turns."""
         self.bytes_sent = 0
+        """Counted before each send, so that it is never less than the peer has received."""
         self.may_go = threading.Event()
         """Set when the send queue lets it send."""
         self._hello_by_s = time.monotonic() + self._former.get("hello_timeout_s", HELLO_TIMEOUT_S)
@@ -492,8 +493,8 @@ class UploadConnection:
             self._host.deltas.prepare_outline(content, span)
         outlines = b"".join(self._host.deltas.outline(content, span) for span in spans)
         result = {"bytes": len(outlines), "metered": self._host.up.limited}
-        self._send_all(messages.encode_ok(number, result), outlines)
         self.bytes_sent += len(outlines)
+        self._send_all(messages.encode_ok(number, result), outlines)
 
     def _deltas(
         self, content: Content, spans: Sequence[Span], request: GetDelta
@@ -596,9 +597,9 @@ class UploadConnection:
                     if isinstance(span, bytes):  # a patch
                         begun = True
                         self._channel.send(buffer[:filled], more=True)
+                        self.bytes_sent += len(span)
                         self._throttled(span)
                         filled = 0
-                        self.bytes_sent += len(span)
                         continue
                     large = span.length > SMALL_BYTES
                     if filled and (large or filled + span.length > len(buffer)):
@@ -627,8 +628,10 @@ class UploadConnection:
         while offset < end:
             size = min(end - offset, up.slice_bytes)
             up.wait(size, self._host.pause)
-            sent = self._channel.send_file(fd, offset, size)
-            if sent == 0:
-                raise LocalError(f"a shared file ends at {offset} bytes, expected {end}")
-            offset += sent
-            self.bytes_sent += sent
+            self.bytes_sent += size
+            slice_end = offset + size
+            while offset < slice_end:
+                sent = self._channel.send_file(fd, offset, slice_end - offset)
+                if sent == 0:
+                    raise LocalError(f"a shared file ends at {offset} bytes, expected {end}")
+                offset += sent
