@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from pathlib import Path
 
 from peer.content.manifest import FileEntry, Manifest
 from peer.files.listing import ListedFile, Listing, walk
 from peer.files.scan import scan
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import LocalError, P2PError
 
 
 def change_since(listing: Listing, manifest: Manifest) -> str:
@@ -33,6 +34,18 @@ def change_since(listing: Listing, manifest: Manifest) -> str:
     found = {"gained": after - before, "lost": before - after, "changed": changed}
     parts = [f"{verb} {_named(paths)}".rstrip() for verb, paths in found.items() if paths]
     return f"{listing.top} has {', and '.join(parts)}" if parts else ""
+
+
+def was_written_to(listing: Listing) -> bool:
+    """Whether a listed file was changed or removed since. Reads no file."""
+    try:
+        for file in listing.files.values():
+            file.source.check(Path(file.source.path).stat())
+    except (LocalError, FileNotFoundError):
+        return True
+    except OSError:
+        pass  # it cannot be read, which is another fault
+    return False
 
 
 def _paths(listing: Listing) -> set[str]:

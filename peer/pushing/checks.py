@@ -6,16 +6,24 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from peer.files.listing import Listing
+from peer.files.mistakes import IGNORE_FILE
 from peer.node import Peer
-from peer.pushing.decisions import NAMED_MAX, too_small
+from peer.pushing.decisions import (
+    NAMED_MAX,
+    all_refuse_strangers,
+    some_refuse_strangers,
+    takers,
+    too_small,
+)
 from peer.pushing.request import NotPushed, PushRequest
 from tracker_raft.client import AgentRecord, TrackerClient
 from tracker_raft.errors import NotFound, Unavailable
 from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.placements import RolloutState
 
 MANIFEST_S: Final = 5.0
 
@@ -24,7 +32,7 @@ _log = logging.getLogger(__name__)
 
 def check_empty(peer: Peer, request: PushRequest, listing: Listing) -> None:
     """A volume that is not mounted looks like a directory without files."""
-    if listing.files:
+    if any(path.rpartition("/")[2] != IGNORE_FILE for path in listing.files):
         return
     if not request.allow_empty:
         for reference, record in _replaced(peer.client, request):
@@ -40,12 +48,16 @@ def check_empty(peer: Peer, request: PushRequest, listing: Listing) -> None:
 
 def _replaced(client: TrackerClient, request: PushRequest) -> Iterator[tuple[str, FileRecord]]:
     """The placed references that the push would move, each with its version."""
+    for reference in _placed(client, request):
+        with suppress(NotFound):  # it was placed before its first push
+            yield reference, client.lookup(reference)
+
+
+def _placed(client: TrackerClient, request: PushRequest) -> list[str]:
     moved = {request.name, *(f"{request.bare_name}@{tag}" for tag in request.tags)}
     if "@" in request.name:
         moved.remove(request.name)
-    for reference in sorted(moved & {one.name for one in client.placements(request.bare_name)}):
-        with suppress(NotFound):  # it was placed before its first push
-            yield reference, client.lookup(reference)
+    return sorted(moved & {one.name for one in client.placements(request.bare_name)})
 
 
 def _has_files(peer: Peer, record: FileRecord) -> bool:
@@ -54,6 +66,31 @@ def _has_files(peer: Peer, record: FileRecord) -> bool:
         return bool(record.size or peer.list_files(record.content, deadline_s=MANIFEST_S).files)
     except Unavailable:
         return True
+
+
+class Refusal(NamedTuple):
+    """What the hosts are expected to do with a new signer of the name."""
+
+    is_certain: bool
+    """No host would keep a copy, or no host of a placement would run the version."""
+    is_likely: bool
+    """Some host would refuse it."""
+
+
+def refusal_of_stranger(client: TrackerClient, request: PushRequest) -> Refusal:
+    agents, name, holders = [*client.agents()], request.bare_name, set[str]()
+    for reference in name, *(f"{name}@{tag}" for tag in request.tags):
+        with suppress(NotFound):
+            holders.update(client.copies(reference).holders)
+    groups = [takers(agents, request.on)]
+    for reference in _placed(client, request):
+        with suppress(NotFound):
+            hosts = client.rollout(reference).hosts
+            holders.update(one.peer for one in hosts if one.state is RolloutState.HAS)
+            live = {one.peer for one in hosts if one.state is not RolloutState.GONE}
+            groups.append([one for one in agents if one.peer in live])
+    is_certain = any(all_refuse_strangers(group, holders) for group in groups if group)
+    return Refusal(is_certain, some_refuse_strangers(agents, holders))
 
 
 def check_room(able: Sequence[AgentRecord], request: PushRequest, listing: Listing) -> None:

@@ -4,7 +4,8 @@ Rules
 -----
 * A push commits only while its files are served and enough agents hold them.
 * A failure that a host reported before the push began ends nothing: the host tries again first.
-* A signer is refused beforehand only if every host is known to refuse it.
+* A signer is refused beforehand only if every host is known to refuse it: of those that may keep a
+  copy, or of a placement that the push moves. If only some may refuse it, the push warns.
 * Repeating is advised only where the same push can succeed with nothing else changed.
 """
 
@@ -114,6 +115,12 @@ def all_refuse_strangers(able: Iterable[AgentRecord], holders: Collection[str]) 
     """Whether each agent is known to refuse a new signer of a name. ``holders``: the agents that
     hold a version of it; any other one may take the new signer for the first."""
     return all(one.labels.get(SIGNERS_LABEL) == FIRST_ONLY and one.peer in holders for one in able)
+
+
+def some_refuse_strangers(agents: Iterable[AgentRecord], holders: Collection[str]) -> bool:
+    """Whether an agent knows the name, and does not say that it accepts other signers."""
+    said = (one.labels.get(SIGNERS_LABEL, FIRST_ONLY) for one in agents if one.peer in holders)
+    return FIRST_ONLY in said
 
 
 def _matching(agents: Iterable[AgentRecord], on: str | None) -> list[AgentRecord]:

@@ -10,15 +10,15 @@ import math
 import os
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final, Protocol
 
 from peer.agent.client.connection import AgentFailed, LocalAgent
 from peer.agent.client.location import sockets_of
 from peer.content.manifest import content_id
-from peer.files.changes import change_since
+from peer.files.changes import change_since, was_written_to
 from peer.files.listing import Listing, list_path
 from peer.files.scan import HashProgress, hashed
 from peer.node import Peer
@@ -29,7 +29,6 @@ from peer.pushing.decisions import (
     WHEN_WRITTEN,
     Step,
     Waiting,
-    all_refuse_strangers,
     not_held,
     takers,
     too_few,
@@ -51,7 +50,6 @@ from tracker_raft.client.rollout_wait import RolloutFailed
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     LocalError,
-    NotFound,
     OutcomeUnknown,
     P2PError,
     TooFewHosts,
@@ -148,8 +146,7 @@ class Push:
                 rollouts.check_placed(self._client, request)
             able = self._find_agents()
             release.check()
-            if version is None:  # else it keeps its signature
-                self._check_signer(able)
+            doubt = self._check_signer() if version is None else ""  # else it keeps its signature
             listing = list_path(request.path, request.follow_links, request.selection)
             checks.check_empty(self._peer, request, listing)
             checks.check_room(able, request, listing)
@@ -180,7 +177,7 @@ class Push:
         tags = tuple((tag, before.get(tag, 0)) for tag in request.tags)
         tag, former = tags[0] if tags else (None, 0)
         sent = self._peer.bytes_served - served
-        return Pushed(record, holders, failed, is_local, tag, former, warning, sent, tags)
+        return Pushed(record, holders, failed, is_local, tag, former, warning or doubt, sent, tags)
 
     def wait(self, pushed: Pushed, show: Callable[[Rollout], object] | None = None) -> Pushed:
         """After :meth:`run`: wait until the hosts run it. Raises :class:`NotRolledOut` and
@@ -268,29 +265,26 @@ class Push:
                 raise NotPushed(why)
             self._cancel.wait(POLL_S)
 
-    def _check_signer(self, able: Sequence[AgentRecord]) -> None:
-        """The trackers cannot know whom the owner of a host has admitted, so the hosts decide
-        unless all are known to refuse. One may have admitted the key a moment ago."""
+    def _check_signer(self) -> str:
+        """Returns a warning, or an empty text. The trackers cannot know whom the owner of a host
+        has admitted, so the hosts decide unless all are known to refuse. One may have admitted the
+        key a moment ago."""
         request = self._request
         self._signer_refusal = self._client.signer_refusal(request.name, request.tags) or ""
-        while self._signer_refusal and not request.ask_hosts:
-            if not all_refuse_strangers(able, self._holders()):
-                return
+        while self._signer_refusal:
+            refusal = checks.refusal_of_stranger(self._client, request)
+            if request.ask_hosts or not refusal.is_certain:
+                return (
+                    f"some hosts may refuse this version: {self._signer_refusal}"
+                    * refusal.is_likely
+                )
             if time.monotonic() >= self._began_s + STARTING_S or self._is_late():
                 raise NotPushed(
                     f"nothing was published: {self._signer_refusal.rstrip('.')}. If the hosts "
                     f"accept this key already, push with --ask-hosts (ask_hosts=True)"
                 )
             self._cancel.wait(POLL_S)
-            able = takers(self._client.agents(), request.on)
-
-    def _holders(self) -> set[str]:
-        """Agents that hold the newest version, or one that a tag of this push names."""
-        name, found = self._request.bare_name, set[str]()
-        for reference in name, *(f"{name}@{tag}" for tag in self._request.tags):
-            with suppress(NotFound):
-                found.update(self._client.copies(reference).holders)
-        return found
+        return ""
 
     def _serve(
         self, listing: Listing, version: FileRecord | None, on_hashed: HashProgress | None
@@ -308,7 +302,12 @@ class Push:
 
         self._peer.listen()  # fail before hashing, which takes long
         piece_bytes = version.piece_bytes if version else None
-        scanned = hashed(listing, self._request.rehash, progress, piece_bytes)
+        try:
+            scanned = hashed(listing, self._request.rehash, progress, piece_bytes)
+        except LocalError as error:
+            if not was_written_to(listing):
+                raise
+            raise LocalError(f"{error}; nothing was published. {WHEN_WRITTEN}") from error
         manifest = scanned.manifest
         if version is not None:
             check_holds(version, scanned)
