@@ -116,7 +116,7 @@ class HubApi:
 
     def _of_hub(self, request: Request, route: Route, repo: Repo, query: Query) -> Response:
         hub, authorization = self._hub, request.headers.get("authorization", "")
-        if route.call in (OTHER, "refs"):
+        if route.call in (OTHER, "refs", "commits"):
             return self._relayed(request, query)
         find = partial(hub.revision, repo, route.revision, authorization)
         if route.call == AUTH or (route.call == "revision" and query.beyond()):

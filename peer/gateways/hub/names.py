@@ -56,8 +56,9 @@ class OwnNames:
     def find(self, repo: Repo, revision: str) -> OwnRevision | None:
         """None: no such name is published. Raises :class:`HubRefusal`, and what a fetch raises."""
         name = name_of(repo)
+        revision = "main" if revision in ("HEAD", "refs/heads/main") else revision
         try:
-            content = self._content(check_name(name), "main" if revision == "HEAD" else revision)
+            content = self._content(check_name(name), revision.removeprefix("refs/tags/"))
         except BadRequest:
             return None
         except Unavailable:

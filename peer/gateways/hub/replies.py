@@ -50,7 +50,7 @@ def listed(route: Route, query: Query, revision: Revision, tree: Tree) -> list[R
     """The rows that ``tree`` or ``paths-info`` asks for. Raises :class:`HubRefusal`."""
     if route.call == "paths-info":
         return tree.rows(dict.fromkeys(one.strip("/") for one in query.all("paths")))
-    rows = tree.below(route.path, recursive=query.is_true("recursive"))
+    rows = tree.below(route.path.rstrip("/"), recursive=query.is_true("recursive"))
     if rows is None:
         raise revision.lacks(route.path)
     return rows

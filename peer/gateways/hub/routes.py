@@ -18,14 +18,14 @@ XET_TOKEN: Final = "xet-read-token"
 STORED: Final = "p2p-stored"
 """Not the Hub's: where a file is in the store."""
 OTHER: Final = "other"
-_CALLS: Final = ("revision", "tree", "paths-info", "refs", AUTH, XET_TOKEN, STORED)
+_CALLS: Final = ("revision", "tree", "paths-info", "refs", "commits", AUTH, XET_TOKEN, STORED)
 _REPO: Final = re.compile(r"\w[\w.-]{0,95}(?:/\w[\w.-]{0,95})?", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """``call``: ``resolve``, ``revision``, ``tree``, ``paths-info``, ``refs``, or a constant
-    of this module."""
+    """``call``: ``resolve``, ``revision``, ``tree``, ``paths-info``, ``refs``, ``commits``, or a
+    constant of this module."""
 
     call: str
     repo: Repo | None = None
@@ -48,7 +48,8 @@ def route_of(target: str) -> Route:
             return Route(OTHER)
         kind, parts = parts[1], parts[2:]
         unknown = Route("revision" if len(parts) <= 2 else OTHER, _repo(kind, parts[:2]))
-        return _divided(kind, parts, _CALLS) or unknown
+        # Other calls have a revision, so ORG/tree is a repository.
+        return _divided(kind, parts, _CALLS if len(parts) > 2 else ("refs", AUTH)) or unknown
     found = _divided(parts[0], parts[1:], (FILE, RAW)) if parts[0] in KINDS[1:] else None
     found = found or _divided("models", parts, (FILE, RAW))
     if found is None or not found.path:
