@@ -2,14 +2,18 @@
 
 import pytest
 from patient_status import patient_status  # noqa: F401 a fixture
-from waiting import LIMIT_S
 
-from tracker_raft.client.calls import leadership, membership
+from tracker_raft.testing import Workload
 
 
 @pytest.fixture(autouse=True)
-def _slow_trackers_are_found(monkeypatch):
-    """A leader or a new node that stands still for a second does not fail a transfer or a change
-    of the members. The client's limit for one attempt remains."""
-    for module in (leadership, membership):
-        monkeypatch.setattr(module, "ASK_S", LIMIT_S)
+def _only_a_standstill_fails_a_workload(monkeypatch):
+    """The time limit of ``wait_for`` begins anew with each acknowledged operation."""
+    wait_for = Workload.wait_for
+
+    def while_it_progresses(load, more, *limit, **named):
+        goal = load.acknowledged + more
+        while load.acknowledged < goal:
+            wait_for(load, 1, *limit, **named)
+
+    monkeypatch.setattr(Workload, "wait_for", while_it_progresses)

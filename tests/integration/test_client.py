@@ -18,9 +18,9 @@ from fake_tracker import FakeCluster, FakeTracker, dead_address
 from simulated_time import SimulatedTime
 from waiting import LIMIT_S
 
-from tracker_raft import wire
 from tracker_raft.client import Published, TrackerClient
-from tracker_raft.client.transport import requester
+from tracker_raft.client.transport import connection, requester
+from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import CLOSE_SESSION_S, REST_JITTER
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import (
@@ -355,18 +355,66 @@ def test_a_tracker_that_is_asked_by_name_gets_all_of_its_time() -> None:
         assert "was silent for" in str(caught.value) and "ping" not in str(caught.value)
 
 
+def says(**status: object) -> fake.Behaviour:
+    return lambda line, request: line.answer(request, {"ok": status})
+
+
+LEAD = says(role="leader", leader="n1", term=1)
+
+
 @pytest.mark.usefixtures("simulated_time")
-def test_a_leader_that_is_silent_for_a_moment_is_found() -> None:
+@pytest.mark.parametrize("silences", [1, 5])
+def test_a_leader_that_is_silent_for_a_moment_is_found(silences: int) -> None:
     """Broken: ``members`` and ``transfer-leadership`` say that no tracker leads."""
-
-    def lead(line: fake.Line, request: wire.Message) -> None:
-        line.answer(request, {"ok": {"role": "leader", "term": 1}})
-
     with (
-        FakeTracker(always=lead).script(lead, fake.silent) as one,
+        FakeTracker(always=LEAD).script(LEAD, *[fake.silent] * silences) as one,
         client(one, config=QUICK) as tracker,
     ):
         assert tracker.members() == []
+
+
+@pytest.mark.parametrize(("leader", "waits"), [(None, False), ("n2", True)])
+def test_a_silent_tracker_is_waited_for_while_a_leader_is_named(
+    simulated_time: SimulatedTime, leader: str | None, waits: bool
+) -> None:
+    with (
+        FakeTracker(always=says(role="follower", leader=leader)) as one,
+        FakeTracker(always=fake.silent) as two,
+        client(one, two, config=QUICK) as tracker,
+        pytest.raises(NoLeader, match=r"is a follower; .* was silent"),
+    ):
+        tracker.members(deadline_s=3)
+    assert 2.5 < simulated_time.now_s < 3.01 if waits else simulated_time.now_s < 1
+
+
+@pytest.mark.parametrize("slow", ["handshake", "status"])
+def test_a_busy_new_node_has_until_the_deadline(
+    simulated_time: SimulatedTime, slow: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken: ``add-node`` says after a second that the node does not answer."""
+    dial, read, stalls = connection.dial, connection.TrackerConnection._read, [slow]
+
+    def dial_late(*arguments):
+        if stalls == ["handshake"]:
+            raise ConnectionLost(f"did not answer the {stalls.pop()} in time", silent=True)
+        return dial(*arguments)
+
+    def read_late(own, wait_s, heard):
+        if stalls and wait_s < 5:
+            simulated_time.now_s += wait_s
+            return False
+        stalls.clear()
+        return read(own, wait_s, heard)
+
+    monkeypatch.setattr(connection, "dial", dial_late)
+    monkeypatch.setattr(connection.TrackerConnection, "_read", read_late)
+    with (
+        FakeTracker(always=LEAD) as one,
+        FakeTracker(always=says(node="n4", cluster="other")) as new,
+        client(one, config=QUICK) as tracker,
+        pytest.raises(BadRequest, match="belongs to cluster 'other'"),
+    ):
+        tracker.add_node(new.address)
 
 
 # -- deadlines and clear ends ---------------------------------------------------------------------

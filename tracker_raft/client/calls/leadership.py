@@ -11,36 +11,56 @@ from tracker_raft.errors import NoLeader, P2PError, Unavailable
 from tracker_raft.protocol import commands
 
 ASK_S = 1.0
-"""Time for one tracker to return its status."""
+"""Time for one tracker to return its status, before the others are asked again."""
+PAUSE_S = 0.05
 
 
 def find_leader(requester: Requester, deadline: Deadline) -> tuple[Address, dict[str, Any]]:
     """The leader and its status. Raises :class:`NoLeader` when no tracker leads.
 
-    A deposed leader may not know yet that it is, so the one with the highest term counts.
+    A deposed leader may not know yet that it is, so the one with the highest term counts. While
+    the trackers name a leader and one of them does not answer, all are asked again.
     """
-    requester.call(commands.Status(), deadline)  # the reply has the addresses of all trackers
-    leaders: list[tuple[int, Address, dict[str, Any]]] = []
-    found: dict[Address, str] = {}
-    unheard = list(requester.rotation.addresses)
+    first = requester.call(commands.Status(), deadline)  # it has the addresses of all trackers
+    is_led = bool(first.body.get("leader"))
+    while True:
+        said, problems = _ask_all(requester, deadline)
+        if leaders := [one for one in said.items() if _leads(one[1])]:
+            return max(leaders, key=lambda leader: leader[1]["term"])
+        if said:
+            is_led = any(status.get("leader") for status in said.values())
+        if not (is_led and problems) or deadline.left_s() <= 2 * PAUSE_S:
+            roles = [f"{address} is a {status.get('role')}" for address, status in said.items()]
+            found = "; ".join([*roles, *problems.values()])
+            raise NoLeader(f"no tracker leads, nothing was done: {found}")
+        requester.pause(PAUSE_S)
+
+
+def _ask_all(
+    requester: Requester, deadline: Deadline
+) -> tuple[dict[Address, dict[str, Any]], dict[Address, str]]:
+    """The status of each tracker that answers, and why the others do not."""
+    said: dict[Address, dict[str, Any]] = {}
+    problems: dict[Address, str] = {}
+    addresses = tuple(requester.rotation.addresses)
     # A silent tracker is waited for only if no other one leads: it may be a busy leader.
     for silence_s in (requester.silence_s, None):
-        for address in tuple(unheard):
+        for address in [one for one in addresses if one not in said]:
             try:
                 within = deadline.within(ASK_S)
-                status = requester.ask(address, commands.Status(), within, silence_s=silence_s).body
+                reply = requester.ask(address, commands.Status(), within, silence_s=silence_s)
             except P2PError as error:
-                found.setdefault(address, f"{address}: {error.message}")
-                continue
-            unheard.remove(address)
-            found[address] = f"{address} is a {status.get('role')}"
-            term = status.get("term")
-            if status.get("role") == "leader" and isinstance(term, int):
-                leaders.append((term, address, status))
-        if leaders:
-            _, address, status = max(leaders, key=lambda leader: leader[0])
-            return address, status
-    raise NoLeader(f"no tracker leads, nothing was done: {'; '.join(found.values())}")
+                problems.setdefault(address, f"{address}: {error.message}")
+            else:
+                said[address] = reply.body
+                problems.pop(address, None)
+        if any(map(_leads, said.values())):
+            break
+    return said, problems
+
+
+def _leads(status: dict[str, Any]) -> bool:
+    return status.get("role") == "leader" and isinstance(status.get("term"), int)
 
 
 def transfer(requester: Requester, to: str | None, deadline: Deadline) -> str:

@@ -13,8 +13,9 @@ from tracker_raft.arguments import (
     Duration,
 )
 from tracker_raft.client.calls.decode import address_of, count_of, flag_of
-from tracker_raft.client.calls.leadership import ASK_S, find_leader
+from tracker_raft.client.calls.leadership import PAUSE_S, find_leader
 from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address
 from tracker_raft.errors import (
@@ -34,7 +35,6 @@ from tracker_raft.structs import dataclass
 
 CHANGE_S = 60.0
 """Default deadline of a change, including catching up."""
-PAUSE_S = 0.05
 REFUSAL_S = 2.0
 """Refusals within this time are retried: a new leader may not have heard from all members yet."""
 AGAIN = (NoLeader, Busy, NoTracker, OutcomeUnknown)
@@ -138,7 +138,15 @@ class MemberCalls:
 
 
 def _status(requester: Requester, address: Address, deadline: Deadline) -> dict[str, Any]:
-    return requester.ask(address, commands.Status(), deadline.within(ASK_S)).body
+    """A node that takes the connection may be busy, and has until the deadline."""
+    while True:
+        try:
+            left_s = deadline.left_s()
+            return requester.ask(address, commands.Status(), deadline, attempt_s=left_s).body
+        except NoTracker as error:
+            lost = error.__cause__  # a TLS handshake has a limit of its own
+            if deadline.over or not (isinstance(lost, ConnectionLost) and lost.silent):
+                raise
 
 
 def _members(status: dict[str, Any]) -> list[MemberState]:
