@@ -117,7 +117,7 @@ def _short(value: Any) -> str:
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per tracker.")
 def snapshot(node: str | None, trackers: str | None, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
-        members, asked, silent = _responding(client)
+        members, asked, silent = _responding(client, node)
         if node is not None and node not in asked:
             if node not in members:
                 known = ", ".join(sorted(members))
@@ -134,10 +134,15 @@ def snapshot(node: str | None, trackers: str | None, as_json: bool) -> None:
         raise NoTracker(f"not all trackers took a snapshot: {'; '.join(silent)}")
 
 
-def _responding(client: TrackerClient) -> tuple[set[str], dict[str, Address], list[str]]:
-    """(ids of all nodes, address of each that answers, reasons of the others)."""
+def _responding(
+    client: TrackerClient, node: str | None
+) -> tuple[set[str], dict[str, Address], list[str]]:
+    """(ids of all nodes, address of each that answers, reasons of the others). ``node`` may be
+    busy, and gets more time; None: all do."""
     members = client.status().get("members", ())  # the client also learns all addresses
     reports, silent = ask_trackers(client.endpoints, client.identity)
+    if silent and all(report.node != node for report in reports):
+        reports, silent = ask_trackers(client.endpoints, client.identity, client.config.deadline_s)
     asked = {report.node: report.place.endpoint for report in reports}
     known = {str(row["node"]) for row in members} | asked.keys()
     return known, asked, [f"{address}: {reason}" for address, reason in silent.items()]

@@ -54,6 +54,8 @@ def page(trackers: str | None, as_json: bool) -> None:
         client.status()  # the client also learns all addresses
         identity = client.identity
         reports, _ = ask_trackers(client.endpoints, identity)
+        if not reports:  # one has just answered, so it is only busy
+            reports, _ = ask_trackers(client.endpoints, identity, client.config.deadline_s)
     is_here = all(is_loopback(Address.parse(str(one)).host) for one in client.endpoints)
     ports = [
         port

@@ -17,7 +17,7 @@ from tracker_raft.cli.status import live_page, print_nodes
 from tracker_raft.cli.value_types import Duration
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster import status as cluster_status
-from tracker_raft.cluster.launch import LOG_LINES_SHOWN
+from tracker_raft.cluster.launch import LOG_LINES_SHOWN, POLL_S
 from tracker_raft.cluster.process import log_tail
 from tracker_raft.cluster.status import NodeReport
 from tracker_raft.cluster.supervise import ATTEMPTS_MAX, Supervisor
@@ -28,6 +28,8 @@ from tracker_raft.output.printing import echo, with_typed_options
 from tracker_raft.system.stopping import stopped_by_signals
 
 WATCH_POLL_S = 0.25
+SETTLE_S = 30.0
+"""The first table waits this long for a node that has served and is busy now."""
 
 
 @click.command(
@@ -165,7 +167,7 @@ def _announce(cluster: Cluster, as_json: bool, detach: bool) -> list[NodeReport]
         remember_cluster(cluster.data_dir)
     except LocalError as error:
         echo(f"warning: {error}; select it with --data-dir", err=True)
-    reports = cluster.reports()
+    reports = _settled_reports(cluster)
     if as_json:
         emit_json({"data_dir": cluster.data_dir, **cluster_status.to_json(reports)})
         return reports
@@ -179,6 +181,16 @@ def _announce(cluster: Cluster, as_json: bool, detach: bool) -> list[NodeReport]
     else:
         echo("Ctrl-C stops all")
     return reports
+
+
+def _settled_reports(cluster: Cluster) -> list[NodeReport]:
+    """Reports in which each running node answers, if that happens in time."""
+    until = time.monotonic() + SETTLE_S
+    while True:
+        reports = cluster.reports()
+        if all(one.condition != "silent" for one in reports) or time.monotonic() >= until:
+            return reports
+        time.sleep(POLL_S)
 
 
 def _watch(cluster: Cluster, before: list[NodeReport], supervise: bool, as_json: bool) -> None:

@@ -152,11 +152,12 @@ class NodeGroup:
         command += ["--id", place.node]
         command += ["--data-dir", str(self.data_dir / place.node)]
         command += ["--listen", str(place.endpoint), "--raft-listen", str(place.raft)]
+        nodes = self.layout.nodes  # another thread may have reloaded them since `place` was taken
         if place.joined:  # its log, or the other nodes, have the members
-            others = [str(one.endpoint) for one in self.layout.nodes if one is not place]
+            others = [str(one.endpoint) for one in nodes if one.node != place.node]
             command += ["--join", ",".join(others or [str(place.endpoint)])]
-        for member in self.layout.nodes:
-            if member is place or not (place.joined or member.joined):
+        for member in [place] if place.joined else nodes:
+            if member.node == place.node or not member.joined:
                 command += ["--member", f"{member.node}={member.raft}"]
         command += ["--cluster", self.layout.cluster, "--log-level", self.launch.log_level]
         if self.launch.log_format != "text":  # a custom command may lack the option

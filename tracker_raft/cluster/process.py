@@ -68,9 +68,7 @@ class Processes:
         if child and child.pid == mark.pid:
             return mark.process() if child.returncode is None else None
         process = mark.process()
-        if process is None or not (_is_node(process, node) or _is_ending(process)):
-            return None
-        return process
+        return process if process is not None and _may_be_node(process, node) else None
 
     def _find_unmarked(self, node: str) -> psutil.Process | None:
         """Find the process of a node whose mark was deleted, by its user and command line, and
@@ -247,24 +245,22 @@ def release(child: subprocess.Popen[bytes]) -> None:
         child.returncode = 0
 
 
-def _is_node(process: psutil.Process, node: str, place: str | None = None) -> bool:
+def _is_node(process: psutil.Process, node: str, place: str) -> bool:
     """Whether the command line is that of a node with this id, and in directory ``place``."""
+    pairs = set(pairwise(process.cmdline()))
+    return {("--id", node), ("--data-dir", place)} <= pairs
+
+
+def _may_be_node(process: psutil.Process, node: str) -> bool:
+    """Whether the command line has this id, or is empty. It is empty for a moment during an exec,
+    and from the exit until the process has released its ports and locks."""
     try:
         words = process.cmdline()
-    except psutil.NoSuchProcess:
-        return False
-    wanted = [("--id", node)] if place is None else [("--id", node), ("--data-dir", place)]
-    return all(pair in pairwise(words) for pair in wanted)
-
-
-def _is_ending(process: psutil.Process) -> bool:
-    """A process that exits loses its command line before it releases its ports and locks."""
-    try:
-        return not process.cmdline()
     except psutil.ZombieProcess:  # its main thread has ended, and others may not have
         return True
     except psutil.NoSuchProcess:
         return False
+    return not words or ("--id", node) in pairwise(words)
 
 
 def _is_zombie(process: psutil.Process) -> bool:

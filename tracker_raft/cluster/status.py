@@ -183,14 +183,16 @@ def _ask_one(
 
 
 def ask_trackers(
-    addresses: Sequence[Address], identity: Credentials | None = None
+    addresses: Sequence[Address],
+    identity: Credentials | None = None,
+    timeout_s: float | None = None,
 ) -> tuple[list[NodeReport], dict[Address, str]]:
     """Reports of the trackers that answer at ``addresses``, by node id without duplicates, and the
-    reasons of the addresses without an answer. ``identity`` as for :func:`ask_status`."""
+    reasons of the addresses without an answer. Other arguments as for :func:`ask_status`."""
 
     def ask_at(address: Address) -> NodeReport | str:
         try:
-            said = ask_status(address, identity=identity)
+            said = ask_status(address, timeout_s, identity)
             place = NodePlace(str(said["node"]), address, Address.parse(str(said["raft"])))
             return NodeReport(place, int(said["pid"]), said=said)
         except (KeyError, TypeError, ValueError):
