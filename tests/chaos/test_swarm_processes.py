@@ -80,7 +80,7 @@ def swarm_under_fire(
     cluster: ChaosCluster, tmp_path: Path, mib: int, peers: int, limit_s: float
 ) -> None:
     """Two seeders of which one dies, a liar, and ``peers`` that fetch: one killed, one paused,
-    the last ones late. All others end with the same bytes.
+    some late, and one after both seeders have gone. All others end with the same bytes.
 
     The liar is there before the seeders, so that one peer at least asks it.
     """
@@ -116,8 +116,10 @@ def swarm_under_fire(
         serving[1].send(signal.SIGKILL)
         honest += [start("fetch", name, tmp_path / name) for name in names[-late:]]
         results = [child.result(limit_s) for child in honest]
+        serving[0].send(signal.SIGKILL)  # so peers must trade, even if it was always the fastest
         paused.send(signal.SIGCONT)
-        results.append(paused.result(limit_s))
+        last = start("fetch", "last", tmp_path / "last")
+        results += [child.result(limit_s) for child in (paused, last)]
 
     assert [one["sha256"] for one in results] == [expected] * len(results)
     # The id of a peer with a certificate ends with its key.

@@ -48,13 +48,15 @@ def check_store(store: ContentStore) -> None:
 
 
 def rot(path: Path, at: int = PIECE + 7) -> None:
-    """Change a byte as a disk does, which changes no time."""
+    """Change a byte as a disk does, which changes no time.
+
+    For a moment the file has another time. An agent that looks then sets it aside at once, so only
+    the descriptor is used from the write on.
+    """
     before = path.stat()
     path.chmod(0o600)
     with path.open("r+b") as file:
-        file.seek(at)
-        changed = bytes([file.read(1)[0] ^ 0xFF])
-        file.seek(at)
-        file.write(changed)
-    path.chmod(before.st_mode)
-    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+        fd = file.fileno()
+        os.fchmod(fd, before.st_mode)
+        os.pwrite(fd, bytes([os.pread(fd, 1, at)[0] ^ 0xFF]), at)
+        os.utime(fd, ns=(before.st_atime_ns, before.st_mtime_ns))

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 from fake_client import FakeClient
+from ports import free_port
 from waiting import LIMIT_S, wait_until
 
 from peer.content.pieces import Run
@@ -253,7 +254,8 @@ class World:
         files = OpenFiles(8)
         self._ends.callback(files.close)
         content = wrap(SharedFiles(scan(path, piece_bytes=piece_bytes), files))
-        seeder = Seeder(peer, {content.id: content}, LOOPBACK, limits=limits)
+        address = Address("127.0.0.1", free_port())  # stays dead once the seeder has closed
+        seeder = Seeder(peer, {content.id: content}, address, limits=limits)
         self._ends.callback(seeder.close)
         self.seeders[peer] = seeder
         self.announce(peer, seeder.address, content.id, complete=complete)

@@ -187,6 +187,7 @@ def test_a_peer_reveals_one_rotten_piece_and_is_served_after_the_repair(
     store = host.agent.store
     with host.giver.share(tmp_path / "b", "b") as shared:
         host.program.fetch("b", tmp_path / "first")
+    store.sync(shared.content)  # else the agent does, and looks at the time as well
     rot(Path(store.find(shared.content).sources[0].path), 9_000_000)
     with Peer(client=host.trackers, limits=QUICK, agent=False) as taker:
         with pytest.raises(NoSource, match="sent wrong bytes"):

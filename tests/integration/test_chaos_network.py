@@ -10,6 +10,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
+from ports import free_port
 from waiting import LIMIT_S, wait_until
 
 from tracker_raft import wire
@@ -28,8 +29,8 @@ def network(tmp_path: Path) -> Iterator[ProxyNetwork]:
 
 @pytest.fixture
 def target() -> Iterator[socket.socket]:
-    """Where the node ``b`` listens."""
-    with socket.create_server(("127.0.0.1", 0)) as server:
+    """Where the node ``b`` listens. Once it is closed, nobody else gets its port."""
+    with socket.create_server(("127.0.0.1", free_port())) as server:
         server.settimeout(LIMIT_S)
         yield server
 

@@ -7,6 +7,7 @@ from array import array
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -21,7 +22,9 @@ from waiting import wait_until
 from peer import Fetched, Peer
 from peer.transfer.delta import parts, receiving, sending
 from peer.transfer.delta.matching import AnchorIndex
+from peer.transfer.download import downloader
 from peer.transfer.protocol.messages import Answered, GetDelta, GetOutline
+from peer.transfer.upload import announcements
 from peer.transfer.upload import connection as upload
 
 MB = 1_000_000
@@ -86,6 +89,13 @@ class Versions:
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
     be_patient(monkeypatch.setattr)
+
+
+@pytest.fixture(autouse=True)
+def _fixed_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The piece with which a download begins changes how many bytes it finds in the base."""
+    monkeypatch.setattr(downloader, "random", SimpleNamespace(Random=lambda: random.Random(1)))
+    monkeypatch.setattr(announcements, "random", SimpleNamespace(random=lambda: 0.5))
 
 
 @pytest.fixture

@@ -5,6 +5,7 @@ import random
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
+import content_store_driver
 import pytest
 from gateways import GATEWAYS, OVER_HTTP, WITH_AGENT, Failed, Missing, site_in
 
@@ -160,14 +161,7 @@ def test_a_moved_tag_changes_no_open_file(site, gateway):
 
 
 def rot(path):
-    """Other bytes in the second piece, under the same size and modification time."""
-    before = path.stat()
-    path.chmod(0o600)
-    with path.open("r+b") as file:
-        file.seek(700_000)
-        file.write(b"rotten")
-    path.chmod(before.st_mode)
-    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+    content_store_driver.rot(path, 700_000)  # in the second piece
 
 
 def cut(path):

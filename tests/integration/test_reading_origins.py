@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import random
+import socket
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -102,7 +103,13 @@ def test_the_origin_is_not_listed_while_the_partial_is_prepared(
 
 def test_a_server_without_ranges_is_read_once_as_well(world: World) -> None:
     """Broken: each part is read from the start of the file."""
-    world.server.ranges = False
+
+    def buffer_little(handler: Handler, number: int) -> bool:
+        """What a closed connection leaves in the kernel's buffer counts as sent."""
+        handler.connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 128 * 1024)
+        return False
+
+    world.server.ranges, world.server.answer_first = False, buffer_little
     world.client.bind_origin(NAME, world.server.url)
     fetched = world.fetch_all([world.peer() for _ in range(3)])
     assert (world.directory / "2").read_bytes() == DATA

@@ -18,7 +18,7 @@ from middle import Middle
 from patient import patient_client, reports
 from patient_status import patient_status  # noqa: F401 a fixture
 from tracker_driver import HELLO
-from waiting import wait_until
+from waiting import succeeding, wait_until
 
 from peer import Peer, share
 from tracker_raft import Forbidden, NamespaceRole, NamespaceState, NotFound, wire
@@ -179,12 +179,17 @@ def test_a_tracker_links_as_itself_only(trackers: Trackers) -> None:
     """Broken: one tracker can cast the votes of all."""
     n3 = trackers.authorities.credentials(AccessRole.TRACKER, "n3")
     hello = NodeHello("n2", "boot", "127.0.0.1:1", "storage", ("n1", "n2", "n3"))
-    with Connection(trackers.ports("n1")[1], n3.client(Trust.TRACKERS)) as connection:
-        connection.send(**hello.to_wire(trackers.cluster.layout.cluster))
-        with pytest.raises(OSError):
-            connection.reply()
+    reason = "expected the certificate of tracker n2, found that of tracker n3"
+
+    def refused() -> None:
+        with Connection(trackers.ports("n1")[1], n3.client(Trust.TRACKERS)) as connection:
+            connection.send(**hello.to_wire(trackers.cluster.layout.cluster))
+            with pytest.raises(OSError):  # its failure is no AssertionError, and ends the test
+                connection.reply()
+        assert reason in trackers.log("n1")
+
+    succeeding(refused)  # the log names one of the links that close without a hello in 10 s
     trackers.require_calm()
-    assert "expected the certificate of tracker n2, found that of tracker n3" in trackers.log("n1")
 
 
 def test_requests_need_the_right_role(alone: Trackers) -> None:

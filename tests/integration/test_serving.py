@@ -392,7 +392,8 @@ def test_watches_that_cannot_be_answered_are_refused_each(
     async def story(tracker: Serving) -> None:
         client, writer = await tracker.client(), await tracker.client()
         numbers = {"session": await writer.session(), "seq": 1, "low": 1}
-        client.send(*({"id": 80 + n, "op": "watch", "index": 9**9} for n in range(5)))
+        waits = {"wait_ms": DEADLINE_MS, "deadline_ms": DEADLINE_MS}
+        client.send(*({"id": 80 + n, "op": "watch", "index": 9**9, **waits} for n in range(5)))
         assert "ok" in await client.ask(op="ping")
         monkeypatch.setattr(ChangeHistory, "read", fail)
         published = {**good("publish"), **numbers, "deadline_ms": DEADLINE_MS}

@@ -13,8 +13,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from fake_tracker import FakeTracker, dead_address, silent
 from hypothesis import given
 from hypothesis import strategies as st
+from patient import patient_client
 from peer_world import LOOPBACK, PIECE, QUICK, Gate, World, quota, world_in
 from test_seeder import Asker, refusal
 from test_transfer_bad_peers import manifest_alone, scanned_id
@@ -151,6 +153,37 @@ def test_a_late_announcement_does_not_undo_the_end(
         first.download._service.announce()  # as a thread that has not begun before the end
         listed = world.trackers.swarms[content].get("first")
         assert (listed and listed.complete) is (True if seed else None)
+
+
+@pytest.mark.parametrize("trackers", ["paused", "away"])
+@pytest.mark.parametrize("end", ["done", "cancelled"])
+def test_an_announcement_that_waits_for_trackers_delays_no_end(
+    world: World, monkeypatch: pytest.MonkeyPatch, trackers: str, end: str
+) -> None:
+    """Broken: the end waits for it, here until the time limit of the test."""
+    monkeypatch.setattr(partial_service, "ANNOUNCING_S", 1000.0)
+    content, begun = world.seed(world.random_file(8)), threading.Event()
+    gate = Gate(runs=1).hold(world.seeders["seeder"])
+
+    def join(*arguments, **options):
+        begun.set()
+        return client.join(*arguments, **options, deadline_s=1000.0)
+
+    monkeypatch.setattr(world.trackers, "join", join)
+    with (
+        FakeTracker(always=silent) as mute,
+        patient_client([mute.address if trackers == "paused" else dead_address()]) as client,
+        Trader(world, "first", content) as first,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        running = pool.submit(first.download.run)
+        wait_until(lambda: mute.requests if trackers == "paused" else begun.is_set(), "it waits")
+        if end == "done":
+            gate.open()
+        else:
+            world.partials_left = 1
+            first.download.cancel()
+        assert (running.exception() is None) is (end == "done")
 
 
 def test_pieces_that_come_during_the_bitmap_are_announced(

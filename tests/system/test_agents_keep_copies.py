@@ -1,7 +1,9 @@
 """Agents as processes: a drain, ``store gc``, clones, and what ends an agent."""
 
+import os
 import random
 import shutil
+import signal
 import socket
 from contextlib import ExitStack
 
@@ -85,7 +87,10 @@ def test_a_drain_moves_the_last_copy_of_a_tagged_version(site, tmp_path):
 
 def test_clones_count_separately_and_end_when_they_lose_their_store_or_socket(site):
     first, peer = site.agent("first")
+    first.send_signal(signal.SIGSTOP)  # or it may rename a file that is about to be copied
+    os.waitid(os.P_PID, first.pid, os.WSTOPPED)
     shutil.copytree(site.directory / "first", site.directory / "clone", symlinks=True)
+    first.send_signal(signal.SIGCONT)
     clone, same = site.agent("clone")
     assert same == peer
     wait_until(lambda: len(site.live()) == 2, "one of them has a new id")
