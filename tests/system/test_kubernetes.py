@@ -173,5 +173,11 @@ def test_the_manifests_make_a_fleet(installed: Path, tmp_path: Path, net: str) -
         assert kubelet.running[leading].stop() == 0
         # While a tracker is down, 'status' ends with 3.
         command = "p2p-cluster status --json --data-dir /data/node || test $? = 3"
-        after = json.loads(kubelet.running[other].execute("sh", "-c", command))
-        assert after["election"]["reason"] == f"leadership transferred by {leader}"
+
+        def election():
+            """None while one of the two that run is slow to give its status."""
+            after = json.loads(kubelet.running[other].execute("sh", "-c", command))
+            assert after["election"] is not None, after
+            return after["election"]
+
+        assert succeeding(election)["reason"] == f"leadership transferred by {leader}"
