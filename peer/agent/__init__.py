@@ -19,6 +19,7 @@ In the order to read it:
 * :mod:`serving`: serves what is in the store
 * :mod:`heartbeat`: keeps the lease, and reports failures; :mod:`copies`: reports what counts as a
   copy; :mod:`reports`: fits both into their limits. Pure
+* :mod:`stalls`: reports what waits for a disk that hangs
 * :mod:`guard`: asks the trackers before a copy is evicted
 * :mod:`bound`: reads what is still at its origin; :mod:`placed_jobs` repeats and reports that;
   :mod:`drafts` takes the result into the store

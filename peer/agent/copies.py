@@ -93,6 +93,11 @@ class CopyReports:
         if self._offer != before:
             self.changed()
 
+    def ready(self) -> set[bytes]:
+        """The marks of the names that were offered as ready."""
+        offer = self._offer
+        return {*offer.ready, *(ready_mark(one, None) for one in offer.complete)}
+
     def obstacles(self) -> dict[bytes, str]:
         """Why contents do not count although they are durable and served."""
         return dict.fromkeys(self._refused, TOO_MANY) | dict.fromkeys(self._long_unlisted, UNLISTED)

@@ -18,6 +18,7 @@ from peer.agent.interfaces import Origins, Transfers
 from peer.agent.paths import PlacedPaths
 from peer.agent.reconciler import Parts, Reconciler
 from peer.agent.serving import StoreServing
+from peer.agent.stalls import Stalls
 from peer.agent.switch_commands import SwitchCommands
 from peer.agent.switch_steps import SwitchSteps
 from peer.agent.switches import Switches
@@ -105,6 +106,7 @@ class AgentCore:
             origins.on_change = reconciler.changed
         with suppress(LocalError):  # the reconciler reports a store that cannot be read
             heartbeat.store_bytes = store.used_bytes()
+        Stalls(scope, self._peer, store, trackers, transfers, heartbeat, copies)
         scope.every("agent-paths", paths.tend)
         scope.every("agent-former", self._forget_former, first_s=FORMER_S)
         serving.look()

@@ -70,6 +70,9 @@ class Heartbeat:
         self.fatal: P2PError | None = None
         """Why it can never report again."""
         self.store_bytes = 0
+        self.said: Sequence[AgentReport] = ()
+        """By the last call of :meth:`say`."""
+        self._overruling: Sequence[AgentReport] = ()
         self._scope, self._peer, self._trackers = scope, peer, trackers
         self._labels, self._limit_bytes = dict(labels), limit_bytes
         self._host, self._run = host or host_name(), run or new_run()
@@ -77,7 +80,7 @@ class Heartbeat:
         self._registered_until_s = 0.0
         """Later the lease may have ended, and the registration with it. 0: it never registered."""
         self._losses = 0
-        self._reports: Sequence[AgentReport] = ()
+        self._reports: Sequence[AgentReport] = []
         self._sent_s: dict[bytes, float] = {}
         """When each failure was last in a report."""
         self._listed: dict[bytes, str] = {}
@@ -107,7 +110,19 @@ class Heartbeat:
 
     def say(self, reports: Sequence[AgentReport]) -> None:
         """What the next reports have. There may be any number."""
-        before, self._reports = self._reports, reports
+        self.said = reports
+        self._merge()
+
+    def overrule(self, failures: Sequence[AgentReport]) -> None:
+        """These replace what :meth:`say` has about their contents, until the next call."""
+        self._overruling = failures
+        self._merge()
+
+    def _merge(self) -> None:
+        with self._lock:
+            first = {one.content: one for one in self._overruling}
+            reports = [*first.values(), *(one for one in self.said if one.content not in first)]
+            before, self._reports = self._reports, reports
         if reports != before:
             self._loop.wake(NEWS_S if failures_of(reports) == failures_of(before) else FAILURE_S)
 

@@ -13,6 +13,7 @@ from peer.files.scan import Scanned
 from peer.node import Peer
 from peer.progress import Fetched
 from peer.store import ContentStore
+from peer.store.under_way import watched
 from tracker_raft.protocol.commands import FileRecord
 
 
@@ -46,6 +47,7 @@ class PeerTransfers:
     def unlisted(self) -> Collection[bytes]:
         return self._peer.unlisted()
 
+    @watched  # it writes to the state directory
     def verify(self, record: FileRecord, reference: str) -> None:
         if is_staged(record) and reference == record.versioned:
             self._peer.verify_staged(record)

@@ -13,6 +13,7 @@ The modules, in the order to read them:
 
 * :mod:`files`: which files are equal. :mod:`eviction`: which contents go. Both are pure.
 * :mod:`disk` is the one way to the disk. :mod:`layout`: what is on it, and the locks.
+  :mod:`under_way` lists the calls that wait for it.
 * :mod:`inventory` reads one content, :mod:`catalog` remembers all, :mod:`pieces` finds their parts.
 * :mod:`changes` locks and removes, :mod:`room` evicts, :mod:`integrity` verifies and syncs,
   :mod:`arrivals` adds.

@@ -27,6 +27,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from peer.files import removal
+from peer.store.under_way import watched
 from tracker_raft.system.syscalls import sync_file_system
 from tracker_raft.system.this_machine import boot_id
 
@@ -47,6 +48,7 @@ class Disk:
 
     # -- reading ----------------------------------------------------------------------------------
 
+    @watched
     def read(self, place: Place) -> bytes | None:
         """A small file; None if it does not exist."""
         try:
@@ -55,9 +57,11 @@ class Disk:
         except FileNotFoundError:
             return None
 
+    @watched
     def read_link(self, place: Place) -> str:
         return os.readlink(place)
 
+    @watched
     def stat(self, place: Place, *, follow: bool = False) -> os.stat_result:
         """Of a symbolic link itself, unless ``follow``."""
         return os.stat(place, follow_symlinks=follow)
@@ -70,19 +74,23 @@ class Disk:
             return False
         return True
 
+    @watched
     def names(self, directory: Place) -> list[str]:
         """What is in a directory, in no order."""
         return os.listdir(directory)
 
+    @watched
     def entries(self, directory: Place) -> list[os.DirEntry[str]]:
         """As :meth:`names`, with the kind of each."""
         with os.scandir(directory) as found:
             return list(found)
 
+    @watched
     def free_bytes(self, directory: Place) -> int:
         """What an unprivileged user may still write there."""
         return shutil.disk_usage(directory).free
 
+    @watched
     def total_bytes(self, directory: Place) -> int:
         return shutil.disk_usage(directory).total
 
@@ -90,6 +98,7 @@ class Disk:
         """Another one after each restart of the machine."""
         return boot_id() or b"unknown"
 
+    @watched
     def open(self, place: Place, flags: int, mode: int = 0o600) -> int:
         """A descriptor to lock or to read, which the caller closes. With ``O_CREAT`` it is a
         write."""
@@ -144,6 +153,7 @@ class Disk:
         else:
             self.create(place, new, mode)
 
+    @watched
     def create(self, place: Place, data: bytes = b"", mode: int = 0o666) -> None:
         """A new file; raises :class:`FileExistsError`. A failure may leave a part of it."""
         fd = os.open(place, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
@@ -152,6 +162,7 @@ class Disk:
         finally:
             os.close(fd)
 
+    @watched
     def overwrite(self, place: Place, data: bytes) -> None:
         """Change an existing file in place, not in one step. It is for a file that is also a lock,
         which :meth:`replace` would break."""
@@ -162,6 +173,7 @@ class Disk:
         finally:
             os.close(fd)
 
+    @watched
     def append(self, place: Place, data: bytes) -> None:
         """Add to a file, which is created if need be. A failure may leave a part of ``data``."""
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -175,13 +187,16 @@ class Disk:
         """A new file with the data, mode and time of another one."""
         shutil.copy2(source, target)
 
+    @watched
     def link(self, source: Place, target: Place) -> None:
         """A hard link."""
         os.link(source, target)
 
+    @watched
     def symlink(self, target: str, place: Place) -> None:
         os.symlink(target, place)
 
+    @watched
     def mkdir(self, place: Place, mode: int = 0o777, *, exist_ok: bool = False) -> None:
         try:
             os.mkdir(place, mode)
@@ -201,10 +216,12 @@ class Disk:
         elif not os.path.isdir(place):
             raise NotADirectoryError(errno.ENOTDIR, "it is not a directory", os.fspath(place))
 
+    @watched
     def rename(self, source: Place, target: Place) -> None:
         """It replaces a file, a link or an empty directory."""
         os.replace(source, target)
 
+    @watched
     def unlink(self, place: Place, *, missing_ok: bool = False) -> None:
         try:
             os.unlink(place)
@@ -212,6 +229,7 @@ class Disk:
             if not missing_ok or self.exists(place):
                 raise
 
+    @watched
     def rmdir(self, place: Place) -> None:
         os.rmdir(place)
 
@@ -220,12 +238,15 @@ class Disk:
         if not removal.remove(place) and self.exists(place):
             (os.rmdir if os.path.isdir(place) and not os.path.islink(place) else os.unlink)(place)
 
+    @watched
     def chmod(self, place: Place, mode: int) -> None:
         os.chmod(place, mode)
 
+    @watched
     def set_group(self, place: Place, group: int) -> None:
         os.chown(place, -1, group)
 
+    @watched
     def set_time(self, place: Place, mtime_ns: int | None = None) -> None:
         """The modification time. None: now."""
         if mtime_ns is None:
@@ -235,6 +256,7 @@ class Disk:
 
     # -- syncing ----------------------------------------------------------------------------------
 
+    @watched
     def sync(self, place: Place) -> None:
         """The data of a file, or the names in a directory."""
         fd = os.open(place, os.O_RDONLY | os.O_CLOEXEC)
@@ -243,6 +265,7 @@ class Disk:
         finally:
             os.close(fd)
 
+    @watched
     def sync_all(self, place: Place) -> None:
         """Everything on the file system of ``place``."""
         sync_file_system(place)

@@ -1,0 +1,97 @@
+"""Reports the assignments as failed that wait while a call to the disk hangs.
+
+Such a call raises nothing, and may hold up any other loop. So this one takes no lock of the store,
+leaves the disk to a task, and asks the trackers itself what is assigned.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Final
+
+from peer.agent.copies import CopyReports
+from peer.agent.heartbeat import CALL_S, Heartbeat
+from peer.agent.interfaces import Transfers
+from peer.agent.reports import failure_report
+from peer.store import ContentStore
+from peer.store.under_way import calls_under_way
+from peer.tasks import Scope
+from peer.trackers import Trackers
+from tracker_raft.errors import P2PError
+from tracker_raft.protocol.agents import AgentReport, FetchState
+from tracker_raft.protocol.commands import ready_mark
+from tracker_raft.protocol.placed_repos import mark_of
+
+LOOK_S: Final = 2.5
+HANG_S: Final = 45.0
+"""A call hangs after this time. A busy disk gets as long as the lease allows."""
+STILL_S: Final = 15.0
+"""An assignment fails only after so long without progress: the call may be another name's."""
+PROBE_S: Final = 5.0
+"""Between two probes of the disk, while a fetch shows no progress."""
+
+
+class Stalls:
+    """A loop of ``scope``."""
+
+    def __init__(
+        self,
+        scope: Scope,
+        peer: str,
+        store: ContentStore,
+        trackers: Trackers,
+        transfers: Transfers,
+        heartbeat: Heartbeat,
+        copies: CopyReports,
+    ) -> None:
+        self._scope, self._peer, self._store, self._trackers = scope, peer, store, trackers
+        self._transfers, self._heartbeat, self._copies = transfers, heartbeat, copies
+        self._calls_s: dict[object, float] = {}
+        """When each call was first seen. So for the next two."""
+        self._progress_s: dict[AgentReport, float] = {}
+        self._awaited_s: dict[bytes, float] = {}
+        self._probing: Future[None] | None = None
+        self._probed_s = scope.now_s()
+        scope.every("agent-stalls", self._step, first_s=LOOK_S)
+
+    def _step(self, now_s: float) -> float:
+        calls = calls_under_way(self._store.disk, self._transfers)
+        self._calls_s = {one: self._calls_s.get(one, now_s) for one in calls}
+        fetching = (one for one in self._heartbeat.said if one.state == FetchState.FETCHING)
+        self._progress_s = {one: self._progress_s.get(one, now_s) for one in fetching}
+        oldest = min(calls, key=self._calls_s.__getitem__, default=None)
+        age_s = now_s - self._calls_s.get(oldest, now_s)
+        awaited = self._awaited() if age_s >= HANG_S - STILL_S else ()
+        self._awaited_s = {one: self._awaited_s.get(one, now_s) for one in awaited}
+        still_s = self._awaited_s | {one.content: at_s for one, at_s in self._progress_s.items()}
+        failed = list[AgentReport]()
+        if age_s >= HANG_S:
+            reason = f"the disk has not answered for {HANG_S:.0f} s: {calls[oldest]}. Check it"
+            stuck = (one for one in self._awaited_s if now_s - still_s[one] >= STILL_S)
+            failed += (failure_report(one, reason) for one in stuck)
+        self._heartbeat.overrule(failed)
+        last_s = max(min(self._progress_s.values(), default=now_s), self._probed_s)
+        if now_s - last_s >= PROBE_S and (self._probing is None or self._probing.done()):
+            self._probed_s, self._probing = now_s, self._scope.spawn("agent-probe", self._probe)
+        return LOOK_S
+
+    def _awaited(self) -> Collection[bytes]:
+        """What is assigned and not ready, as reports name it."""
+        try:
+            found = self._trackers.assignments(self._peer, None, CALL_S)
+        except P2PError:  # the other loops say so
+            return self._awaited_s
+        ready = self._copies.ready()
+        placed = (one for one in found.assignments if ready_mark(one.name, one.record) not in ready)
+        return [
+            mark_of(one.name) if one.record is None else bytes(one.record.content)
+            for one in (*placed, *found.kept)
+        ]
+
+    def _probe(self) -> None:
+        """A download writes without the seam to the disk. If it hangs there, so do these calls."""
+        with suppress(OSError):  # an error is an answer
+            self._store.disk.set_time(self._store.directory)
+            self._store.disk.sync(self._store.directory)
