@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import secrets
@@ -42,7 +43,7 @@ def owned(store: Path) -> Iterator[str]:
     after a restart. Raises :class:`LocalError` if another agent has the store."""
     place = store / OWNER_NAME
     try:
-        fd = open_own(place, os.O_RDWR | os.O_CREAT)
+        fd = _open_to_lock(place)
     except OSError as error:
         raise LocalError(f"cannot write {place}: {error.strerror}; nothing was started") from error
     try:
@@ -59,6 +60,16 @@ def owned(store: Path) -> Iterator[str]:
         yield peer
     finally:
         os.close(fd)
+
+
+def _open_to_lock(place: Path) -> int:
+    """On a read-only disk, an agent still serves what it has and reports what it cannot get."""
+    try:
+        return open_own(place, os.O_RDWR | os.O_CREAT)
+    except OSError as error:
+        if error.errno != errno.EROFS or not DISK.exists(place):
+            raise
+        return open_own(place, os.O_RDONLY)
 
 
 def _peer_id(place: Path) -> str:

@@ -56,8 +56,7 @@ class BindingFiles:
 
     def read(self, key: str) -> BindingFile:
         """The one in force; without data if there is none."""
-        stored = self._disk.read(self._directory / key)
-        if not stored:
+        if not (stored := self.read_stored(key)):
             return BindingFile(0, b"")
         found, digest = [BindingFile(0, stored)], hashlib.sha256(stored).digest()
         for place in self._spares(key):
@@ -67,6 +66,10 @@ class BindingFiles:
                     BindingFile(int.from_bytes(rest[:_SERIAL_BYTES]), rest[_SERIAL_BYTES:])
                 )
         return max(found)
+
+    def read_stored(self, key: str) -> bytes:
+        """The one in the store, whether it is in force or not."""
+        return self._disk.read(self._directory / key) or b""
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -100,7 +103,7 @@ class BindingFiles:
 
     def write_spare(self, key: str, data: bytes) -> bool:
         """Replace a file that the store has; whether any spare place took it."""
-        if not (stored := self._disk.read(self._directory / key)):
+        if not (stored := self.read_stored(key)):
             return False
         head = hashlib.sha256(stored).digest() + (self.read(key).serial + 1).to_bytes(_SERIAL_BYTES)
         for place in self._spares(key):

@@ -164,13 +164,24 @@ class Bindings:
     def secure(self, reference: str, record: FileRecord, cluster: Collection[str]) -> None:
         """From now on a job gets ``record``, whose content is durable, also after a power cut."""
         key, new = _key(reference), bindings_for(reference, record, cluster)
+
+        def secured(known: Sequence[Binding]) -> Sequence[Binding]:
+            for one in new:
+                known = in_force(known, one, self.is_here)
+            return known
+
         with explained(f"record that {reference} is v{record.version}"), self._files.locked():
             found = self._files.read(key)
-            known = changed = _decode(found.data)
-            for one in new:
-                changed = in_force(changed, one, self.is_here)
+            changed = secured(known := _decode(found.data))
             if changed != known or found.is_spare:
-                self._files.write(key, _encode(changed))
+                # A reboot may take a spare file away. Then the one in the store counts again.
+                stored = _decode(self._files.read_stored(key)) if found.is_spare else known
+                try:
+                    self._files.write(key, _encode(changed))
+                except OSError as error:
+                    if changed != known or secured(stored) != stored:
+                        raise
+                    _log.info("other bindings of this name stay in a spare file: %s", error)
             self._files.sync()
 
     def end(self, reference: str, cluster: Collection[str], *, whole_name: bool) -> None:

@@ -1,12 +1,16 @@
 """The core of an agent on a virtual clock, against the real state machine."""
 
 import errno
+import os
 
 import pytest
 from core_host import Host
 
-from tracker_raft.errors import LimitReached, NoTracker
+from peer.agent import ownership
+from peer.store.local.bindings import Bindings
+from tracker_raft.errors import LimitReached, LocalError, NoTracker
 from tracker_raft.protocol.commands import REPORTS_MAX
+from tracker_raft.system.own_files import open_own
 from tracker_raft.versions import NEWEST
 
 
@@ -118,3 +122,34 @@ def test_another_placement_verifies_and_writes_nothing_for_the_others(host):
         writes.append(sum(call.writes for call in host.disk.calls) - before)
     assert host.verified == list("abcdef")
     assert writes[-1] <= max(writes[:2])
+
+
+@pytest.mark.parametrize("is_in_store", [True, False])
+def test_a_restart_on_a_full_disk_needs_only_the_name_s_own_binding(host, is_in_store):
+    """A job has left a spare file of bindings, which cannot go back into the store."""
+    host.place("a", "v1")
+    host.wait(2)
+    record, bindings = host.trackers.lookup("a"), Bindings(host.store.directory, host.disk)
+    if not is_in_store:
+        bindings.end("a", ["here"], whole_name=False)
+    host.disk.fail(errno.ENOSPC, only=lambda call: str(host.store.directory) in str(call.path))
+    bindings.remember("a@other" if is_in_store else "a", record, ["here"])
+    host.start()
+    host.wait(4)
+    assert host.state("a")[0] == ("has" if is_in_store else "failed")
+
+
+def test_an_agent_owns_its_store_on_a_read_only_disk(tmp_path, monkeypatch):
+    def read_only(place, flags):
+        if flags & (os.O_ACCMODE | os.O_CREAT):
+            raise OSError(errno.EROFS, "Read-only file system")
+        return open_own(place, flags)
+
+    with ownership.owned(tmp_path) as peer:
+        monkeypatch.setattr(ownership, "open_own", read_only)
+    with ownership.owned(tmp_path) as again:
+        assert again == peer
+        with pytest.raises(LocalError, match="another agent"), ownership.owned(tmp_path):
+            pass
+    with pytest.raises(LocalError, match="Read-only"), ownership.owned(tmp_path / "new"):
+        pass
