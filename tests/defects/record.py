@@ -30,7 +30,7 @@ from tracker_raft.raft.proposals import forwarding
 from tracker_raft.raft.reconfiguration.leader import Reconfiguration
 from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.transport.append_epochs import AppendEpochs
-from tracker_raft.server import backups, owners, watches
+from tracker_raft.server import backups, owners, requests, watches
 from tracker_raft.system.descriptors import Spare
 from tracker_raft.system.few_events import FewEvents
 from tracker_raft.wire import FrameDecoder
@@ -407,6 +407,18 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-12-23",
             seed(1, "--identity"),
             BySimulation("a repeated note is another change"),
+        ),
+        "dropped-signature": Defect(
+            "A tracker that had just restarted logged writes without their signatures. Hosts "
+            "refused such a version, and a repeated write passed for another one.",
+            "2026-12-26",
+            TRIAL,
+            ByTest(
+                never(requests, "_needs_more_than"),
+                "unit/tracker_raft/server/test_requests.py::"
+                "test_a_tracker_that_cannot_catch_up_logs_no_unsigned_write",
+                r"assert \(\[3, 2, 1\], ",
+            ),
         ),
         "repeated-place": Defect(
             "The reply to a repeated write named the place of the repeat in the log. A watch from "

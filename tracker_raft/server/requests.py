@@ -38,7 +38,7 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.agents import check_labels_allowed
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, Operation, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, pack_operation, pack_publish
-from tracker_raft.protocol.envelope import level_of, numbered
+from tracker_raft.protocol.envelope import level_of, numbered, request_of
 from tracker_raft.protocol.signatures import (
     SIGNED_FIELDS,
     TIMED_FIELDS,
@@ -65,7 +65,7 @@ from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
 from tracker_raft.server.renewals import Renewals
 from tracker_raft.server.watches import Watches
-from tracker_raft.versions import PLACED_AHEAD_SINCE, SIGNED_SINCE, SOFTWARE_SINCE
+from tracker_raft.versions import NEWEST, PLACED_AHEAD_SINCE, SIGNED_SINCE, SOFTWARE_SINCE
 
 log = logging.getLogger(__name__)
 
@@ -101,6 +101,15 @@ def _check_fields_allowed(operation: Operation, version: int) -> None:
             f"{PLACED_AHEAD_SINCE}; it rises when all trackers run release "
             f"{SOFTWARE_SINCE[PLACED_AHEAD_SINCE]} or later. Push first. Nothing was done"
         )
+
+
+def _needs_more_than(version: int, operation: Operation, message: Mapping[str, Any]) -> bool:
+    """Whether a cluster at ``version`` refuses a field of this write, or drops its signatures."""
+    try:
+        _check_fields_allowed(operation, version)
+    except Unsupported:
+        return True
+    return version < SIGNED_SINCE and any(map(message.get, SIGNED_FIELDS))
 
 
 class Requests:
@@ -218,7 +227,8 @@ class Requests:
     def _publish(self, request: ClientRequest) -> None:
         """Like :meth:`_write`, but faster, because most operations are publishes: makes no object,
         and logs the operation as an array once all trackers support that."""
-        if self._replica.machine.version < ROWS_SINCE:
+        version = self._replica.machine.version
+        if version < ROWS_SINCE or (version < SIGNED_SINCE and request.message.get("signature")):
             self._write(request)
             return
         row, signature = commands.publish_row(request.message), b""
@@ -231,8 +241,28 @@ class Requests:
         self._submit(request, numbers[0], packed, deadline_s, row[:1])
 
     def _write(self, request: ClientRequest) -> None:
-        operation = commands.parse(request.message)
-        _check_fields_allowed(operation, self._replica.machine.version)
+        """A tracker that has just started has not applied the entry that raised the cluster
+        version. So a linearizable read comes before a write suffers from a low version."""
+        operation, version = commands.parse(request.message), self._replica.machine.version
+        if version >= NEWEST or not _needs_more_than(version, operation, request.message):
+            self._write_parsed(request, operation)
+            return
+        go_on, connection = partial(self._version_confirmed, request, operation), request.connection
+        level, deadline_s = Level.LINEARIZABLE, self._deadline_s(request)
+        self._replica.read(level, 0, deadline_s, go_on, owner=connection.owner, holder=connection)
+
+    def _version_confirmed(
+        self, request: ClientRequest, operation: Operation, error: P2PError | None
+    ) -> None:
+        try:
+            if error is not None:
+                raise error
+            _check_fields_allowed(operation, self._replica.machine.version)
+            self._write_parsed(request, operation)
+        except P2PError as refused:
+            request.answer({**refused.to_wire(), "request": request_of(request.message)}, NOWHERE)
+
+    def _write_parsed(self, request: ClientRequest, operation: Operation) -> None:
         deadline_s = self._deadline_s(request)
         if isinstance(operation, commands.OpenSession):
             self._open_session(request, operation, deadline_s)

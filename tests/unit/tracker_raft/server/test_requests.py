@@ -19,14 +19,14 @@ from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, Forbidden, NoLeader, P2PError, UnknownOperation
 from tracker_raft.machine.operations import parse
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import INTEGER_MAX, check_int
+from tracker_raft.protocol.commands import INTEGER_MAX, Level, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, unpack_operation
 from tracker_raft.protocol.signatures import SIGNER_BYTES, Signature
 from tracker_raft.server.connection import OPENING_MAX
 from tracker_raft.server.fair_turns import TurnBudget
 from tracker_raft.server.requests import SHORT_PAGE
 from tracker_raft.server.server import Server
-from tracker_raft.versions import SIGNED_SINCE, WIDE_LABELS_SINCE
+from tracker_raft.versions import NEWEST, OLDEST, SIGNED_SINCE, WIDE_LABELS_SINCE
 
 ANY = st.none() | st.booleans() | st.integers() | st.text(max_size=3) | st.just((1,))
 NUMBERS = st.sampled_from([1, 2, 7, 2**63 - 1]) | st.sampled_from([0, -1, 2**63, True, 1.0, "1"])
@@ -82,6 +82,7 @@ class Asked:
         self.replica = SimpleNamespace(
             machine=machine,
             submit=self._submit,
+            read=lambda level, seen, deadline_s, done, **more: done(None),
             take_requested_turn=lambda: None,
             time_ms=lambda: 0,
         )
@@ -115,11 +116,15 @@ class Asked:
     def outcome(self, message: dict[str, Any]) -> object:
         """The operation that was logged, its deadline and word; or what the client is told."""
         self.given.clear()
+        self.answers.clear()
         try:
             self.request(message)
         except P2PError as error:
             assert self.given == []
             return error.to_wire()
+        if self.answers:
+            assert self.given == []
+            return self.answers[0][0]
         ((packed, deadline_s, word),) = self.given
         *numbers, body = unpack_operation(packed)
         return numbers, parse(body, ROWS_SINCE), deadline_s, word
@@ -182,6 +187,45 @@ def test_wide_labels_are_logged_only_where_all_decode_them() -> None:
         asked = Asked(WIDE_LABELS_SINCE)
         asked.request(message)
         assert len(asked.given) == 1
+
+
+@pytest.mark.parametrize("applied", range(OLDEST, NEWEST))
+@pytest.mark.parametrize(
+    "operation",
+    [
+        commands.Publish("a", bytes(32), 1, 1, 1 << 16, signature=SIGNED),
+        commands.Remove("a@v2", SIGNED),
+        commands.Tag("a", "1.0", 1, 0, SIGNED),
+        commands.AddPlacement("a", "gpu=NVIDIA H200"),
+        commands.AddPlacement("a", ahead=True),
+    ],
+)
+def test_a_tracker_that_is_behind_logs_a_write_as_the_others_do(applied, operation) -> None:
+    """Broken: after a restart it publishes a version without its signature, which hosts refuse;
+    or it takes a repeated write for another one, or says that the cluster is too old."""
+    message = {"id": 1, **operation.to_wire(), "session": 3, "seq": 2, "low": 1}
+    behind, current = Asked(applied), Asked(NEWEST)
+
+    def catch_up(level, seen, deadline_s, done, **more):
+        assert level is Level.LINEARIZABLE
+        behind.replica.machine.version = NEWEST
+        done(None)
+
+    behind.replica.read = catch_up
+    logged = []
+    for asked in behind, current:
+        asked.request(message)
+        ((packed, _, _),) = asked.given
+        logged.append(parse(unpack_operation(packed)[3], NEWEST))
+    assert logged == [operation] * 2
+
+
+def test_a_tracker_that_cannot_catch_up_logs_no_unsigned_write() -> None:
+    asked, alone = Asked(OLDEST), NoLeader("nobody leads")
+    asked.replica.read = lambda level, seen, deadline_s, done, **more: done(alone)
+    remove = commands.Remove("a@v2", SIGNED).to_wire()
+    refusal = asked.outcome({"id": 1, **remove, "session": 3, "seq": 2, "low": 1})
+    assert refusal == {**alone.to_wire(), "request": "3/2"}
 
 
 def test_a_signature_from_the_future_is_refused() -> None:
