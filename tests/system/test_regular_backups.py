@@ -104,9 +104,9 @@ def test_what_the_disk_does_not_return_is_no_backup(
     directory = BackupDirectory(tmp_path / "b", keep=1)
 
     def damage(path: Path) -> object:
-        with path.open("r+b") as file:
-            file.seek(-40, 2)
-            file.write(b"?")
+        data = bytearray(path.read_bytes())
+        data[-40] ^= 1
+        path.write_bytes(data)
         return read_backup(path)
 
     with TrackerClient(cluster.endpoints) as client, directory.owned():
