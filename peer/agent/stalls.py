@@ -6,7 +6,7 @@ leaves the disk to a task, and asks the trackers itself what is assigned.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from concurrent.futures import Future
 from contextlib import suppress
 from typing import Final
@@ -26,7 +26,9 @@ from tracker_raft.protocol.placed_repos import mark_of
 
 LOOK_S: Final = 2.5
 HANG_S: Final = 45.0
-"""A call hangs after this time. A busy disk gets as long as the lease allows."""
+"""A call hangs after this time, counted from when the disk was last busy."""
+BUSY_BYTES: Final = 1 << 20
+"""Written between two looks. A busy disk may take minutes to sync a large file."""
 STILL_S: Final = 15.0
 """An assignment fails only after so long without progress: the call may be another name's."""
 PROBE_S: Final = 5.0
@@ -54,10 +56,17 @@ class Stalls:
         self._awaited_s: dict[bytes, float] = {}
         self._probing: Future[None] | None = None
         self._probed_s = scope.now_s()
+        self._meter: Callable[[], int] = int
+        with suppress(OSError):  # the reconciler reports a store that cannot be read
+            self._meter = store.disk.write_meter(store.directory)
+        self._written = self._meter()
         scope.every("agent-stalls", self._step, first_s=LOOK_S)
 
     def _step(self, now_s: float) -> float:
         calls = calls_under_way(self._store.disk, self._transfers)
+        before, self._written = self._written, self._meter()
+        if self._written - before >= BUSY_BYTES:
+            self._calls_s.clear()
         self._calls_s = {one: self._calls_s.get(one, now_s) for one in calls}
         fetching = (one for one in self._heartbeat.said if one.state == FetchState.FETCHING)
         self._progress_s = {one: self._progress_s.get(one, now_s) for one in fetching}

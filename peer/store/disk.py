@@ -22,12 +22,15 @@ import errno
 import os
 import shutil
 import threading
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from peer.files import removal
 from peer.store.under_way import watched
+from tracker_raft.system.disk_traffic import bytes_written
 from tracker_raft.system.syscalls import sync_file_system
 from tracker_raft.system.this_machine import boot_id
 
@@ -93,6 +96,10 @@ class Disk:
     @watched
     def total_bytes(self, directory: Place) -> int:
         return shutil.disk_usage(directory).total
+
+    def write_meter(self, directory: Place) -> Callable[[], int]:
+        """Counts the bytes that reach the disk of ``directory``. The meter never waits for it."""
+        return partial(bytes_written, os.stat(directory).st_dev)
 
     def boot_id(self) -> bytes:
         """Another one after each restart of the machine."""

@@ -77,6 +77,8 @@ class FaultyDisk(Disk):
         self.calls: list[Call] = []
         self.free, self.total = 1 << 39, 1 << 40
         self.is_off = False
+        self.written_bytes = 0
+        """What its write meter shows. Only the test raises it."""
         self.changes = 0
         """Grows with all that may have changed the directory."""
         self._tree, self._now_ns = DurableTree(os.path.realpath(top)), now_ns
@@ -164,6 +166,9 @@ class FaultyDisk(Disk):
     def total_bytes(self, directory):
         self.enter("total_bytes", directory)
         return self.total
+
+    def write_meter(self, directory):
+        return lambda: self.written_bytes
 
     def boot_id(self):
         return b"boot %d\n" % self._boots

@@ -7,7 +7,7 @@ import pytest
 from core_host import Host
 
 from peer.agent.heartbeat import LEASE_S
-from peer.agent.stalls import HANG_S
+from peer.agent.stalls import BUSY_BYTES, HANG_S
 
 DISK_FREE = "agent-stalls", "agent-heartbeat"
 
@@ -72,6 +72,25 @@ def test_a_disk_that_holds_up_all_loops_is_reported_until_it_answers(host, monke
     host.trackers.place("a")
     host.wait(2)
     assert host.state("a") == ("failed", "nobody has it")
+
+
+def test_a_slow_call_fails_nothing_while_the_disk_writes(host, monkeypatch):
+    def meanwhile():
+        with only(host, DISK_FREE.__contains__):
+            seen = set()
+            for _ in range(3 * int(HANG_S)):
+                host.disk.written_bytes += BUSY_BYTES
+                host.wait(1)
+                seen.update(states(host, "a"))
+            host.wait(int(LEASE_S))
+            return seen, states(host, "a")
+
+    results = hang(monkeypatch, "link", meanwhile)
+    host.place("a", "a")
+    host.wait(2)
+    ((seen, late),) = results
+    assert "failed" not in seen
+    assert late == ["failed"]
 
 
 def test_a_call_that_hangs_for_one_name_fails_no_other(host, monkeypatch):
