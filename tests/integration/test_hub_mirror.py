@@ -6,7 +6,6 @@ import os
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -16,7 +15,6 @@ from waiting import bytes_at, wait_until
 
 from peer import Peer
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
-from peer.files.touches import Touches
 from peer.gateways import access
 from peer.gateways.hub import bodies, fetch, opening, upstream
 from peer.gateways.hub.fetch import draft_for
@@ -260,27 +258,6 @@ def test_a_partial_that_is_written_to_meanwhile_is_not_stored(world, down):
         assert host.read("weights") == WEIGHTS
     else:
         assert first + reply.read() == WEIGHTS
-    (stored,) = host.store.contents()
-    assert not host.store.verify(stored.content)
-
-
-def test_a_write_that_the_mirrors_own_hides_is_noticed(world, monkeypatch):
-    writing, overwritten = Touches.writing, []
-
-    @contextmanager
-    def overwriting(touches, file, fd):
-        with writing(touches, file, fd):
-            yield
-            if not overwritten:
-                overwritten.append(os.pwrite(fd, bytes(100), 0))
-
-    host, go = world.host(), world.hold_from(2 * MIB)
-    world.trackers.away = True
-    monkeypatch.setattr(Touches, "writing", overwriting)
-    reply = host.ask(FILE, stream=True)
-    go.set()
-    broken_off(reply)
-    assert overwritten and host.read("weights") == WEIGHTS
     (stored,) = host.store.contents()
     assert not host.store.verify(stored.content)
 

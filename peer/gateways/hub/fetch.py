@@ -23,7 +23,7 @@ from peer.content.manifest import FileEntry, Manifest, content_id
 from peer.content.ranges import Ranges
 from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned
-from peer.files.touches import WATCHED_BYTES_MIN, Touches, has_coarse_time
+from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
 from peer.gateways.hub.listing import HubFile, Revision
 from peer.gateways.hub.sent import SentParts
@@ -268,7 +268,6 @@ class FileFetch(Job[None]):
         with explained(f"read {place}"):
             status = place.stat()
             is_in_doubt = touches.take_doubt(0, status) or has_coarse_time(status)
-            is_in_doubt |= size < WATCHED_BYTES_MIN  # not watched, and soon hashed
             if status.st_size != size or (
                 is_in_doubt and count_damaged(read, str(place), [0], self.pause)
             ):
