@@ -181,6 +181,7 @@ def test_an_announcement_that_waits_for_trackers_delays_no_end(
         if end == "done":
             gate.open()
         else:
+            wait_until(lambda: first.seeder.announcements.here(content, None), "it has a piece")
             world.partials_left = 1
             first.download.cancel()
         assert (running.exception() is None) is (end == "done")
