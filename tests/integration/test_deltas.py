@@ -21,6 +21,7 @@ from waiting import wait_until
 
 from peer import Fetched, Peer
 from peer.transfer.delta import parts, receiving, sending
+from peer.transfer.delta.exchange import DeltaExchange
 from peer.transfer.delta.matching import AnchorIndex
 from peer.transfer.download import downloader
 from peer.transfer.protocol.messages import Answered, GetDelta, GetOutline
@@ -178,6 +179,8 @@ def test_scattered_changes_travel_whole_from_a_sender_without_the_old_version(
 def test_a_patch_is_made_once_and_passed_on(
     versions: Versions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # A guess asks for other parts than an outline does, and timing decides which pieces get one.
+    monkeypatch.setattr(DeltaExchange, "guessed", lambda *_: None)
     made = spy(monkeypatch, sending, "make_patch")
     versions.publish(noise(3 * MB), stepped(noise(3 * MB)), keeps_old=True)
     versions.update("first")
