@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 LIMIT_S = 300.0
 QUIET_S, QUIET_SHARE, QUIET_MAX_S = 0.3, 0.15, 30.0
-"""Processes that took less than this share of one core for so long have nothing to do. After the
-last, the benchmark goes on all the same."""
+"""Processes that took less than this share of one core for ``QUIET_S`` have nothing to do. After
+``QUIET_MAX_S`` the benchmark goes on all the same."""
 
 
 def wait_until(

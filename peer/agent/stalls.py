@@ -51,12 +51,12 @@ class Stalls:
         self._scope, self._peer, self._store, self._trackers = scope, peer, store, trackers
         self._transfers, self._heartbeat, self._copies = transfers, heartbeat, copies
         self._calls_s: dict[object, float] = {}
-        """When each call was first seen. So for the next two."""
+        """When each call was first seen. The next two hold the same for reports and contents."""
         self._progress_s: dict[AgentReport, float] = {}
         self._awaited_s: dict[bytes, float] = {}
         self._probing: Future[None] | None = None
         self._probed_s = scope.now_s()
-        self._meter: Callable[[], int] = int
+        self._meter: Callable[[], int] = lambda: 0
         with suppress(OSError):  # the reconciler reports a store that cannot be read
             self._meter = store.disk.write_meter(store.directory)
         self._written = self._meter()

@@ -274,10 +274,8 @@ class Push:
         while self._signer_refusal:
             refusal = checks.refusal_of_stranger(self._client, request)
             if request.ask_hosts or not refusal.is_certain:
-                return (
-                    f"some hosts may refuse this version: {self._signer_refusal}"
-                    * refusal.is_likely
-                )
+                warning = f"some hosts may refuse this version: {self._signer_refusal}"
+                return warning if refusal.is_likely else ""
             if time.monotonic() >= self._began_s + STARTING_S or self._is_late():
                 raise NotPushed(
                     f"nothing was published: {self._signer_refusal.rstrip('.')}. If the hosts "
