@@ -51,7 +51,7 @@ WIDE_LABELS_SINCE: Final = 4
 """From this version on values of labels may have spaces and characters beyond ASCII."""
 
 CONVERGES_SINCE: Final = 5
-"""From this version on only served copies count, and :mod:`~machine.placement.choice` chooses their
+"""From this version on only served copies count, and :mod:`~machine.placement.copies.choice` chooses their
 agents."""
 
 WIDE_TAGS_SINCE: Final = 5

@@ -24,7 +24,7 @@ from tracker_raft.machine.names.attempts import NEWEST, Attempt, Step
 from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.part import TimedPart
-from tracker_raft.machine.placement.copies import CopyTable
+from tracker_raft.machine.placement.copies.table import CopyTable
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.access import Actor

@@ -16,8 +16,8 @@ from itertools import accumulate
 from typing import Any, Final
 
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.placement.progress import DueVersion
-from tracker_raft.machine.placement.rendezvous import PlacementKey
+from tracker_raft.machine.placement.agents.rendezvous import PlacementKey
+from tracker_raft.machine.placement.rollouts.progress import DueVersion
 from tracker_raft.monitoring.fleet import PlacementStatus, has_failed_switch
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.placements import RolloutState, has_files

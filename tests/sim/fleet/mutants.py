@@ -25,13 +25,13 @@ from tests.sim.fleet import stories, sweep
 from tests.sim.fleet.promises import Broken, Promise
 from tests.sim.fleet.world import Fleet
 from tracker_raft.errors import P2PError
-from tracker_raft.machine.placement.choice import Choice
-from tracker_raft.machine.placement.conditions import Failures
-from tracker_raft.machine.placement.copies import CopyTable
-from tracker_raft.machine.placement.demands import DemandTable
-from tracker_raft.machine.placement.passes import Passes
-from tracker_raft.machine.placement.pressure import Pressure
-from tracker_raft.machine.placement.progress import AgentProgress
+from tracker_raft.machine.placement.copies.choice import Choice
+from tracker_raft.machine.placement.copies.conditions import Failures
+from tracker_raft.machine.placement.copies.demands import DemandTable
+from tracker_raft.machine.placement.copies.passes import Passes
+from tracker_raft.machine.placement.copies.pressure import Pressure
+from tracker_raft.machine.placement.copies.table import CopyTable
+from tracker_raft.machine.placement.rollouts.progress import AgentProgress
 
 
 class Mutant(NamedTuple):

@@ -14,8 +14,8 @@ from tests.sim.fleet.pushes import PushFleet
 from tracker_raft.errors import OutcomeUnknown
 from tracker_raft.machine import pushes
 from tracker_raft.machine.names.registry import Registry
-from tracker_raft.machine.placement.copies import CopyTable
-from tracker_raft.machine.placement.hosts_for import HostsFor
+from tracker_raft.machine.placement.copies.hosts_for import HostsFor
+from tracker_raft.machine.placement.copies.table import CopyTable
 from tracker_raft.machine.pushes import PushTable
 
 

@@ -6,10 +6,10 @@ Rules
 * A placement follows its name: a new version or a moved tag changes what its agents should have. It
   outlives the name. While nothing has the name, nothing is assigned.
 * From cluster version 4 on, a placement with a number of copies is a demand
-  (:mod:`~machine.placement.copies`). Before, its agents follow from their weights alone.
+  (:mod:`~machine.placement.copies.table`). Before, its agents follow from their weights alone.
 * What an agent should have is its *assignments*. Their *revision* is a hash of them. So all
   trackers agree on it, and an agent can change to another one.
-* A placement may limit how many hosts switch at a time (:mod:`~machine.placement.turns`).
+* A placement may limit how many hosts switch at a time (:mod:`~machine.placement.rollouts.turns`).
 """
 
 from __future__ import annotations
@@ -30,19 +30,19 @@ from tracker_raft.machine.access.namespaces import NamespaceTable, View, rules
 from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.part import TimedPart
-from tracker_raft.machine.placement import agents
-from tracker_raft.machine.placement.agents import AgentTable
-from tracker_raft.machine.placement.copies import CopyTable
-from tracker_raft.machine.placement.demands import Demand
-from tracker_raft.machine.placement.paces import Pace, PaceTable
-from tracker_raft.machine.placement.progress import AgentProgress, DueVersion
-from tracker_raft.machine.placement.rendezvous import (
+from tracker_raft.machine.placement.agents import table as agents
+from tracker_raft.machine.placement.agents.rendezvous import (
     SLICE_WEIGHTS,
     ChosenAgents,
     MayHave,
     PlacementKey,
 )
-from tracker_raft.machine.placement.turns import TurnTable
+from tracker_raft.machine.placement.agents.table import AgentTable
+from tracker_raft.machine.placement.copies.demands import Demand
+from tracker_raft.machine.placement.copies.table import CopyTable
+from tracker_raft.machine.placement.rollouts.limits import Pace, PaceTable
+from tracker_raft.machine.placement.rollouts.progress import AgentProgress, DueVersion
+from tracker_raft.machine.placement.rollouts.turns import TurnTable
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows

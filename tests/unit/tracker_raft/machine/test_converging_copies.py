@@ -6,7 +6,8 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.placement import conditions, copies, repair
+from tracker_raft.machine.placement.copies import conditions, repair
+from tracker_raft.machine.placement.copies import table as copies
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops

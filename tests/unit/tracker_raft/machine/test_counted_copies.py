@@ -4,7 +4,9 @@ import pytest
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.placement import copies, holders, repair
+from tracker_raft.machine.placement.agents import holders
+from tracker_raft.machine.placement.copies import repair
+from tracker_raft.machine.placement.copies import table as copies
 from tracker_raft.protocol import commands as ops
 
 ONE = content("one")

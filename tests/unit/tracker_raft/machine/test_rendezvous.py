@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracker_raft.machine.placement import rendezvous
-from tracker_raft.machine.placement.rendezvous import ChosenAgents, PlacementKey
+from tracker_raft.machine.placement.agents import rendezvous
+from tracker_raft.machine.placement.agents.rendezvous import ChosenAgents, PlacementKey
 
 AGENTS = [f"agent-{number}" for number in range(10)]
 

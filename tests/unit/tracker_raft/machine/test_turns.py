@@ -8,8 +8,8 @@ from test_audit import ANN, BOB, Audited
 
 from tracker_raft.errors import BadRequest, Damaged, Unsupported
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.placement import turns
-from tracker_raft.machine.placement.turn_rows import TurnRow
+from tracker_raft.machine.placement.rollouts import turns
+from tracker_raft.machine.placement.rollouts.turn_rows import TurnRow
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.placed_repos import repo_name
 from tracker_raft.protocol.turns import parse_at_once

@@ -2,11 +2,11 @@
 
 Rules
 -----
-* Nobody is dismissed until the best agents (:mod:`~machine.placement.spread`) hold the content. So
+* Nobody is dismissed until the best agents (:mod:`~machine.placement.copies.spread`) hold the content. So
   a copy moves by being made first, agents that fail try again, and damaged copies heal each other.
 * An agent that fails is joined by another, for as long as there is a source and a host with room.
 * A copy that counts moves only to one more zone, or away from a host that needs its room for a
-  placed version (:mod:`~machine.placement.pressure`).
+  placed version (:mod:`~machine.placement.copies.pressure`).
 * An agent that has lost a copy by a restart stays chosen while it is away. If the demand had all
   its copies until then, nobody is chosen in its place.
 """
@@ -16,15 +16,15 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
-from tracker_raft.machine.placement.agents import AgentRow, AgentTable
-from tracker_raft.machine.placement.conditions import Absences, Failures
-from tracker_raft.machine.placement.demands import Demand, DemandTable, Mark
-from tracker_raft.machine.placement.holders import HolderTable
-from tracker_raft.machine.placement.passes import DEMAND_COST
-from tracker_raft.machine.placement.pressure import Pressure
-from tracker_raft.machine.placement.rendezvous import weight_of
-from tracker_raft.machine.placement.repair import EXTRA_MAX, Repair
-from tracker_raft.machine.placement.spread import Candidate, Outlook, spread
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.rendezvous import weight_of
+from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
+from tracker_raft.machine.placement.copies.conditions import Absences, Failures
+from tracker_raft.machine.placement.copies.demands import Demand, DemandTable, Mark
+from tracker_raft.machine.placement.copies.passes import DEMAND_COST
+from tracker_raft.machine.placement.copies.pressure import Pressure
+from tracker_raft.machine.placement.copies.repair import EXTRA_MAX, Repair
+from tracker_raft.machine.placement.copies.spread import Candidate, Outlook, spread
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 
 _PRESSED_COST: Final = 200

@@ -22,16 +22,16 @@ from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
 from tracker_raft.machine.names.attempts import Kept
 from tracker_raft.machine.names.registry import Registry
-from tracker_raft.machine.placement.agents import AgentRow, AgentTable
-from tracker_raft.machine.placement.choice import Choice
-from tracker_raft.machine.placement.conditions import Absences, Failures
-from tracker_raft.machine.placement.demands import KEPT, Demand, DemandTable, Mark
-from tracker_raft.machine.placement.holders import Holder, HolderTable
-from tracker_raft.machine.placement.hosts_for import HostsFor
-from tracker_raft.machine.placement.passes import ALL, SLICE_AGENTS, Passes
-from tracker_raft.machine.placement.pressure import Pressure
-from tracker_raft.machine.placement.progress import progress_of
-from tracker_raft.machine.placement.repair import Repair
+from tracker_raft.machine.placement.agents.holders import Holder, HolderTable
+from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
+from tracker_raft.machine.placement.copies.choice import Choice
+from tracker_raft.machine.placement.copies.conditions import Absences, Failures
+from tracker_raft.machine.placement.copies.demands import KEPT, Demand, DemandTable, Mark
+from tracker_raft.machine.placement.copies.fetching import progress_of
+from tracker_raft.machine.placement.copies.hosts_for import HostsFor
+from tracker_raft.machine.placement.copies.passes import ALL, SLICE_AGENTS, Passes
+from tracker_raft.machine.placement.copies.pressure import Pressure
+from tracker_raft.machine.placement.copies.repair import Repair
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable

@@ -15,9 +15,9 @@ from typing import Any, Final
 from sortedcontainers import SortedDict
 
 from tracker_raft.machine.access.namespaces import NamespaceTable
-from tracker_raft.machine.placement.agents import AgentTable
-from tracker_raft.machine.placement.demands import DemandTable
-from tracker_raft.machine.placement.rendezvous import PlacementKey
+from tracker_raft.machine.placement.agents.rendezvous import PlacementKey
+from tracker_raft.machine.placement.agents.table import AgentTable
+from tracker_raft.machine.placement.copies.demands import DemandTable
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from tracker_raft.machine.placement.agents import AgentRow
-from tracker_raft.machine.placement.conditions import Failures, check_peer_and_number
-from tracker_raft.machine.placement.demands import DemandTable
-from tracker_raft.machine.placement.holders import HolderTable
-from tracker_raft.machine.placement.keyed import KeyedRows
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.table import AgentRow
+from tracker_raft.machine.placement.copies.conditions import Failures, check_peer_and_number
+from tracker_raft.machine.placement.copies.demands import DemandTable
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.fields import INTEGER_MAX
 

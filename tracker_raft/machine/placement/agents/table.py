@@ -23,7 +23,7 @@ from sortedcontainers import SortedDict, SortedList, SortedSet
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import LimitReached, NotFound
-from tracker_raft.machine.placement.rendezvous import number_of
+from tracker_raft.machine.placement.agents.rendezvous import number_of
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows

@@ -1,6 +1,6 @@
 """Who may have a copy, and how cluster version 4 chooses among them. Pure.
 
-Old logs replay by these rules, so they must not change. :mod:`~machine.placement.choice` has those
+Old logs replay by these rules, so they must not change. :mod:`~machine.placement.copies.choice` has those
 of version 5.
 
 Rules
@@ -17,12 +17,12 @@ from heapq import nlargest
 from typing import Final
 
 from tracker_raft.machine.access.namespaces import NamespaceTable
-from tracker_raft.machine.placement.agents import AgentRow, AgentTable
-from tracker_raft.machine.placement.demands import Demand, DemandTable
-from tracker_raft.machine.placement.holders import HolderTable
-from tracker_raft.machine.placement.passes import DEMAND_COST
-from tracker_raft.machine.placement.rendezvous import weight_of
-from tracker_raft.machine.placement.spread import Candidate, Outlook, spread
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.rendezvous import weight_of
+from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
+from tracker_raft.machine.placement.copies.demands import Demand, DemandTable
+from tracker_raft.machine.placement.copies.passes import DEMAND_COST
+from tracker_raft.machine.placement.copies.spread import Candidate, Outlook, spread
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.agents import parse_labels
 

@@ -3,7 +3,7 @@
 Rules
 -----
 * An agent has a row for a reference while it is queued, switches or has failed.
-* A host gets its turn by its own ask. Each of its paces (:mod:`~machine.placement.paces`) must have
+* A host gets its turn by its own ask. Each of its paces (:mod:`~machine.placement.rollouts.limits`) must have
   a free place for it, after the hosts that were queued before. A host without a pace needs none.
 * A host keeps its turn until it reports or its lease ends, also after a restart, when the version
   changes, and when it leaves the placement.
@@ -28,10 +28,10 @@ from sortedcontainers import SortedDict
 from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
 from tracker_raft.machine.names.registry import Registry
-from tracker_raft.machine.placement.agents import AgentTable
-from tracker_raft.machine.placement.holders import HolderTable
-from tracker_raft.machine.placement.paces import PaceTable
-from tracker_raft.machine.placement.turn_rows import (
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.table import AgentTable
+from tracker_raft.machine.placement.rollouts.limits import PaceTable
+from tracker_raft.machine.placement.rollouts.turn_rows import (
     FAILED,
     QUEUED,
     RETURNING,

@@ -1,7 +1,7 @@
 """Demands for a number of copies, and the agents that are chosen for them. Pure.
 
 A demand is a placement with a number of copies, or a kept version. This module stores them and
-keeps their indexes exact. :mod:`~machine.placement.choice` decides who is chosen.
+keeps their indexes exact. :mod:`~machine.placement.copies.choice` decides who is chosen.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from sortedcontainers import SortedDict, SortedList, SortedSet
 
 from tracker_raft.errors import NotFound
 from tracker_raft.machine.names.registry import Registry
-from tracker_raft.machine.placement.holders import HolderTable
-from tracker_raft.machine.placement.keyed import KeyedRows
-from tracker_raft.machine.placement.rendezvous import PlacementKey, number_of
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.rendezvous import PlacementKey, number_of
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.copies import KeepVersion

@@ -12,10 +12,10 @@ from typing import Final
 from sortedcontainers import SortedList
 
 from tracker_raft.errors import LimitReached
-from tracker_raft.machine.placement.agents import ENDED_MAX, AgentRow
-from tracker_raft.machine.placement.keyed import KeyedRows
+from tracker_raft.machine.placement.agents.table import ENDED_MAX, AgentRow
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.agents import AgentReport, FetchState
 from tracker_raft.protocol.copies import ReportFailures

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from sortedcontainers import SortedList
 
-from tracker_raft.machine.placement.paces import PACE_ID_BYTES
+from tracker_raft.machine.placement.rollouts.limits import PACE_ID_BYTES
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.table import Row
 from tracker_raft.protocol.agents import check_host

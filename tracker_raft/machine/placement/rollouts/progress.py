@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from tracker_raft.machine.placement.agents import AgentRow, AgentTable
-from tracker_raft.machine.placement.conditions import Failures
-from tracker_raft.machine.placement.holders import HolderTable
-from tracker_raft.machine.placement.turn_rows import QUEUED, SWITCHING, TurnRow
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
+from tracker_raft.machine.placement.copies.conditions import Failures
+from tracker_raft.machine.placement.copies.fetching import progress_of
+from tracker_raft.machine.placement.rollouts.turn_rows import QUEUED, SWITCHING, TurnRow
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.agents import parse_labels
 from tracker_raft.protocol.placements import RolloutState
@@ -97,29 +98,3 @@ def _with_turn(row: dict[str, Any], turn: TurnRow, due: DueVersion) -> dict[str,
     if row["state"] != RolloutState.GONE:
         row |= {"state": state.value, "percent": 100, "rate_bytes_s": 0}
     return row
-
-
-def progress_of(
-    agent: AgentRow, content: bytes, has: bool, swarm: SwarmTable, failures: Failures
-) -> dict[str, Any]:
-    said = failures.report_of(agent, content)
-    percent = rate_bytes_s = 0
-    state, message = RolloutState.FETCHING.value, ""
-    if agent.gone:
-        state = RolloutState.GONE.value
-    elif has:
-        state, percent = RolloutState.HAS.value, 100
-    elif said is not None:
-        _, state, percent, rate_bytes_s, message = said
-    elif (has_all := swarm.has_all(agent.peer, content)) is None:
-        state = RolloutState.WAITING.value
-    elif has_all:  # it is being synced to disk
-        percent = 100
-    return {
-        "peer": agent.peer,
-        "host": agent.about.host,
-        "state": state,
-        "percent": percent,
-        "rate_bytes_s": rate_bytes_s,
-        "message": message,
-    }

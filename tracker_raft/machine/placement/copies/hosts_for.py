@@ -7,8 +7,8 @@ from typing import Final
 
 from tracker_raft.errors import TooFewHosts
 from tracker_raft.machine.access.namespaces import NamespaceTable
-from tracker_raft.machine.placement.agents import AgentRow, AgentTable
-from tracker_raft.machine.placement.holders import HolderTable
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
 from tracker_raft.protocol.agents import parse_labels
 from tracker_raft.protocol.commands import CheckPush, namespace_of
 

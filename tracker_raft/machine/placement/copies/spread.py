@@ -1,7 +1,7 @@
 """Ranks the agents that could have a copy. Pure.
 
 In this order: an agent that can take it, another zone, another host, one that holds it already, one
-that was chosen before, the highest weight (:mod:`~machine.placement.rendezvous`).
+that was chosen before, the highest weight (:mod:`~machine.placement.agents.rendezvous`).
 """
 
 from __future__ import annotations

@@ -1,0 +1,36 @@
+"""How far one agent is with fetching one content, as the replies to reads show it. Pure."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from tracker_raft.machine.placement.agents.table import AgentRow
+from tracker_raft.machine.placement.copies.conditions import Failures
+from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.protocol.placements import RolloutState
+
+
+def progress_of(
+    agent: AgentRow, content: bytes, has: bool, swarm: SwarmTable, failures: Failures
+) -> dict[str, Any]:
+    said = failures.report_of(agent, content)
+    percent = rate_bytes_s = 0
+    state, message = RolloutState.FETCHING.value, ""
+    if agent.gone:
+        state = RolloutState.GONE.value
+    elif has:
+        state, percent = RolloutState.HAS.value, 100
+    elif said is not None:
+        _, state, percent, rate_bytes_s, message = said
+    elif (has_all := swarm.has_all(agent.peer, content)) is None:
+        state = RolloutState.WAITING.value
+    elif has_all:  # it is being synced to disk
+        percent = 100
+    return {
+        "peer": agent.peer,
+        "host": agent.about.host,
+        "state": state,
+        "percent": percent,
+        "rate_bytes_s": rate_bytes_s,
+        "message": message,
+    }
