@@ -147,6 +147,8 @@ class AgentTable:
     """All agents. A method that raises has changed nothing."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+        self.on_forgotten: Callable[[str], None] = lambda peer: None
+        """Called with the peer id of a gone agent, after its row was dropped for good."""
         self._limits = limits
         self._digest = digest
         self._agents: SortedDict[str, AgentRow] = SortedDict()
@@ -187,7 +189,7 @@ class AgentTable:
             if first is None:
                 whose = " of yours" if of else ""
                 raise LimitReached(f"{count} agents{whose}, limit {limit}; {peer!r} was not added")
-            self._drop(first.peer)
+            self._forget(first.peer)
             return
 
     def renew(self, peers: Iterable[object], now_ms: int) -> None:
@@ -203,7 +205,7 @@ class AgentTable:
         while self._ends and self._ends[0][0] <= now_ms and len(ended) < ENDED_MAX:
             agent = self._agents[self._ends[0][1]]
             if agent.gone:
-                self._drop(agent.peer)
+                self._forget(agent.peer)
             else:
                 self._put(AgentRow(agent.peer, agent.ttl_ms, agent.expires_ms, True, agent.packed))
                 ended.append(agent.peer)
@@ -240,6 +242,10 @@ class AgentTable:
         self._count(agent, 1)
         self._digest.add("agent", *agent.row)
 
+    def _forget(self, peer: str) -> None:
+        self._drop(peer)
+        self.on_forgotten(peer)
+
     def _drop(self, peer: str) -> None:
         agent = self._agents.pop(peer)
         self._ends.remove(self._end_of(agent))
@@ -274,7 +280,11 @@ class AgentTable:
         return map(self._agents.__getitem__, self._agents)
 
     def is_draining(self, agent: AgentRow) -> bool:
-        return agent.peer in self._drains or agent.about.host in self._drains
+        return self.is_drained(agent.peer, agent.about.host)
+
+    def is_drained(self, peer: str, host: str) -> bool:
+        """Whether a drain names this peer id or this host. The agent may be forgotten already."""
+        return peer in self._drains or host in self._drains
 
     def gone(self) -> Iterator[AgentRow]:
         """Those that went, the first one first."""

@@ -32,6 +32,7 @@ from tracker_raft.machine.placement.copies.hosts_for import HostsFor
 from tracker_raft.machine.placement.copies.passes import ALL, SLICE_AGENTS, Passes
 from tracker_raft.machine.placement.copies.pressure import Pressure
 from tracker_raft.machine.placement.copies.repair import Repair
+from tracker_raft.machine.placement.copies.servers import Servers
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
@@ -78,6 +79,8 @@ class CopyTable:
         placed_on: Callable[[str], Iterable[str]],
         wake: Callable[[str], None],
     ) -> None:
+        self.servers = Servers()
+        """Says what the hosts run. The rollouts replace it at cluster version 6."""
         self.holders = HolderTable(digest)
         self.demands = DemandTable(digest, registry, self.holders, swarm, wake)
         self.failures = Failures(digest)

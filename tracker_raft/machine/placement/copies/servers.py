@@ -1,0 +1,31 @@
+"""What the choice of copies needs to know about the servers on the hosts. Pure.
+
+A copy of a placed version is more than files when a server has loaded it: to move or evict it takes
+that server out of service. The rollouts know which host runs what, and answer these questions from
+cluster version 6 on. Until then :class:`Servers` itself answers, and knows of no server.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+
+class Servers:
+    """The neutral answers. A subclass must answer from replicated state alone."""
+
+    def is_limited(self, reference: str) -> bool:
+        """Whether a placed reference has a concurrency limit (``--at-once``)."""
+        return False
+
+    def runs(self, reference: str, peer: str) -> bool:
+        """Whether the host of an agent runs some version of a placed reference."""
+        return False
+
+    def handing_over(self, peer: str, content: bytes) -> str:
+        """The version, as ``NAME@vN``, for which an agent must keep this content until its
+        successor runs. The text is empty if there is no such version."""
+        return ""
+
+    def spared(self, name: str) -> Collection[int]:
+        """The numbers of the running and the last good versions of a name."""
+        return ()
