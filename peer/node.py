@@ -881,6 +881,10 @@ class Peer:
         """Internal: as :meth:`verify`, for a staged version. It records nothing."""
         self._resolver.check_staged(record)
 
+    def verify_earlier(self, record: FileRecord, asked: str) -> None:
+        """Internal: as :meth:`verify`, for what ``asked`` meant before. It binds no name."""
+        self._resolver.check_earlier(record, asked)
+
     def verified(
         self, record: FileRecord, asked: str, signed_by: str | Sequence[str] = ()
     ) -> FileRecord:

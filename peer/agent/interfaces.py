@@ -35,8 +35,9 @@ class Transfers(Protocol):
     def unlisted(self) -> Collection[bytes]:
         """The served contents whose swarms have lost this peer, and do not list it again yet."""
 
-    def verify(self, record: FileRecord, reference: str) -> None:
-        """Raises unless ``record`` is signed as ``reference`` must be."""
+    def verify(self, record: FileRecord, reference: str, *, earlier: bool = False) -> None:
+        """Raises unless ``record`` is signed as ``reference`` must be. ``earlier``: the reference
+        has moved on since, so ``record`` may be older than one that this user has seen."""
 
 
 class Origins(Protocol):

@@ -110,6 +110,7 @@ class PlacedPaths:
         """The last call of :meth:`switch` for each link."""
         self._surplus = set[str]()
         """Links that are to go."""
+        self._limited = set[str]()
         self._unplaced = set[str]()
         self._problems: dict[str, str] = {}
         self._warned: dict[object, str] = {}
@@ -131,7 +132,7 @@ class PlacedPaths:
         self._prepare_directory()
         self._versions.secure(record.content)
 
-    def switch(self, reference: str, record: FileRecord) -> None:
+    def switch(self, reference: str, record: FileRecord, *, back: bool = False) -> None:
         """Let jobs get this version, newer or older: by its link and by its name, also without
         trackers and after a power cut. Raises as :meth:`prepare`, which it includes.
 
@@ -206,6 +207,12 @@ class PlacedPaths:
             self._turns = {link: turn for link, turn in self._turns.items() if link in links}
             self._surplus = self._shown.keys() - links
             self._remove_surplus()
+
+    def limit(self, references: Collection[str]) -> None:
+        """These placed references have a limit, so jobs get what their links give. Raises nothing:
+        :meth:`tend` repeats what has failed."""
+        with self._lock:
+            self._limited = set(references)
 
     def _remove_surplus(self) -> None:
         for link in sorted(self._surplus):

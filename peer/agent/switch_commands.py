@@ -6,7 +6,12 @@ from pathlib import Path
 from typing import Protocol
 
 from peer.tasks import Cancel
+from tracker_raft.errors import LocalError
 from tracker_raft.structs import dataclass
+
+
+class Interrupted(LocalError):
+    """A command began, and ended without a verdict: its watcher was killed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +35,8 @@ class SwitchCommands(Protocol):
     def run(self, switch: Switch, cancel: Cancel) -> str | None:
         """Run the command of ``switch.name``, after any other run of the same command has ended.
 
-        Returns None for a success, else the reason, within the limit of a report's message. Neither
+        Returns None for a success, else the reason, within the limit of a report's message. No
         error is a verdict on the version: :class:`~peer.tasks.scope.Closing` if ``cancel`` has
-        ended the command, and :class:`~tracker_raft.errors.LocalError` if this host cannot run it.
+        ended the command, :class:`Interrupted` if something else has, and any other
+        :class:`~tracker_raft.errors.LocalError` if the command has certainly not started.
         """

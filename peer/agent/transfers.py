@@ -48,8 +48,10 @@ class PeerTransfers:
         return self._peer.unlisted()
 
     @watched  # it writes to the state directory
-    def verify(self, record: FileRecord, reference: str) -> None:
-        if is_staged(record) and reference == record.versioned:
+    def verify(self, record: FileRecord, reference: str, *, earlier: bool = False) -> None:
+        if earlier:
+            self._peer.verify_earlier(record, reference)
+        elif is_staged(record) and reference == record.versioned:
             self._peer.verify_staged(record)
         else:
             self._peer.verify(record, reference)

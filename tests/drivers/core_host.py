@@ -60,7 +60,7 @@ class Host:
     def serve(self, scanned, on_withdrawn):
         self.lease.join(content_id(scanned.manifest.encode()), complete=True)
 
-    def verify(self, record, reference):
+    def verify(self, record, reference, *, earlier=False):
         self.verified.append(reference)
 
     def wait(self, seconds):

@@ -237,6 +237,10 @@ class Resolver:
         """As :meth:`verify`, for a version that may never be published. Nothing is recorded."""
         self._check(record, record.versioned, (), remember=False)
 
+    def check_earlier(self, record: FileRecord, asked: str) -> None:
+        """As :meth:`verify`, for what ``asked`` meant before. It records only the signers."""
+        self._check(record, asked, (), earlier=True)
+
     def _check(
         self,
         record: FileRecord,
@@ -244,10 +248,12 @@ class Resolver:
         signed_by: str | Sequence[str],
         *,
         remember: bool = True,
+        earlier: bool = False,
     ) -> None:
         signed_by = signed_by or self._signed_by
         if self._verification is not None:
-            self._verification.check(record, asked, signers_of(signed_by), remember=remember)
+            signers = signers_of(signed_by)
+            self._verification.check(record, asked, signers, remember=remember, earlier=earlier)
         elif signed_by:
             raise BadRequest(
                 "nothing is signed in a cluster without identity; nothing was fetched. Omit "

@@ -76,7 +76,7 @@ class Transfers:
     def unlisted(self):
         return self._lease.unlisted()
 
-    def verify(self, record, reference):
+    def verify(self, record, reference, *, earlier=False):
         if (reference, record.version) in self._host.distrusts:
             raise NotTrusted(f"{reference} is signed by an unknown key")
 

@@ -6,6 +6,7 @@ Rules
   name are believed, and those that the user has accepted for its whole namespace.
 * Signed statements about a name are ordered by their time. After the newest one that was seen, an
   older one is refused: somebody shows an old version as the newest. ``name@vN`` may have any age.
+  So may a version that the caller knows to be an earlier one; the newest statement stays known.
 * What was signed once must stay signed.
 * The trackers have the keys of the authorities. So neither a certificate nor a role in a namespace
   proves that a signer may publish, and neither can replace a remembered one.
@@ -150,6 +151,7 @@ def judge(
     pinned: Pinned | None = None,
     offered: Pinned | None = None,
     trusts_cluster: bool = False,
+    earlier: bool = False,
 ) -> Sequence[Known]:
     """Whether to believe ``record``, the answer to a look-up of ``asked``.
 
@@ -157,12 +159,15 @@ def judge(
     ``signed_by``: keys or names of people, to believe only these and to accept them for the
     namespace; or :data:`ANYBODY`, to believe whoever it is. ``pinned``: the list of publishers that
     this user follows. ``offered``: that of the trackers, for the advice in a refusal.
-    ``trusts_cluster``: also believe the publishers of this cluster.
+    ``trusts_cluster``: also believe the publishers of this cluster. ``earlier``: ``record`` is what
+    ``asked`` meant before, so it may have any age.
 
     Returns what to remember from now on. Raises :class:`NotTrusted`, and :class:`BadRequest` for
     the name of somebody who is not known.
     """
     name, wanted = split_reference(asked)
+    if ANYBODY in signed_by and earlier:  # forgetting the signers would forget their times too
+        return _merged(known, found)
     if ANYBODY in signed_by:
         known = [one._replace(time_ms=0) if one.name == name else one for one in known]
         signed_by, pinned = (), None
@@ -204,7 +209,8 @@ def judge(
         if now is None and pinned is not None:
             expected = f"a key in the list of {namespace_of(name)!r}"
             raise _refusal(f"{reference} v{record.version} is not signed; expected: {expected}")
-        if before and now and reference == asked and now.time_ms < before.time_ms:
+        is_newest_due = reference == asked and not earlier
+        if before and now and is_newest_due and now.time_ms < before.time_ms:
             raise _refusal(
                 f"{asked} is v{record.version}, but v{before.version} was there before and is "
                 f"signed later; its publisher can push or tag it again. A tracker is serving an "

@@ -55,10 +55,12 @@ class Verification:
         signed_by: Sequence[str] = (),
         *,
         remember: bool = True,
+        earlier: bool = False,
     ) -> None:
         """Raise :class:`NotTrusted` unless the signers of ``record``, the answer to a look-up of
         the name ``asked``, are believed (:func:`~tracker_raft.client.trust.decision.judge`).
-        Without ``remember`` it gives the verdict and records nothing.
+        Without ``remember`` it gives the verdict and records nothing. With ``earlier``, the record
+        is what ``asked`` meant before, and may have any age.
 
         With a ``publishers_ms`` of 0 it asks no tracker. Otherwise it may, and raises what that
         raises. Raises :class:`LocalError` or :class:`Damaged` if a file of known signers cannot be
@@ -79,7 +81,9 @@ class Verification:
             lists = self._pinned
             pinned = lists.update(namespace, pin) if remember else pin(lists.update(namespace))
             offered = end_of(chain, clusters)
-            after = judge(record, asked, found, known, signed_by, pinned, offered, trusts_cluster)
+            after = judge(
+                record, asked, found, known, signed_by, pinned, offered, trusts_cluster, earlier
+            )
             return after if remember else known
 
         self._known.update(record.name, decide, signed_by)
