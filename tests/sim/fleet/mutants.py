@@ -28,6 +28,7 @@ from tracker_raft.errors import P2PError
 from tracker_raft.machine.placement.copies.choice import Choice
 from tracker_raft.machine.placement.copies.conditions import Failures
 from tracker_raft.machine.placement.copies.demands import DemandTable
+from tracker_raft.machine.placement.copies.eviction import Eviction
 from tracker_raft.machine.placement.copies.passes import Passes
 from tracker_raft.machine.placement.copies.pressure import Pressure
 from tracker_raft.machine.placement.copies.table import CopyTable
@@ -141,7 +142,7 @@ def release_ends_no_copy(real, table, wanted, now_ms):
 
 
 def only_last_copies_are_needed(real, table, peer, content):
-    return None if table._count_others(peer, content, 1) else real(table, peer, content)
+    return None if table._eviction._count_others(peer, content, 1) else real(table, peer, content)
 
 
 def any_other_run_is_a_clone(real, heartbeat, run):
@@ -153,7 +154,7 @@ def forgets_damage(real, space, known):
 
 
 def only_lacking_hosts_fail(real, choice, demand, peer):
-    return real(choice, demand, peer) and not choice._basics.holds(peer, demand.content)
+    return real(choice, demand, peer) and not choice._eligibility.holds(peer, demand.content)
 
 
 def ignores_links(real, holdings, new, space, linked):
@@ -195,7 +196,7 @@ _BY_PROMISE = {
             Choice, "_waits_for_restart", returns(False), stories.a_restart_moves_nothing),
         "zones-ignored": (Choice, "_is_spread", returns(True), stories.a_second_zone_comes),
         "failed-holders-kept": (
-            Choice, "lets_down", only_lacking_hosts_fail,
+            Choice, "fails", only_lacking_hosts_fail,
             stories.a_host_with_the_content_refuses_its_signer),
         "former-run-is-a-clone": (
             Heartbeat, "is_own", any_other_run_is_a_clone,
@@ -224,7 +225,7 @@ _BY_PROMISE = {
         "damaged-copies-evicted": (
             room.Room, "_holding", forgets_damage, stories.a_full_store_holds_a_damaged_copy),
         "tags-do-not-protect": (
-            CopyTable, "_tagged_or_placed", returns(""), stories.two_hosts_evict_a_tagged_version),
+            Eviction, "_protected_version", returns(""), stories.two_hosts_evict_a_tagged_version),
         "eviction-without-trackers": (
             TrackerGuard, "release", swallows, stories.two_hosts_evict_without_an_answer),
     },

@@ -1,13 +1,17 @@
 """The rules for copies from cluster version 5 on: once faults end, the fleet converges."""
 
+from hashlib import sha256
+
+import msgpack
 import pytest
 from copy_logs import PEERS, random_log
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.placement.copies import conditions, repair
+from tracker_raft.machine.placement.copies import conditions, eligibility
 from tracker_raft.machine.placement.copies import table as copies
+from tracker_raft.machine.placement.copies.servers import Servers
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
@@ -88,7 +92,7 @@ def fleet():
     return Fleet()
 
 
-def fail_in_turn(fleet, good=()):
+def fail_one_by_one(fleet, good=()):
     """Returns those that have failed."""
     tried = set()
     while fresh := sorted({*fleet.chosen()} - tried - {*good}):
@@ -102,7 +106,7 @@ def test_new_hosts_get_their_copies_however_many_have_failed(fleet, room):
     for number in range(30):
         fleet.enter(f"bad{number}", room=room)
     fleet.do(ops.KeepVersion("m", 2))
-    assert len(fail_in_turn(fleet)) == (30 if room > 100 else 2 + repair.EXTRA_MAX)
+    assert len(fail_one_by_one(fleet)) == (30 if room > 100 else 2 + eligibility.EXTRA_MAX)
     for peer in "xy":
         fleet.enter(peer)
         assert fleet.assigned(peer) == ["m@v1"]
@@ -115,8 +119,8 @@ def test_a_version_goes_round_the_fleet_only_while_it_has_a_source(fleet):
         fleet.enter(f"a{number}")
     fleet.do(ops.Leave("publisher"))
     fleet.do(ops.KeepVersion("m", 2))
-    tried = fail_in_turn(fleet)
-    assert len(tried) == 2 + repair.EXTRA_MAX
+    tried = fail_one_by_one(fleet)
+    assert len(tried) == 2 + eligibility.EXTRA_MAX
     fleet.serve("publisher", "one")
     assert len({*fleet.chosen()} - tried) == 2
 
@@ -258,9 +262,9 @@ def test_damaged_holders_stay_assigned_also_over_a_restart(fleet):
     for peer in "xy":
         fleet.do(ops.Leave(peer))
         fleet.report(peer, lost=["one"])
-    fail_in_turn(fleet)
+    fail_one_by_one(fleet)
     fleet.stop("x")
-    fail_in_turn(fleet)
+    fail_one_by_one(fleet)
     fleet.enter("x", run=2)
     assert fleet.assigned("x") == fleet.assigned("y") == ["m@v1"]
     assert not fleet.may_evict("x")
@@ -406,3 +410,189 @@ def test_each_table_has_a_kind_of_its_own():
     parts = Tables(MachineLimits(), Digest()).parts
     tables = [table for part in parts for table in part.tables()]
     assert len({one.kind for one in tables}) == len({one.item for one in tables}) == len(tables)
+
+
+@pytest.mark.parametrize(
+    ("versions", "seed", "released"),
+    [
+        ([5], 0, "2840572525fc7ce78e2f2c1d0d4a3a81"),
+        ([5], 1, "a7bbc77ace4f3f377f7101de5a78184f"),
+        ([5], 2, "2e660993392bc4d1df0a0c9eee3a2af6"),
+        ([4, 5], 3, "18f6c66c45268ce67ce632830de84150"),
+    ],
+)
+def test_a_log_of_version_5_gives_the_replies_and_states_of_release_0_4_0(versions, seed, released):
+    """The hashes come from this loop on the code of commit 00919029."""
+    driver, history = Driver(), sha256()
+    for version in versions:
+        for reply in random_log(driver, seed, version=version, entries=500):
+            history.update(msgpack.packb([reply, driver.machine.state_hash]))
+    assert history.hexdigest()[:32] == released
+
+
+# -- placements with a concurrency limit ----------------------------------------------------------
+
+
+class FakeServers(Servers):
+    """``m`` has a limit, and the test says which hosts run it."""
+
+    def __init__(self, *running):
+        self.limited, self.running = {"m"}, {*running}
+        self.handed_over, self.spared_versions = {}, {}
+
+    def is_limited(self, reference):
+        return reference in self.limited
+
+    def runs(self, reference, peer):
+        return peer in self.running
+
+    def handing_over(self, peer, content):
+        return self.handed_over.get((peer, content), "")
+
+    def spared(self, name):
+        return self.spared_versions.get(name, ())
+
+
+class ServingFleet(Fleet):
+    """``m`` is placed with two copies, and ``a`` and ``b`` run it. ``c`` and ``d`` are spare."""
+
+    def __init__(self, running="ab"):
+        super().__init__()
+        self.table = self.machine.placements.copies
+        self.table.servers = self.servers = FakeServers(*running)
+        for peer in "ab":
+            self.enter(peer, "one")
+        self.do(ops.AddPlacement("m", copies=2))
+        for peer in "cd":
+            self.enter(peer)
+
+    def placed(self):
+        self.wait()
+        return "".join(sorted(self.table.demands.all["m", ""].chosen))
+
+    def shown(self):
+        return "".join(self.table.chosen(self.table.demands.all["m", ""]))
+
+    def start_server(self, peer):
+        self.servers.running.add(peer)
+        self.table.servers_changed(self.machine.time_ms)
+
+    def needed(self, peer):
+        return self.query(ops.ReadNeededCopies(peer))["copies"]
+
+
+@pytest.fixture
+def serving():
+    return ServingFleet()
+
+
+@pytest.mark.parametrize("running", ["ab", ""])
+@pytest.mark.parametrize(("limited", "placed"), [({"m"}, "ab"), (set(), "cd")])
+def test_hosts_that_get_a_release_first_take_only_a_placement_without_a_limit(
+    running, limited, placed
+):
+    fleet = ServingFleet(running)
+    fleet.servers.limited = limited
+    fleet.add("m", "two")
+    for peer in "cd":
+        fleet.hold(peer, "two")
+    assert fleet.placed() == fleet.shown() == placed
+
+
+def test_a_release_does_not_part_two_servers_on_one_host(serving):
+    serving.do(ops.ReportAgent("b", "a", "zone=a", lease_ms=HOUR_MS))
+    serving.add("m", "two")
+    serving.hold("c", "two")
+    assert serving.placed() == "ab"
+
+
+@pytest.mark.parametrize("held", [["two"], []], ids=["switch", "fetch"])
+def test_a_server_that_fails_on_a_release_keeps_its_place(serving, held):
+    serving.add("m", "two")
+    for peer in "bcd":
+        serving.hold(peer, "two")
+    serving.hold("a", *held)
+    serving.fail("a", "two")
+    assert serving.placed() == "ab"
+
+
+def test_a_host_that_fails_before_it_ever_ran_is_replaced():
+    fleet = ServingFleet(running="b")
+    fleet.hold("c", "one")
+    fleet.fail("a", "one")
+    assert fleet.placed() == "bc"
+
+
+@pytest.mark.parametrize("stops", ["before the release", "without the content", "with the content"])
+@pytest.mark.parametrize("returns", [True, False])
+def test_a_server_that_stops_in_a_release_keeps_its_place_for_a_minute(serving, stops, returns):
+    if stops == "before the release":
+        serving.stop("a")
+    serving.add("m", "two")
+    if stops == "with the content":
+        serving.hold("a", "two")
+    if stops != "before the release":
+        serving.stop("a")
+    serving.hold("c", "two")
+    serving.wait(55_000)
+    assert serving.placed() == serving.shown() == "ab"
+    if returns:
+        serving.enter("a", "one", run=2)
+    serving.wait(10_000)
+    assert serving.placed() == ("ab" if returns else "bc")
+
+
+def test_a_server_keeps_its_minute_while_the_other_one_is_replaced(serving):
+    serving.add("m", "two")
+    serving.stop("a")
+    serving.hold("c", "two")
+    serving.hold("d", "two")
+    serving.do(ops.Drain("b"))
+    assert serving.placed() in ("ac", "ad")
+
+
+def test_a_server_gives_way_to_another_zone_only_when_its_successor_runs(serving):
+    serving.enter("e", "one", zone="b")
+    assert serving.placed() == serving.shown() == "abe"
+    serving.start_server("e")
+    assert serving.placed() in ("ae", "be")
+
+
+@pytest.mark.parametrize("server", "defg")
+def test_a_free_place_goes_to_a_host_that_runs_the_reference(serving, server):
+    for peer in "efg":
+        serving.enter(peer)
+    serving.hold("c", "one")
+    serving.servers.running.add(server)
+    serving.do(ops.Drain("a"))
+    assert serving.placed() == "b" + server
+
+
+def test_a_kept_version_ignores_the_limit_of_a_placement_with_its_name(serving):
+    serving.servers.limited.add("m@v1")
+    serving.do(ops.KeepVersion("m", 2))
+    serving.hold("c", "one")
+    serving.report("a", lost=["one"])
+    serving.fail("a", "one")
+    assert serving.chosen() == ["b", "c"]
+
+
+def test_a_drained_host_is_needed_until_it_has_handed_over(serving):
+    serving.do(ops.Drain("a"))
+    serving.hold("c", "one")
+    serving.hold("d", "one")
+    serving.servers.handed_over["a", content("one")] = "m@v1"
+    assert serving.needed("a") == [{"name": "m@v1", "planned": True}]
+    assert not serving.may_evict("a")
+    serving.servers.handed_over.clear()
+    assert serving.needed("a") == []
+    assert serving.may_evict("a")
+
+
+def test_the_last_copy_of_a_spared_version_is_needed(serving):
+    serving.add("m", "two")
+    serving.servers.spared_versions["m"] = [1]
+    assert serving.may_evict("a")
+    assert serving.needed("b") == [{"name": "m@v1", "planned": False}]
+    serving.servers.spared_versions.clear()
+    assert serving.may_evict("b")

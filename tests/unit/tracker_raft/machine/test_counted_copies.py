@@ -5,7 +5,7 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.placement.agents import holders
-from tracker_raft.machine.placement.copies import repair
+from tracker_raft.machine.placement.copies import eligibility
 from tracker_raft.machine.placement.copies import table as copies
 from tracker_raft.protocol import commands as ops
 
@@ -101,7 +101,7 @@ def test_what_fails_everywhere_does_not_go_round_the_fleet(trackers):
     while fresh := sorted({*trackers.chosen()} - tried):
         tried.add(fresh[0])
         trackers.do(ops.ReportAgent(fresh[0], fresh[0], reports=((ONE, "failed", 0, 0, ""),)))
-    assert len(tried) == 2 + repair.EXTRA_MAX
+    assert len(tried) == 2 + eligibility.EXTRA_MAX
 
 
 def test_the_publishers_agent_is_the_last_resort(trackers):

@@ -1,94 +1,88 @@
 """Chooses the agents of one demand, from cluster version 5 on. Pure.
 
-Rules
------
-* Nobody is dismissed until the best agents (:mod:`~machine.placement.copies.spread`) hold the content. So
-  a copy moves by being made first, agents that fail try again, and damaged copies heal each other.
+To move a copy costs a transfer and risks the copy. So copies move seldom, and are made first:
+
+* No agent is dismissed until the best agents (:mod:`.spread`) hold the content. Until then, agents
+  that fail try again, and damaged copies heal each other.
 * An agent that fails is joined by another, for as long as there is a source and a host with room.
 * A copy that counts moves only to one more zone, or away from a host that needs its room for a
-  placed version (:mod:`~machine.placement.copies.pressure`).
+  placed version (:mod:`.pressure`).
 * An agent that has lost a copy by a restart stays chosen while it is away. If the demand had all
-  its copies until then, nobody is chosen in its place.
+  its copies until then, no other agent is chosen in its place.
+
+To move a limited placement also stops a server. A release changes who holds the content and who
+fails, so neither may move it:
+
+* A host that runs the reference ranks above a chosen one, and that above one that holds the files.
+* A chosen host that runs the reference keeps its place when it fails, because the rollout deals
+  with that failure. It also keeps its place while it is away, with or without the new content.
+* When such a host is replaced, it stays chosen until all the best hosts run the reference.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection, Iterable
 from typing import Final
 
-from tracker_raft.machine.placement.agents.holders import HolderTable
 from tracker_raft.machine.placement.agents.rendezvous import weight_of
-from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
-from tracker_raft.machine.placement.copies.conditions import Absences, Failures
-from tracker_raft.machine.placement.copies.demands import Demand, DemandTable, Mark
+from tracker_raft.machine.placement.agents.table import AgentRow
+from tracker_raft.machine.placement.copies.demands import Demand, Mark
+from tracker_raft.machine.placement.copies.eligibility import EXTRA_MAX, MayHave
 from tracker_raft.machine.placement.copies.passes import DEMAND_COST
-from tracker_raft.machine.placement.copies.pressure import Pressure
-from tracker_raft.machine.placement.copies.repair import EXTRA_MAX, Repair
 from tracker_raft.machine.placement.copies.spread import Candidate, Outlook, spread
-from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.machine.placement.copies.state import CopyState
 
 _PRESSED_COST: Final = 200
 """The work to find what is placed on an agent, counted in agents."""
 
 
 class Choice:
-    """The rules of choice. ``basics`` has those that version 4 shares."""
+    """Chooses and dismisses agents. The caller decides when."""
 
-    def __init__(
-        self,
-        basics: Repair,
-        agents: AgentTable,
-        holders: HolderTable,
-        demands: DemandTable,
-        swarm: SwarmTable,
-        away: Absences,
-        failures: Failures,
-        pressure: Pressure,
-    ) -> None:
+    def __init__(self, state: CopyState) -> None:
         self.has_dismissed = False
-        """Whether an agent was dismissed, which gives it room. Whoever wants to know clears it."""
-        self._basics = basics
-        self._agents = agents
-        self._holders = holders
-        self._demands = demands
-        self._swarm = swarm
-        self._away = away
-        self._failures = failures
-        self._pressure = pressure
+        """Whether an agent was dismissed, which gives it room. The caller resets this flag."""
+        self._state = state
+        self._eligibility = state.eligibility
+        self._agents = state.agents
+        self._demands = state.demands
+        self._pressure = state.pressure
 
     def review(self, demand: Demand) -> int:
-        """As :meth:`repair`, but fast for a demand that is met and has no reason to move."""
+        """Repair a demand only if one of its copies has a reason to move."""
         zones = {one.zone for one in map(self._agents.live, demand.chosen) if one is not None}
-        troubles = (
-            self._pressure.is_over(one) or self.lets_down(demand, one) for one in demand.chosen
-        )
+        troubles = (self._pressure.is_over(one) or self.fails(demand, one) for one in demand.chosen)
         if self._is_spread(demand, zones) and not any(troubles):
             return DEMAND_COST + len(demand.chosen)
         return self.repair(demand)
 
     def repair(self, demand: Demand) -> int:
-        """Choose again. Returns the work, counted in agents."""
-        may_have = self._basics.eligibility(demand)
+        """Choose the agents of a demand again. Return the work, counted in agents."""
+        may_have, away = self._eligibility.of(demand), self._state.away
         work = DEMAND_COST + len(demand.chosen)
-        present = self._basics.live(demand.chosen, may_have)
+        present = self._eligibility.live(demand.chosen, may_have)
+        present += self._awaited_servers(demand, may_have)
         staying = [one.peer for one in present]
-        staying += (one for one in demand.marks if one in self._away and not self._agents.live(one))
+        staying += (one for one in demand.marks if one in away and not self._agents.live(one))
         if self._waits_for_restart(demand, present):
             self._demands.choose(demand, staying)
             return work
         pressed = [one.peer for one in present if self._is_pressed_by(demand, one.peer)]
         leaving = {one for one in pressed if demand.content not in self._pressure.placed(one)}
-        holders = (one for one in self._holders.of(demand.content) if one not in demand.chosen)
-        known = [*present, *self._basics.live(holders, may_have)]
-        candidates = [self._candidate(demand, one, one.peer in leaving) for one in known]
-        best = _best(demand, candidates)
+        holders = (
+            one for one in self._state.holders.of(demand.content) if one not in demand.chosen
+        )
+        known = [*present, *self._eligibility.live(holders, may_have)]
+        candidates = [self._candidate(demand, one, is_leaving=one.peer in leaving) for one in known]
+        best = _best(demand, self._contenders(demand, candidates))
         work += len(known) + _PRESSED_COST * len(pressed)
         if not self._is_enough(demand, best):
             best = _best(demand, [*candidates, *self._newcomers(demand, may_have, known)])
             work += len(self._agents)
         peers = dict.fromkeys(one.peer for one in best)
-        if sum(one.holds and one.peer != demand.apart for one in best) >= demand.copies:
+        if demand.is_covered_by(one.peer for one in best if one.holds):
             staying = self._still_trying(demand, best, candidates)
+            staying += self._still_serving(best, candidates)
         self.has_dismissed |= not demand.chosen.keys() <= {*peers, *staying}
         self._demands.choose(demand, [*peers, *staying])
         for peer in demand.chosen:
@@ -98,25 +92,48 @@ class Choice:
                 self._demands.mark(demand, peer, None)
         return work
 
+    def remaining(self, demand: Demand, peers: list[str]) -> list[str]:
+        """Of too many chosen agents, return those that the next repair is expected to keep."""
+        holding = {
+            peer
+            for peer in peers
+            if self._eligibility.holds(peer, demand.content) and not self.fails(demand, peer)
+        }
+        if not demand.is_covered_by(holding):
+            return peers
+        return [peer for peer in peers if peer in holding or self._state.runs(demand, peer)]
+
+    def fails(self, demand: Demand, peer: str) -> bool:
+        """Whether a failure of an agent calls for another one. A placed name can fail beside an
+        intact copy, when its signer is refused or its path cannot be switched."""
+        if not self._reports_failure(peer, demand.content):
+            return False
+        if demand.is_kept:
+            return not self._eligibility.holds(peer, demand.content)
+        return not (peer in demand.chosen and self._state.runs(demand, peer))
+
+    def _reports_failure(self, peer: str, content: bytes) -> bool:
+        agent = self._agents.live(peer)
+        return agent is not None and self._state.failures.has(agent, content)
+
+    def _awaited_servers(self, demand: Demand, may_have: MayHave) -> list[AgentRow]:
+        """Return the chosen agents that are gone, but still compete as if they were live."""
+        if not self._state.is_limited(demand):
+            return []
+        awaited = (peer for peer in demand.chosen if self._state.is_awaited_server(demand, peer))
+        agents = filter(None, map(self._agents.get, awaited))
+        return [one for one in agents if one.gone and may_have(one)]
+
     def _waits_for_restart(self, demand: Demand, present: Iterable[AgentRow]) -> bool:
         """Whether copies are missing, but only those of agents that may be restarting."""
-        held = sum(self._basics.holds(one.peer, demand.content) for one in present)
+        held = sum(self._eligibility.holds(one.peer, demand.content) for one in present)
         awaited = sum(
-            mark is Mark.MISSED and peer in self._away and not self._fails(peer, demand.content)
+            mark is Mark.MISSED
+            and peer in self._state.away
+            and not self._reports_failure(peer, demand.content)
             for peer, mark in demand.marks.items()
         )
         return held < demand.copies <= held + awaited
-
-    def lets_down(self, demand: Demand, peer: str) -> bool:
-        """Whether an agent fails this demand. A placed name can fail beside an intact copy: its
-        signer is refused, or its path cannot be switched."""
-        if not self._fails(peer, demand.content):
-            return False
-        return not demand.is_kept or not self._basics.holds(peer, demand.content)
-
-    def _fails(self, peer: str, content: bytes) -> bool:
-        agent = self._agents.live(peer)
-        return agent is not None and self._failures.has(agent, content)
 
     def _is_pressed_by(self, demand: Demand, peer: str) -> bool:
         """Whether this copy should make way on its host."""
@@ -129,14 +146,21 @@ class Choice:
         return len(zones) >= min(demand.copies, self._agents.zones)
 
     def _is_enough(self, demand: Demand, best: list[Candidate]) -> bool:
-        """Whether no other agent could be better than these."""
+        """Whether these agents make the search for others unnecessary."""
         able = [one for one in best if one.outlook is Outlook.ABLE and one.peer != demand.apart]
         return len(able) == demand.copies and self._is_spread(demand, {one.zone for one in able})
+
+    def _contenders(self, demand: Demand, candidates: list[Candidate]) -> list[Candidate]:
+        """Return the candidates that are compared first. An agent that merely holds the files
+        competes for a limited placement only if these are not enough."""
+        if not self._state.is_limited(demand):
+            return candidates
+        return [one for one in candidates if one.is_chosen or one.runs]
 
     def _still_trying(
         self, demand: Demand, best: list[Candidate], candidates: Iterable[Candidate]
     ) -> list[str]:
-        """The chosen agents that fail, and would be better than one of ``best`` if they did not."""
+        """Return the chosen agents that fail, and would otherwise beat one of ``best``."""
         zones = {one.zone for one in best}
         must_move = any(one.outlook is Outlook.LEAVING for one in best)
         return [
@@ -148,17 +172,23 @@ class Choice:
             and (must_move or (len(zones) < demand.copies and one.zone not in zones))
         ]
 
-    def _newcomers(
-        self, demand: Demand, may_have: Callable[[AgentRow], bool], known: Iterable[AgentRow]
-    ) -> list[Candidate]:
-        """The heaviest other agents: enough hosts of each zone with room, and some without."""
-        is_hopeful = len(demand.chosen) < demand.copies + EXTRA_MAX
-        if not is_hopeful and not self._swarm.is_seeded(demand.content):
+    def _still_serving(self, best: list[Candidate], candidates: Iterable[Candidate]) -> list[str]:
+        """Return the chosen agents whose servers must go on until all of ``best`` have one."""
+        if all(one.runs for one in best):
             return []
-        number, seen = demand.number, {one.peer for one in known}
+        return [one.peer for one in candidates if one.is_chosen and one.runs]
+
+    def _newcomers(
+        self, demand: Demand, may_have: MayHave, known: Iterable[AgentRow]
+    ) -> list[Candidate]:
+        """Return the best other agents: enough hosts of each zone with room, and some without."""
+        is_hopeful = len(demand.chosen) < demand.copies + EXTRA_MAX
+        if not is_hopeful and not self._state.swarm.is_seeded(demand.content):
+            return []
+        seen = {one.peer for one in known}
         able, others = list[Candidate](), list[Candidate]()
         hosts: dict[str, set[str]] = {}
-        for agent in sorted(self._agents.rows(), key=lambda one: -weight_of(one.number, number)):
+        for agent in self._by_preference(demand):
             if len(hosts.get(agent.zone, ())) >= demand.copies:
                 continue
             if agent.gone or agent.peer in seen or not may_have(agent):
@@ -173,28 +203,46 @@ class Choice:
                 others.append(one)
         return [*able, *others]
 
-    def _candidate(self, demand: Demand, agent: AgentRow, is_leaving: bool) -> Candidate:
+    def _by_preference(self, demand: Demand) -> list[AgentRow]:
+        """Return all agents by falling weight, but those that run a limited placement first."""
+        number = demand.number
+        agents = sorted(self._agents.rows(), key=lambda one: -weight_of(one.number, number))
+        if self._state.is_limited(demand):
+            agents.sort(key=lambda one: not self._state.runs(demand, one.peer))
+        return agents
+
+    def _candidate(self, demand: Demand, agent: AgentRow, *, is_leaving: bool) -> Candidate:
         peer = agent.peer
-        holds, is_chosen = self._basics.holds(peer, demand.content), peer in demand.chosen
-        if self.lets_down(demand, peer) or (not holds and self._hides(demand, peer)):
+        holds, is_chosen = self._eligibility.holds(peer, demand.content), peer in demand.chosen
+        if self.fails(demand, peer) or (not holds and self._hides(demand, peer)):
             outlook, holds = Outlook.FAILED, False
-        elif is_chosen:  # its room may be less by what it has reserved for this
+        elif is_chosen:  # its room may be less by what it has reserved for this copy
             outlook = Outlook.LEAVING if is_leaving else Outlook.ABLE
         else:
             outlook = Outlook.ABLE if self._has_room(demand, agent, holds) else Outlook.FULL
-        weight = weight_of(agent.number, demand.number)
-        return Candidate(outlook, holds, is_chosen, weight, peer, agent.zone, agent.about.host)
+        return Candidate(
+            outlook=outlook,
+            runs=self._state.runs(demand, peer),
+            keeps_place=is_chosen and self._state.is_limited(demand),
+            holds=holds,
+            is_chosen=is_chosen,
+            weight=weight_of(agent.number, demand.number),
+            peer=peer,
+            zone=agent.zone,
+            host=agent.about.host,
+        )
 
     def _hides(self, demand: Demand, peer: str) -> bool:
         """Whether an agent still reports a copy that it has not served for a minute."""
         is_lost = demand.marks.get(peer) in (Mark.LOST, Mark.MISSED)
-        return is_lost and peer in self._holders.of(demand.content) and peer not in self._away
+        state = self._state
+        return is_lost and peer in state.holders.of(demand.content) and peer not in state.away
 
     def _has_room(self, demand: Demand, agent: AgentRow, holds: bool) -> bool:
         allowance = self._pressure.allowance(agent.peer) if demand.is_kept else None
         if allowance is not None:
             return demand.size + self._demands.kept_bytes[agent.peer] <= allowance
-        return holds or self._basics.has_room(agent, demand.size)
+        return holds or self._eligibility.has_room(agent, demand.size)
 
 
 def _best(demand: Demand, candidates: list[Candidate]) -> list[Candidate]:

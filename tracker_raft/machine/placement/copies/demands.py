@@ -1,7 +1,7 @@
 """Demands for a number of copies, and the agents that are chosen for them. Pure.
 
 A demand is a placement with a number of copies, or a kept version. This module stores them and
-keeps their indexes exact. :mod:`~machine.placement.copies.choice` decides who is chosen.
+keeps their indexes exact. :mod:`.choice` decides who is chosen.
 """
 
 from __future__ import annotations
@@ -84,6 +84,10 @@ class Demand:
             len(self.chosen) == len(self.holding) == self.copies and self.apart not in self.chosen
         )
 
+    def is_covered_by(self, peers: Iterable[str]) -> bool:
+        """Whether these agents are enough for the copies. The agent ``apart`` does not count."""
+        return sum(peer != self.apart for peer in peers) >= self.copies
+
     @property
     def row(self) -> tuple[str, str, int, int, str]:
         """Of a kept version."""
@@ -153,6 +157,10 @@ class DemandTable:
         """Whether an agent has a copy that counts."""
         is_held = peer in self._holders.of(content)
         return is_held and (not self.must_be_served or bool(self._swarm.has_all(peer, content)))
+
+    def counted(self, content: bytes) -> Iterator[str]:
+        """Return the agents whose copy counts, in no order."""
+        return (peer for peer in self._holders.of(content) if self.counts(peer, content))
 
     def _found(self, keys: Iterable[PlacementKey]) -> list[Demand]:
         return [self.all[key] for key in sorted(keys)]

@@ -1,7 +1,7 @@
 """Goes over the demands after a change that may give other choices. Pure.
 
-A pass runs in slices at the end of entries, so the work for one entry is bounded. Without a change
-there is none. The state of a pass is replicated.
+One change can affect all demands, but one log entry must not take long. So a pass runs in slices at
+the end of entries, and its position is replicated. Without a change, no pass runs.
 """
 
 from __future__ import annotations
@@ -33,20 +33,17 @@ class _Pass(NamedTuple):
     """The key of the last demand that it has seen."""
     scope: int
     next_scope: int
-    """Of the pass after it; 0: there is none."""
+    """The scope of the pass that is queued behind this one, or 0 if there is none."""
     due_ms: int
 
 
 class Passes:
-    """One pass at a time. ``visit`` gets each demand and returns its work, counted in agents."""
+    """Runs one pass at a time, and queues at most one more."""
 
-    def __init__(
-        self, kind: str, digest: Digest, demands: DemandTable, visit: Callable[[Demand], int]
-    ) -> None:
+    def __init__(self, kind: str, digest: Digest, demands: DemandTable) -> None:
         self._kind = kind
         self._digest = digest
         self._demands = demands
-        self._visit = visit
         self._pass: _Pass | None = None
 
     @property
@@ -65,8 +62,8 @@ class Passes:
         else:
             self._move(running._replace(scope=max(running.scope, scope)))
 
-    def run(self, now_ms: int) -> None:
-        """Run a slice if it is due."""
+    def run(self, now_ms: int, visit: Callable[[Demand], int]) -> None:
+        """Run a slice if it is due. ``visit`` gets each demand and returns the work for it."""
         running = self._pass
         if running is None or now_ms < running.due_ms:
             return
@@ -74,7 +71,7 @@ class Passes:
         after = keys.irange(running[:2], inclusive=(False, True))
         work = 0
         for name, on in [*islice(after, SLICE_AGENTS // DEMAND_COST)]:
-            work += self._visit(self._demands.all[name, on])
+            work += visit(self._demands.all[name, on])
             if work >= SLICE_AGENTS:
                 self._move(running._replace(name=name, on=on, due_ms=now_ms + SLICE_GAP_MS))
                 return

@@ -18,7 +18,12 @@ class Servers:
         return False
 
     def runs(self, reference: str, peer: str) -> bool:
-        """Whether the host of an agent runs some version of a placed reference."""
+        """Whether the host of an agent runs some version of a placed reference.
+
+        A host for which this is false can lose its place. So it stays true while the host switches,
+        after a switch has failed, and while its agent is gone. When the answer changes, call
+        :meth:`~.table.CopyTable.servers_changed`.
+        """
         return False
 
     def handing_over(self, peer: str, content: bytes) -> str:

@@ -1,7 +1,8 @@
 """Ranks the agents that could have a copy. Pure.
 
-In this order: an agent that can take it, another zone, another host, one that holds it already, one
-that was chosen before, the highest weight (:mod:`~machine.placement.agents.rendezvous`).
+Copies in one zone or on one host can be lost together. So the ranking prefers first an agent that
+can take the copy, then another zone, and then another host. The fields of :class:`Candidate` decide
+the rest, in their order.
 """
 
 from __future__ import annotations
@@ -15,16 +16,20 @@ from typing import NamedTuple
 class Outlook(IntEnum):
     FAILED = 0
     FULL = 1
-    """By an estimate, which ignores the files that versions share."""
+    """The host lacks room, by an estimate that ignores the files that versions share."""
     LEAVING = 2
     """It is chosen, and needs the room for a placed version."""
     ABLE = 3
 
 
 class Candidate(NamedTuple):
-    """Those that compare higher are better, apart from their zones and hosts."""
+    """A candidate that compares higher is better, apart from its zone and host."""
 
     outlook: Outlook
+    runs: bool
+    """Whether the placement is limited, and the host runs some version of it."""
+    keeps_place: bool
+    """Whether the placement is limited, and the agent is chosen. That outranks having the files."""
     holds: bool
     is_chosen: bool
     weight: int
@@ -34,16 +39,16 @@ class Candidate(NamedTuple):
 
 
 def spread(candidates: Iterable[Candidate]) -> list[str]:
-    """Their peer ids, the best first."""
-    ranked = _in_turns(sorted(candidates, reverse=True), lambda one: one.host)
-    return [one.peer for one in _in_turns(ranked, lambda one: one.zone)]
+    """Return the peer ids of the candidates, the best first."""
+    ranked = _round_robin(sorted(candidates, reverse=True), lambda one: one.host)
+    return [one.peer for one in _round_robin(ranked, lambda one: one.zone)]
 
 
-def _in_turns(ranked: list[Candidate], group: Callable[[Candidate], str]) -> list[Candidate]:
-    """The best of each group, then the second of each, and so on; a worse outlook comes last."""
+def _round_robin(ranked: list[Candidate], group: Callable[[Candidate], str]) -> list[Candidate]:
+    """Take the best of each group, then the second, and so on. A worse outlook comes last."""
     seen: Counter[str] = Counter()
-    turns = list[tuple[int, int, int]]()
+    rounds = list[tuple[int, int, int]]()
     for at, one in enumerate(ranked):
-        turns.append((-one.outlook, seen[group(one)], at))
+        rounds.append((-one.outlook, seen[group(one)], at))
         seen[group(one)] += 1
-    return [ranked[at] for *_, at in sorted(turns)]
+    return [ranked[at] for *_, at in sorted(rounds)]

@@ -1,0 +1,68 @@
+"""Tells whether an agent may have a copy, has one, or has room for one. Pure.
+
+The rules of all cluster versions share these tests, so old logs depend on their answers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from tracker_raft.machine.access.namespaces import NamespaceTable
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
+from tracker_raft.machine.placement.copies.demands import Demand, DemandTable
+from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.protocol.agents import parse_labels
+
+EXTRA_MAX: Final = 8
+"""When this many agents are chosen beyond the number of copies, no more are tried. From cluster
+version 5 on, hosts with room are still tried while the content has a source."""
+
+MayHave = Callable[[AgentRow], bool]
+"""Tells whether an agent may be chosen for one demand."""
+
+
+class Eligibility:
+    """The tests for one agent and one demand."""
+
+    def __init__(
+        self,
+        agents: AgentTable,
+        holders: HolderTable,
+        demands: DemandTable,
+        swarm: SwarmTable,
+        namespaces: NamespaceTable,
+    ) -> None:
+        self._agents = agents
+        self._holders = holders
+        self._demands = demands
+        self._swarm = swarm
+        self._namespaces = namespaces
+
+    def of(self, demand: Demand) -> MayHave:
+        """Return the test for a demand. It does not check that the agent is live."""
+        selector, sees = parse_labels(demand.on).items(), self._namespaces.readers(demand.name)
+        return lambda agent: (
+            selector <= agent.labels.items()
+            and not self._agents.is_draining(agent)
+            and (sees is None or sees(agent.about.actor))
+            and (not demand.is_kept or self._holders.get(agent.peer) is not None)
+        )
+
+    def live(self, peers: Iterable[str], may_have: MayHave) -> list[AgentRow]:
+        """Return the agents among ``peers`` that are live and pass the test."""
+        return [one for one in map(self._agents.live, peers) if one is not None and may_have(one)]
+
+    def holds(self, peer: str, content: bytes) -> bool:
+        """Agents before release 0.3.0 report no copies, so the swarm answers for them."""
+        if self._holders.get(peer) is None:
+            return bool(self._swarm.has_all(peer, content))
+        return self._demands.counts(peer, content)
+
+    def has_room(self, agent: AgentRow, size: int) -> bool:
+        """Until an agent has reported its room, only the limit of its store is known."""
+        holder, limit = self._holders.get(agent.peer), agent.about.store_limit_bytes
+        if holder is None or not holder.has_reported:
+            return not limit or size <= limit
+        return size + self._demands.kept_bytes[agent.peer] <= holder.room_bytes

@@ -1,0 +1,77 @@
+"""Decides whether an agent may evict a copy. Pure.
+
+Agents that free their disks on their own could all drop the same version. So each one asks first,
+and may evict a copy unless it is *needed*. A copy is needed in these cases:
+
+* Its host must keep it until the successor of that host runs the reference.
+* Its agent is chosen for it, or too few other agents hold it for a demand.
+* It is the last copy of a version that is tagged, placed, running, or the last good one.
+
+Copies on a draining host are needed like any others, but they allow no other agent to evict.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import islice
+from typing import Final, NamedTuple
+
+from tracker_raft.machine.placement.copies.state import CopyState
+from tracker_raft.protocol.fields import split_reference
+
+NAMES_MAX: Final = 16
+"""This many names of a content are searched for tags. A content with more counts as tagged."""
+
+
+class Need(NamedTuple):
+    """The reason why a copy must stay."""
+
+    name: str
+    """The version, as ``NAME@vN``."""
+    is_planned: bool
+    """Whether the trackers replace the copy on their own when its host is drained."""
+
+
+class Eviction:
+    """``placed`` returns the placed references of a name."""
+
+    def __init__(self, state: CopyState, placed: Callable[[str], Iterable[str]]) -> None:
+        self._state = state
+        self._placed = placed
+
+    def need(self, peer: str, content: bytes) -> Need | None:
+        """Return why ``peer`` must keep its copy, or None if it may evict it."""
+        state = self._state
+        if running := state.servers.handing_over(peer, content):
+            return Need(running, is_planned=True)
+        demands = state.demands.of_content(content)
+        others = self._count_others(peer, content, max((one.least for one in demands), default=1))
+        for demand in demands:
+            if peer in demand.chosen or others < demand.least:
+                record = state.registry.by_name_or_staged(demand.name)
+                return Need(record.versioned, is_planned=True)
+        name = "" if others else self._protected_version(content)
+        return Need(name, is_planned=False) if name else None
+
+    def _count_others(self, peer: str, content: bytes, enough: int) -> int:
+        agents = self._state.agents
+        others = (agents.live(one) for one in self._state.demands.counted(content) if one != peer)
+        staying = (one for one in others if one is not None and not agents.is_draining(one))
+        return len([*islice(staying, enough)])
+
+    def _protected_version(self, content: bytes) -> str:
+        """Return a version with this content whose last copy must stay, or an empty text."""
+        registry = self._state.registry
+        for count, name in enumerate(registry.names_of(content, NAMES_MAX + 1)):
+            records = registry.records_of(name)
+            tags = dict(records[-1].tags)
+            meant: list[int | None] = [*tags.values(), *self._state.servers.spared(name)]
+            for reference in self._placed(name):
+                which = split_reference(reference)[1]
+                meant.append(tags.get(which) if isinstance(which, str) else which)
+                if which is None:
+                    meant.append(records[-1].version)
+            for record in records:
+                if record.content == content and (record.version in meant or count == NAMES_MAX):
+                    return record.versioned
+        return ""

@@ -1,0 +1,170 @@
+"""Decides when demands are repaired. Pure.
+
+To repair every demand after every change would cost too much, so each event repairs only what it
+can affect. :class:`Rules` names the events. :class:`CurrentRules` handles them from cluster version
+5 on, and :mod:`.legacy` handles them before that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Protocol
+
+from tracker_raft.machine.placement.agents.holders import Holder
+from tracker_raft.machine.placement.agents.table import AgentRow
+from tracker_raft.machine.placement.copies.choice import Choice
+from tracker_raft.machine.placement.copies.demands import Demand, Mark
+from tracker_raft.machine.placement.copies.passes import ALL, SLICE_AGENTS
+from tracker_raft.machine.placement.copies.state import CopyState
+from tracker_raft.protocol.copies import ReportCopies
+
+
+class Rules(Protocol):
+    """All that differs between cluster versions. An event is passed on after it was recorded."""
+
+    def repair(self, demand: Demand) -> int:
+        """Choose the agents of a demand again. Return the work, counted in agents."""
+
+    def remaining(self, demand: Demand, peers: list[str]) -> list[str]:
+        """Of too many chosen agents, return those that the next repair is expected to keep."""
+
+    def reconsider(self, now_ms: int) -> None:
+        """A host may take copies that it could not take before, or must give some away."""
+
+    def agent_joined(self, agent: AgentRow, now_ms: int) -> None:
+        """An agent is new, has returned, or has other labels or rights."""
+
+    def agent_restarted(self, peer: str, now_ms: int) -> None:
+        """Another process has registered under the peer id of a holder."""
+
+    def agent_reported(self, before: AgentRow, agent: AgentRow, now_ms: int) -> None:
+        """A live agent has reported its progress."""
+
+    def agent_gone(self, peer: str, chosen_for: list[Demand], now_ms: int) -> None:
+        """The lease of an agent has ended, and its copies with it."""
+
+    def failures_reported(self, agent: AgentRow, before: list[bytes], now_ms: int) -> None:
+        """An agent has listed its failures. ``before`` has the contents that failed until now."""
+
+    def copies_reported(self, said: ReportCopies, before: Holder, now_ms: int) -> None:
+        """An agent has reported its copies and its room."""
+
+    def keeping_ended(self, now_ms: int) -> None:
+        """A user no longer wants a version kept."""
+
+    def end_entry(self, now_ms: int) -> None:
+        """All operations of a log entry have been applied."""
+
+
+class CurrentRules:
+    """The rules from cluster version 5 on. Once faults end, they meet every demand that can be met.
+
+    They take effect on construction: from then on, a copy counts only while its agent serves it.
+    """
+
+    def __init__(self, state: CopyState) -> None:
+        self._state = state
+        self._choice = Choice(state)
+        self._dirty: dict[bytes, None] = {}
+        """The contents for which this entry has changed who holds, serves or fails to get them."""
+        self._withdrawn: dict[str, None] = {}
+        """The agents that have ceased to serve a copy in this entry, as one does when it stops."""
+        state.demands.count_only_served()
+        state.swarm.on_seeder = self._seeder_changed
+
+    def repair(self, demand: Demand) -> int:
+        return self._choice.repair(demand)
+
+    def remaining(self, demand: Demand, peers: list[str]) -> list[str]:
+        return self._choice.remaining(demand, peers)
+
+    def reconsider(self, now_ms: int) -> None:
+        state = self._state
+        state.repairs.begin(now_ms)
+        if state.agents.zones > 1 or state.pressure:
+            state.reviews.begin(now_ms, ALL)
+
+    def agent_joined(self, agent: AgentRow, now_ms: int) -> None:
+        self.reconsider(now_ms)
+        self._measure_pressure(agent.peer, now_ms)
+
+    def agent_restarted(self, peer: str, now_ms: int) -> None:
+        self._state.away.begin(peer, now_ms)
+
+    def agent_reported(self, before: AgentRow, agent: AgentRow, now_ms: int) -> None:
+        self.failures_reported(agent, self._state.failures.of(before), now_ms)
+
+    def agent_gone(self, peer: str, chosen_for: list[Demand], now_ms: int) -> None:
+        state = self._state
+        self._withdrawn.pop(peer, None)
+        for demand in chosen_for:
+            had_copy = demand.marks.get(peer) in (Mark.LOST, Mark.MISSED)
+            if not had_copy and not state.runs(demand, peer):
+                state.demands.dismiss(demand, peer)
+        if chosen_for:
+            agent = state.agents.get(peer)  # it may have been forgotten in the same entry
+            state.away.begin(peer, 0 if agent is None else agent.alive_until_ms)
+
+    def failures_reported(self, agent: AgentRow, before: list[bytes], now_ms: int) -> None:
+        if (failed := self._state.failures.of(agent)) != before:
+            self._measure_pressure(agent.peer, now_ms)
+            self._mark_dirty({*failed} ^ {*before})
+            self._state.wake(agent.peer)
+
+    def copies_reported(self, said: ReportCopies, before: Holder, now_ms: int) -> None:
+        self._mark_dirty((*said.held, *said.lost))
+        if not before.has_reported or _rounded(said.room_bytes) > _rounded(before.room_bytes):
+            self.reconsider(now_ms)
+        if not before.has_reported:  # it may take over from an agent that fails
+            self._state.reviews.begin(now_ms, ALL)
+        self._measure_pressure(said.peer, now_ms)
+
+    def keeping_ended(self, now_ms: int) -> None:
+        self.reconsider(now_ms)
+
+    def end_entry(self, now_ms: int) -> None:
+        state = self._state
+        for peer in self._withdrawn:
+            state.away.begin(peer, now_ms)
+        self._withdrawn.clear()
+        if state.away.expire(now_ms):
+            state.repairs.begin(now_ms)
+        if self._dirty:
+            self._repair_dirty(now_ms)
+        state.repairs.run(now_ms, self._choice.repair)
+        state.reviews.run(now_ms, self._choice.review)
+        if self._choice.has_dismissed:
+            self._choice.has_dismissed = False
+            self.reconsider(now_ms)
+
+    def _seeder_changed(self, peer: str, content: bytes) -> None:
+        state = self._state
+        if state.demands.recount(peer, content):
+            self._dirty[content] = None
+            if peer in state.holders.of(content) and not state.demands.counts(peer, content):
+                self._withdrawn[peer] = None
+
+    def _mark_dirty(self, contents: Iterable[bytes]) -> None:
+        self._dirty.update(dict.fromkeys(contents))
+
+    def _repair_dirty(self, now_ms: int) -> None:
+        """A reader must not see that all chosen agents have failed while another one could try, so
+        these repairs happen in the same entry. Only the work beyond one slice is left to a pass."""
+        dirty, self._dirty, work = sorted(self._dirty), {}, 0
+        for content in dirty:
+            for demand in self._state.demands.of_content(content):
+                if work >= SLICE_AGENTS:
+                    self._state.repairs.begin(now_ms)
+                    return
+                work += 1 if demand.is_met and demand.is_kept else self.repair(demand)
+
+    def _measure_pressure(self, peer: str, now_ms: int) -> None:
+        agent = self._state.agents.live(peer)
+        if agent is not None and self._state.pressure.update(agent):
+            self.reconsider(now_ms)
+
+
+def _rounded(room_bytes: int) -> int:
+    """Keep the first 8 bits. The rest changes all the time on a disk that other programs use."""
+    rest = max(0, room_bytes.bit_length() - 8)
+    return room_bytes >> rest << rest
