@@ -46,6 +46,7 @@ from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import AgentReport, FileRecord
+from tracker_raft.protocol.failure_phrases import NO_PEER
 from tracker_raft.protocol.placed_repos import mark_of
 from tracker_raft.structs import dataclass
 
@@ -54,7 +55,7 @@ LOOK_S: Final = 2.0
 PROGRESS_S: Final = 1.0
 """Between two looks at running tasks."""
 NO_MIRROR: Final = "this agent has no mirror; start it with --hf"
-NO_SOURCE: Final = "no peer serves this version; the agent fetches others first and retries"
+NO_SOURCE: Final = f"{NO_PEER} serves this version; the agent fetches others first and retries"
 
 _log = logging.getLogger(__name__)
 

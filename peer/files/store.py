@@ -68,6 +68,7 @@ from peer.files.scan import Scanned, SourceFile
 from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
+from tracker_raft.protocol.failure_phrases import NO_SPACE
 from tracker_raft.system.syscalls import release, reserve
 
 _log = logging.getLogger(__name__)
@@ -458,7 +459,7 @@ class Store:
         if have < need:
             more = f", {need} of them are still needed" if allocated or self.zeros else ""
             raise LocalError(
-                f"no space for {self.destination}: it has {self.selected.size} bytes{more}, "
+                f"{NO_SPACE} for {self.destination}: it has {self.selected.size} bytes{more}, "
                 f"{have} are free in {self.part.parent}; nothing was fetched. Free some space, or "
                 f"name another place"
             )

@@ -4,6 +4,7 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 
 * :mod:`request`: the arguments and the results
 * :mod:`decisions`: when to begin, commit or give up, and what to advise (pure)
+* :mod:`restarts`: whether a push that lacks hosts tries again or waits for an agent (pure)
 * :mod:`checks`: what is refused before hashing
 * :mod:`run`: one push, step by step
 * :mod:`rollouts`: which placements a push with ``wait`` waits for

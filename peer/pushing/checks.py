@@ -15,10 +15,10 @@ from peer.pushing.decisions import (
     NAMED_MAX,
     all_refuse_strangers,
     some_refuse_strangers,
-    takers,
     too_small,
 )
 from peer.pushing.request import NotPushed, PushRequest
+from peer.pushing.restarts import expected
 from tracker_raft.client import AgentRecord, TrackerClient
 from tracker_raft.errors import NotFound, Unavailable
 from tracker_raft.output.units import size
@@ -82,7 +82,7 @@ def refusal_of_stranger(client: TrackerClient, request: PushRequest) -> Refusal:
     for reference in name, *(f"{name}@{tag}" for tag in request.tags):
         with suppress(NotFound):
             holders.update(client.copies(reference).holders)
-    groups = [takers(agents, request.on)]
+    groups = [expected(agents, request.on)]
     for reference in _placed(client, request):
         with suppress(NotFound):
             hosts = client.rollout(reference).hosts

@@ -18,13 +18,14 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from peer.agent.signers import FIRST_ONLY, SIGNERS_LABEL
+from peer.pushing.restarts import has_labels, takers
 from tracker_raft.client import AgentRecord, RolloutHost
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.old_failures import OldFailures
 from tracker_raft.client.trust.decision import is_refusal
-from tracker_raft.protocol.agents import HOST_LABEL, AgentState
+from tracker_raft.protocol.agents import AgentState
+from tracker_raft.protocol.failure_phrases import NO_PEER, NO_ROOM, NO_SPACE
 from tracker_raft.protocol.placements import RolloutState
-from tracker_raft.values import labels_of
 
 RENEWALS_PER_LEASE: Final = 4
 NAMED_MAX: Final = 10
@@ -52,6 +53,8 @@ class Decision(NamedTuple):
     why: str = ""
     """Of an abort."""
     cure: str = ""
+    lacks_hosts: bool = False
+    """The abort is for hosts that are missing or have failed, so another agent could avert it."""
 
 
 class Waiting:
@@ -72,7 +75,7 @@ class Waiting:
         hosts = self._old.as_waiting(found.hosts, now_s)
         if why := replace(found, hosts=hosts).obstacle:
             cures = cures_for(found.hosts) or [MORE_HOSTS]
-            return Decision(Step.ABORT, why, ". ".join(cures))
+            return Decision(Step.ABORT, why, ". ".join(cures), lacks_hosts=True)
         if now_s < self._until_s:
             return Decision(Step.WAIT)
         going = sum(one.state is not RolloutState.FAILED for one in found.hosts)
@@ -101,14 +104,9 @@ def cures_for(hosts: Iterable[RolloutHost]) -> list[str]:
 def _cure_for(failure: str) -> str:
     if is_refusal(failure):
         return ADMIT
-    if "no room" in failure or "No space" in failure:
+    if NO_ROOM in failure or NO_SPACE in failure.lower():
         return MORE_ROOM
-    return REACHABLE if "no peer" in failure else SEE_HOSTS
-
-
-def takers(agents: Iterable[AgentRecord], on: str | None) -> list[AgentRecord]:
-    """The agents that may get a copy."""
-    return [one for one in _matching(agents, on) if not one.draining]
+    return REACHABLE if NO_PEER in failure else SEE_HOSTS
 
 
 def all_refuse_strangers(able: Iterable[AgentRecord], holders: Collection[str]) -> bool:
@@ -124,9 +122,7 @@ def some_refuse_strangers(agents: Iterable[AgentRecord], holders: Collection[str
 
 
 def _matching(agents: Iterable[AgentRecord], on: str | None) -> list[AgentRecord]:
-    wanted = labels_of(on or "").items()
-    live = (one for one in agents if one.state is AgentState.LIVE)
-    return [one for one in live if wanted <= {**one.labels, HOST_LABEL: one.host}.items()]
+    return [one for one in agents if one.state is AgentState.LIVE and has_labels(one, on)]
 
 
 def too_few(agents: Sequence[AgentRecord], copies: int | None, on: str | None) -> str:

@@ -11,9 +11,9 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeVar
 
 from peer.agent.client.connection import AgentFailed, LocalAgent
 from peer.agent.client.location import sockets_of
@@ -27,13 +27,14 @@ from peer.pushing.decisions import (
     ADMIT,
     MORE_TIME,
     WHEN_WRITTEN,
+    Decision,
     Step,
     Waiting,
     not_held,
-    takers,
     too_few,
 )
 from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
+from peer.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
 from peer.pushing.staged import Transaction
 from peer.pushing.unstaged import Unstaged
 from peer.tasks import Cancel, interrupted_by
@@ -69,6 +70,7 @@ STARTING_S: Final = 3.0
 CANCELLED: Final = "the push was cancelled; no tag was moved"
 
 _log = logging.getLogger(__name__)
+_T = TypeVar("_T")
 
 
 class Release(Protocol):
@@ -90,6 +92,10 @@ class Release(Protocol):
 
     def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
         """Make agents fetch it. ``apart``: one that gets a copy only if no other can."""
+
+    def choose_again(self, apart: str, now_s: float) -> None:
+        """Have the trackers choose among the agents that run now. They also count the default
+        number of copies again."""
 
     def poll(self, now_s: float) -> VersionCopies: ...
 
@@ -122,6 +128,10 @@ class Push:
         self._event = cancel
         self._cancel = cancel or Cancel()
         self._withdrawn: list[str] = []
+        self._agents: list[AgentRecord] = []
+        """All agents, as the trackers last listed them."""
+        self._local = ""
+        """The peer id of this machine's agent, if it answers."""
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
         self.moved: list[str] = []
@@ -144,19 +154,18 @@ class Push:
             release = self._release(version)
             if request.wait:
                 rollouts.check_placed(self._client, request)
-            able = self._find_agents()
-            release.check()
+            self._find_agents()
+            self._with_hosts(release.check)
             doubt = self._check_signer() if version is None else ""  # else it keeps its signature
             listing = list_path(request.path, request.follow_links, request.selection)
             checks.check_empty(self._peer, request, listing)
-            checks.check_room(able, request, listing)
-        local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
-        is_needed = len({one.peer for one in able} - {local}) < (request.copies or 0)
+            checks.check_room(expected(self._agents, request.on), request, listing)
+        self._local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
         served = self._peer.bytes_served
         file, change = self._serve(listing, version, on_hashed)
         placed: set[str] = set()
         try:
-            first = release.begin(file, "" if is_needed else local, time.monotonic())
+            first = self._with_hosts(lambda: release.begin(file, self._apart(), time.monotonic()))
             held, done = self._held(release, first, on_copies or (lambda _: None)), None
             while done is None:
                 found = next(held)
@@ -173,7 +182,7 @@ class Push:
         self.moved = rollouts.moved(placed, request, record, release.is_newest)
         holders = tuple(one for one in found.hosts if one.state is RolloutState.HAS)
         failed = tuple(one for one in found.hosts if one.state is RolloutState.FAILED)
-        is_local = [one.peer for one in holders] == [local]
+        is_local = [one.peer for one in holders] == [self._local]
         tags = tuple((tag, before.get(tag, 0)) for tag in request.tags)
         tag, former = tags[0] if tags else (None, 0)
         sent = self._peer.bytes_served - served
@@ -254,16 +263,37 @@ class Push:
             pass  # they may be starting
         return True
 
-    def _find_agents(self) -> list[AgentRecord]:
-        """Those that may get a copy. Raises :class:`NotPushed` if they are too few."""
-        request = self._request
-        while True:
-            agents = [*self._client.agents()]
-            if not (why := too_few(agents, request.copies, request.on)):
-                return takers(agents, request.on)
-            if time.monotonic() >= self._began_s + STARTING_S or self._is_late():
+    def _list_agents(self) -> list[AgentRecord]:
+        self._agents = [*self._client.agents()]
+        return self._agents
+
+    def _find_agents(self) -> None:
+        """Raises :class:`NotPushed` if too few agents may get a copy."""
+        copies, on = self._request.copies, self._request.on
+        while why := too_few(self._list_agents(), copies, on):
+            is_early = time.monotonic() < self._began_s + STARTING_S
+            if not (is_early or is_worth_waiting(self._agents, copies, on)) or self._is_late():
                 raise NotPushed(why)
             self._cancel.wait(POLL_S)
+
+    def _with_hosts(self, call: Callable[[], _T]) -> _T:
+        """Repeat a call that the trackers refuse for too few hosts, while an agent may be
+        restarting. Raises :class:`NotPushed` if the refusal stands."""
+        shortage = Shortage(self._request.copies, self._request.on)
+        while True:
+            try:
+                return call()
+            except TooFewHosts as error:
+                remedy = shortage.next(self._list_agents())
+                if remedy is Remedy.GIVE_UP or self._is_late():
+                    raise NotPushed(error.message) from None
+            if remedy is Remedy.WAIT:
+                self._cancel.wait(POLL_S)
+
+    def _apart(self) -> str:
+        """This machine's agent gets a copy only if the other agents are too few."""
+        others = {one.peer for one in takers(self._agents, self._request.on)} - {self._local}
+        return "" if len(others) < (self._request.copies or 0) else self._local
 
     def _check_signer(self) -> str:
         """Returns a warning, or an empty text. The trackers cannot know whom the owner of a host
@@ -322,6 +352,7 @@ class Push:
     ) -> Iterator[VersionCopies]:
         """Wait, and yield each time the copies exist. Ends only by an error."""
         waiting = Waiting(found, time.monotonic(), self._began_s + self._limit_s)
+        shortage: Shortage | None = None
         while True:
             show(found)
             self._check_cancelled()
@@ -330,19 +361,39 @@ class Push:
                 yield found
                 if self._is_late():
                     raise NotPushed(f"the time limit has passed; {release.left}. {MORE_TIME}")
-            if decision.step is Step.ABORT:
-                admit = self._signer_refusal or ADMIT
-                cure = decision.cure.replace(ADMIT, admit[0].upper() + admit[1:])
-                decision = decision._replace(cure=cure)
-                raise NotPushed(not_held(found, decision, release.what, release.left))
+            if decision.lacks_hosts and not self._is_late():
+                shortage = shortage or self._shortage(found)
+            elif decision.step is Step.ABORT:
+                raise self._failure(release, found, decision)
+            else:
+                shortage = None
             self._cancel.wait(POLL_S)
             with self._until_late() as late:
                 try:
-                    found = release.poll(time.monotonic())
+                    remedy = None if shortage is None else shortage.next(self._list_agents())
+                    if remedy is Remedy.GIVE_UP:
+                        raise self._failure(release, found, decision)
+                    if remedy is Remedy.TRY_AGAIN:
+                        with suppress(TooFewHosts):  # the next answer shows the same
+                            release.choose_again(self._apart(), time.monotonic())
+                    found = self._with_hosts(lambda: release.poll(time.monotonic()))
                 except (Unavailable, OutcomeUnknown, LocalError) as error:
                     if isinstance(error, LocalError) and not late.is_set():
                         raise
                     _log.info("cannot ask the trackers for copies: %s", error)
+                    shortage = None  # they may not have chosen again
+
+    def _shortage(self, found: VersionCopies) -> Shortage:
+        """The trackers replace a host that fails at once, but one that leaves only later."""
+        request = self._request
+        has_left = len(found.hosts) < found.wanted
+        tried = None if has_left else takers(self._agents, request.on)
+        return Shortage(request.copies, request.on, tried)
+
+    def _failure(self, release: Release, found: VersionCopies, decision: Decision) -> NotPushed:
+        admit = self._signer_refusal or ADMIT
+        cure = decision.cure.replace(ADMIT, admit[0].upper() + admit[1:])
+        return NotPushed(not_held(found, decision._replace(cure=cure), release.what, release.left))
 
     def _is_late(self) -> bool:
         """Raises :class:`Cancelled`."""

@@ -7,11 +7,11 @@ from contextlib import suppress
 from typing import Any, Final
 
 from peer.pushing.decisions import REPEAT, renewal_s
-from peer.pushing.request import COPIES, NotPushed, PushRequest
+from peer.pushing.request import COPIES, PushRequest
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.staging import Staged
-from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, TooFewHosts, Unavailable
+from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.protocol.commands import FileRecord, NewFile
 
 ASK_S: Final = 5.0
@@ -39,10 +39,7 @@ class Transaction:
         self.is_newest = True
 
     def check(self) -> None:
-        try:
-            self._wish["began"] = self._client.check_push(self._request.name, **self._wish)
-        except TooFewHosts as error:
-            raise NotPushed(error.message) from None
+        self._wish["began"] = self._client.check_push(self._request.name, **self._wish)
 
     def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
         self._wish |= {
@@ -55,11 +52,15 @@ class Transaction:
         self._stage(now_s, anew=self._request.anew)
         return self.poll(now_s)
 
+    def choose_again(self, apart: str, now_s: float) -> None:
+        """The new lease begins before the old one ends, so the hosts go on fetching."""
+        before = self._staged
+        self._wish["apart"] = apart
+        self._stage(now_s)
+        self._end_lease(before)
+
     def _stage(self, now_s: float, *, anew: bool = False) -> None:
-        try:
-            self._staged = self._client.stage(self._request.name, **self._wish, anew=anew)
-        except TooFewHosts as error:
-            raise NotPushed(error.message) from None
+        self._staged = self._client.stage(self._request.name, **self._wish, anew=anew)
         self._renew_at_s, self._is_void = now_s + renewal_s(self._staged.lease_s), False
 
     def poll(self, now_s: float) -> VersionCopies:
@@ -101,9 +102,12 @@ class Transaction:
         return done.file, dict(done.before), ""
 
     def abort(self) -> None:
-        if self._staged is None:
+        self._end_lease(self._staged)
+
+    def _end_lease(self, staged: Staged | None) -> None:
+        if staged is None:
             return
         try:
-            self._client.abort_stage(self._staged, deadline_s=ABORT_S)
+            self._client.abort_stage(staged, deadline_s=ABORT_S)
         except P2PError as error:
             _log.info("%s stays staged until its lease ends: %s", self.what, error)

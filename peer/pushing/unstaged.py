@@ -39,7 +39,6 @@ class Unstaged:
         """These trackers answer no such question."""
 
     def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
-        request = self._request
         if self._record is None:
             self._record = self._client.publish(
                 file.name,
@@ -50,8 +49,15 @@ class Unstaged:
                 replace=True,
             ).file
         self._at_start = self._tagged()
+        return self._keep(apart)
+
+    def choose_again(self, apart: str, now_s: float) -> None:
+        self._keep(apart)
+
+    def _keep(self, apart: str) -> VersionCopies:
+        request = self._request
         return self._client.keep(
-            self._record.versioned,
+            self.what,
             request.copies or COPIES,
             OMITTED if request.on is None else request.on,
             apart=apart,

@@ -33,6 +33,7 @@ from peer.store.inventory import Inventory
 from peer.store.layout import StoreLayout
 from tracker_raft.errors import LocalError
 from tracker_raft.output.units import size as shown
+from tracker_raft.protocol.failure_phrases import NO_ROOM
 
 _NOTHING = ContentFiles(0, {})
 
@@ -250,7 +251,7 @@ class Room:
                 f"everything else was removed{why}"
             )
         return LocalError(
-            f"no room for {shown(new.size)}: of the {shown(limit)} that the store may use, "
+            f"{NO_ROOM} for {shown(new.size)}: of the {shown(limit)} that the store may use, "
             f"{shown(kept)} {keeps}. The store is in {place}{why}. "
             f"Make room, or raise the agent's --limit"
         )

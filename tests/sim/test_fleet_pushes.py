@@ -36,6 +36,19 @@ def test_each_call_fails_in_turn(fault, tmp_path):
     assert {"check_push", "stage", "copies", "commit_stage", "end_stage"} <= failed
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("scene", push_stories.RESTARTS)
+def test_an_agent_restarts_before_each_call(scene, tmp_path):
+    print(f"python -m tests.sim.fleet push --only {scene}")
+    met = set()
+    for at in count():
+        with PushFleet(tmp_path / "fleet") as fleet:
+            if not (call := push_stories.restart(fleet, scene, at)):
+                break
+            met.add(call)
+    assert {"check_push", "stage", "copies", "commit_stage"} <= met
+
+
 @pytest.mark.parametrize("seeds", seed_ranges(5))
 def test_pushes_race(seeds, tmp_path):
     def errors(fleet):

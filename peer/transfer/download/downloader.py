@@ -67,6 +67,7 @@ from peer.transfer.swarm.peer_selection import (
 )
 from tracker_raft import deprecated
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
+from tracker_raft.protocol import failure_phrases
 from tracker_raft.protocol.commands import ContentId, PeerRecord
 from tracker_raft.structs import dataclass
 
@@ -614,7 +615,7 @@ class Download:
                 troubles.insert(0, LISTEN)
         shown = "; ".join(troubles[:TROUBLES_SHOWN_MAX]) or NO_PEER
         return (
-            f"no peer sent anything for {silent_s:.1f} s: {missing}; "
+            f"{failure_phrases.NO_PEER} sent anything for {silent_s:.1f} s: {missing}; "
             f"{self._destination} was not created{kept}; {shown}"
         )
 

@@ -109,7 +109,10 @@ def stories(runs, names):
 @main.command("push")
 @click.option("--first", default=0, show_default=True, help="The first seed.")
 @click.option("--seeds", default=20, show_default=True, help="How many seeds.")
-@click.option("--only", type=click.Choice(["races", *push_stories.STORIES, *pushes.FAULTS]))
+@click.option(
+    "--only",
+    type=click.Choice(["races", *push_stories.STORIES, *push_stories.RESTARTS, *pushes.FAULTS]),
+)
 @click.pass_obj
 def push_command(runs, first, seeds, only):
     """Play the stories of pushes, fail each of their calls in turn, and let them race."""
@@ -120,6 +123,10 @@ def push_command(runs, first, seeds, only):
     for fault in pushes.FAULTS:
         for at in count() if only in (None, fault) else ():
             if not play(f"{fault} at call {at}", push_stories.sweep, fault, at):
+                break
+    for scene in push_stories.RESTARTS:
+        for at in count() if only in (None, scene) else ():
+            if not play(f"{scene} at call {at}", push_stories.restart, scene, at):
                 break
     for seed in range(first, first + seeds) if only in (None, "races") else ():
         play(f"seed {seed}", push_stories.race, seed)

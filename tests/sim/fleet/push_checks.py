@@ -83,7 +83,7 @@ class PushChecks:
     def _check_whole(self, now, push):
         version = self._fleet.contents[push.content]
         held = sum(host.holds(version) for host in self._fleet.hosts.values())
-        require(held >= push.copies, Promise.WHOLE, f"{push} committed with {held} copies")
+        require(held >= (push.copies or 1), Promise.WHOLE, f"{push} committed with {held} copies")
         for tag in push.tags:
             is_moved = now.references.get(tag) == push.content
             require(is_moved, Promise.WHOLE, f"{push} committed without its tag {tag}")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from unittest.mock import patch
 
-from peer.pushing import decisions, run
+from peer.pushing import decisions, restarts, run, staged
 from peer.pushing.staged import Transaction
 from peer.pushing.unstaged import Unstaged
 from tests.sim.fleet import push_stories as stories
@@ -55,6 +56,14 @@ def never_stages_again(real, transaction, now_s):
     return real(transaction, now_s)
 
 
+def forgets_earlier_copies(real, table, wanted, *more):
+    """A second process remembers what the first one asked for, not what was kept before both."""
+    present = table._attempts.get(wanted.name, wanted.content)
+    if present is not None and present.is_running:
+        table._attempts.put(present._replace(kept=table._copies.asked(present.versioned)))
+    return real(table, wanted, *more)
+
+
 def counts_no_hosts(real, push):
     with (
         patch.object(run, "too_few", returns("")),
@@ -81,10 +90,23 @@ _BY_PROMISE = {
             PushTable, "_end", lease_goes_on, stories.a_repeat_resumes_after_the_lease),
         "fetches-go-on": (
             PushTable, "expire", returns(None), stories.a_publisher_dies_while_hosts_fetch),
+        "staging-again-forgets-the-copies": (
+            PushTable, "stage", forgets_earlier_copies,
+            stories.two_aborted_pushes_leave_the_earlier_number_of_copies),
     },
     Promise.RESUMES: {
         "no-second-lease": (
             Transaction, "poll", never_stages_again, stories.a_push_outlasts_its_lease),
+        "lease-never-renewed": (
+            staged, "renewal_s", returns(math.inf),
+            stories.a_healthy_push_that_lasts_several_leases_stages_once),
+    },
+    Promise.CONVERGES: {
+        "never-chooses-again": (
+            Transaction, "choose_again", returns(None),
+            stories.a_default_push_makes_one_copy_if_one_of_two_agents_stops),
+        "waits-for-no-restart": (
+            restarts, "restarting", returns([]), stories.a_push_waits_for_an_agent_that_it_needs),
     },
     Promise.ORDER: {
         "any-push-takes-the-tag": (

@@ -3,17 +3,29 @@
 from __future__ import annotations
 
 import errno
+from itertools import count
 from random import Random
+from unittest.mock import patch
 
+from peer.pushing import run
+from peer.pushing.decisions import MORE_HOSTS
+from peer.pushing.restarts import RESTART_S
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.push_checks import BARE, NAME
 from tests.sim.fleet.pushes import FAULTS, LEASE_S
 from tests.sim.fleet.stories import join
+from tests.sim.fleet.transfers import STALL_S
 from tracker_raft.errors import NotFound
 
 STORIES = {}
 GOOD, OLD, FIX, LATER = range(4)
 """Numbers of :func:`~tests.sim.fleet.versions.version`."""
+FOREVER_S = 10_000.0
+RESTARTS = {
+    f"{how}-{agents}-agents-{copies or 'default'}-copies": (how, agents, copies)
+    for how in ("stop", "kill")
+    for agents, copies in ((1, None), (2, None), (2, 2), (3, None), (3, 2))
+}
 
 
 def story(play):
@@ -99,6 +111,93 @@ def a_push_outlasts_its_lease(fleet):
     fleet.run(2 * LEASE_S)
     push.is_paused = lambda operation: False
     _is_released(_succeeds(push.finish()))
+
+
+@story
+def a_healthy_push_that_lasts_several_leases_stages_once(fleet):
+    _begin(fleet)
+    push, began_s, piece_s = fleet.start(OLD), fleet.now_s(), 0.8 * STALL_S
+    push.offers = lambda _, span=None: not span or fleet.now_s() >= began_s + span.piece * piece_s
+    _is_released(_succeeds(push.finish()))
+    assert fleet.now_s() - began_s > 2 * LEASE_S
+    stages = push.writes.count("stage")
+    require(stages == 1, Promise.RESUMES, f"{push} lost its lease, and staged {stages} times")
+
+
+@story
+def two_aborted_pushes_leave_the_earlier_number_of_copies(fleet):
+    join(fleet, "x1", "x2", "y1")
+    versioned = _succeeds(fleet.start(GOOD, copies=3).finish()).pushed.record.versioned
+    pushes = [fleet.start(GOOD, copies=1), fleet.start(GOOD, copies=1)]
+    for push in pushes:
+        push.is_paused = push.commits
+        push.fault = lambda operation, push=push: push.commits(operation) and "unsent"
+    assert fleet.run(10, lambda: all(push.is_waiting for push in pushes))
+    for push in pushes:
+        push.is_paused = lambda operation: False
+        assert push.finish().writes[-1] == "end_stage"
+    wanted = fleet.operator.copies(versioned).wanted
+    require(wanted == 3, Promise.ENDS_CLEAN, f"{wanted} copies are wanted, and 3 were before")
+
+
+def _push_as_an_agent_stops(fleet, *peers, down_s, **wish):
+    """The trackers choose an agent in the last second of its lease."""
+    _begin(fleet, *peers)
+    fleet.hosts[min(fleet.counted(NAME))].stop(down_s)
+    return fleet.start(OLD, **wish).finish()
+
+
+@story
+def a_push_replaces_an_agent_that_has_just_stopped(fleet):
+    push = _push_as_an_agent_stops(fleet, "x1", "x2", "x3", down_s=FOREVER_S, copies=None)
+    holders = _succeeds(push, Promise.CONVERGES).pushed.holders
+    require(len(holders) == 2, Promise.WHOLE, f"only {holders} have it")
+
+
+@story
+def a_default_push_makes_one_copy_if_one_of_two_agents_stops(fleet):
+    push = _push_as_an_agent_stops(fleet, "x1", "x2", down_s=FOREVER_S, copies=None)
+    _is_released(_succeeds(push, Promise.CONVERGES))
+
+
+@story
+def a_push_waits_for_an_agent_that_it_needs(fleet):
+    push = _push_as_an_agent_stops(fleet, "x1", "x2", down_s=RESTART_S - 5, copies=2)
+    _is_released(_succeeds(push, Promise.CONVERGES))
+
+
+@story
+def a_push_gives_up_on_an_agent_that_does_not_return(fleet):
+    push = _push_as_an_agent_stops(fleet, "x1", "x2", down_s=FOREVER_S, copies=2)
+    require(MORE_HOSTS in str(push.error), Promise.TRUE, f"{push} ended with: {push.error}")
+    waited_s = fleet.now_s() - push.began_s
+    require(waited_s < RESTART_S + 5, Promise.BEFOREHAND, f"it failed after {waited_s} s")
+
+
+@story
+def a_push_that_chose_again_and_failed_leaves_no_lease(fleet):
+    full, stopped = _begin(fleet, "x1", "x2")
+    stopped.stop(FOREVER_S)
+    push = fleet.start(OLD, copies=None)
+    push.offers = lambda *_: False
+    assert fleet.run(10, lambda: push.writes.count("stage") == 2)
+    full.disk.fail(errno.ENOSPC)
+    del push.offers
+    assert push.finish().error
+    for one in fleet.operator.assignments(full.peer, None, 0).kept:
+        require(one.record.content != push.content, Promise.ENDS_CLEAN, "it is still assigned")
+
+
+@story
+def a_push_does_not_wait_for_an_agent_that_cannot_help(fleet):
+    _begin(fleet, "x1", "y1")[1].stop(FOREVER_S)
+    fleet.run(2)
+    for wish in ({"copies": 3}, {"copies": 2, "on": "zone=x"}):
+        began_s = fleet.now_s()
+        with patch.object(run, "STARTING_S", 0):
+            push = fleet.start(OLD, **wish).finish()
+        is_prompt = push.error and fleet.now_s() == began_s
+        require(is_prompt, Promise.BEFOREHAND, f"{wish} was not refused at once")
 
 
 @story
@@ -230,6 +329,28 @@ def sweep(fleet, fault, at):
             require(same == 1, Promise.RESUMES, f"{push} made {same} versions")
     fleet.trackers.load_snapshot()
     return hits and hits[0]
+
+
+def restart(fleet, scene, at):
+    """An agent that gets a copy restarts before call number ``at`` of a push, which must succeed.
+    The push stands still until the lease of a stopped agent has ended. Returns that call; nothing
+    if there are fewer."""
+    how, agents, copies = RESTARTS[scene]
+    _begin(fleet, *("x1", "x2", "x3")[:agents])
+    host = fleet.hosts[min(fleet.counted(NAME))]
+    push, numbers = fleet.start(OLD, copies=copies), count()
+    push.is_paused = lambda _: push.is_waiting or next(numbers) == at
+    fleet.run(10, lambda: push.is_waiting or push.has_ended)
+    if push.has_ended:
+        return None
+    if how == "stop":
+        host.stop(down_s=8)
+    else:
+        host.crash(None, down_s=8)
+    fleet.run(1.5)
+    number, push.is_paused = len(push.sent), lambda _: False
+    _is_released(_succeeds(push.finish(), Promise.CONVERGES))
+    return push.sent[number].op
 
 
 def race(fleet, seed):

@@ -19,6 +19,7 @@ from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import read
 from tracker_raft.errors import NotTrusted, P2PError
 from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.failure_phrases import NO_PEER
 
 STALL_S = PeerLimits().stall_timeout_s
 RATE_BYTES_S = 1e8
@@ -154,5 +155,5 @@ class Transfers:
         if fetch.cancel.is_set():
             raise Cancelled("cancelled")
         if is_over():
-            raise NoSource(f"no peer has sent anything for {STALL_S:.0f} s")
+            raise NoSource(f"{NO_PEER} has sent anything for {STALL_S:.0f} s")
         return find()

@@ -27,6 +27,8 @@ WAITING = copies(RolloutState.WAITING)
     ("failure", "cure"),
     [
         ("no room for 4 GB", decisions.MORE_ROOM),
+        ("no space for /store/incoming: it has 9 bytes, 1 are free", decisions.MORE_ROOM),
+        ("cannot write /store: No space left on device", decisions.MORE_ROOM),
         (f"{UNTRUSTED}: to admit it, run this", decisions.ADMIT),
         ("no peer sent anything for 60 s", decisions.REACHABLE),
         ("internal error in agent-fetch on this peer", decisions.SEE_HOSTS),

@@ -1,0 +1,16 @@
+"""The phrases by which a push recognises why an agent failed to get a version. Pure.
+
+An agent reports a failure as text, and a push chooses its advice by these phrases. Agents and
+publishers of earlier releases send and expect the same words, so they must not change.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+NO_ROOM: Final = "no room"
+"""The store cannot evict enough to stay within its limit."""
+NO_SPACE: Final = "no space"
+"""The disk is full. The system's own text for ENOSPC has these words too, with a capital."""
+NO_PEER: Final = "no peer"
+"""Nobody has sent the files."""
