@@ -187,7 +187,7 @@ def main() -> None:
     outcome = run.wait(limit_s)
     survivors = set() if outcome == "0" else run.end(grace_s)
     with suppress(OSError):
-        os.ftruncate(lock, 0)  # the next run has nothing to clean up
+        os.utime(lock)  # that ends the mark: the next run has nothing to clean up
     if not survivors:
         os.close(lock)
     with suppress(BrokenPipeError):

@@ -4,17 +4,20 @@ The shell's text is the owner's alone. Names and paths reach it only in the envi
 
 Each command has a lock file, which the agent and the watcher hold and the command does not inherit.
 During a run the file has a random mark, and so has the environment of the command. If the watcher
-itself is killed, the next holder of the lock finds the processes by that mark.
+itself is killed, the next holder of the lock finds the processes by that mark. The mark is the
+file's time, because a full disk can still set that.
 """
 
 from __future__ import annotations
 
 import hashlib
 import os
+import secrets
 import select
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -23,7 +26,7 @@ from typing import Final
 
 from peer.agent import command_watcher as watcher
 from peer.agent.command_output import CommandOutput
-from peer.agent.switch_commands import Switch
+from peer.agent.switch_commands import Interrupted, Switch
 from peer.tasks import Cancel
 from peer.tasks.scope import Closing
 from tracker_raft.errors import BadRequest, LocalError
@@ -48,6 +51,8 @@ SECRETS: Final = frozenset(
 )
 """Variables that let this host join, or read origins. A command's last line goes to the cluster."""
 
+_MARKS_NS: Final = 10**18
+"""A time below this one, in 2001, is a mark."""
 _READ_BYTES: Final = 1 << 20
 """The most that a pipe holds."""
 
@@ -115,18 +120,28 @@ class ShellCommands:
 
         def log(lines: Iterable[str]) -> None:
             for line in lines:
-                self._on_event(f"{shown(switch.name)} v{switch.version} command: {line}")
+                with suppress(OSError):  # the log may be on a full disk
+                    self._on_event(f"{shown(switch.name)} v{switch.version} command: {line}")
 
-        output = CommandOutput()
+        output, started = CommandOutput(), threading.Event()
         try:
             with self._locked(command, cancel, log) as (lock, mark):
                 environment = _environment(switch) | {watcher.COMMAND_ENV: command, MARK_ENV: mark}
                 outcome = self._watch(
-                    environment, limit_s, lock, cancel, lambda data: log(output.add(data))
+                    environment,
+                    limit_s,
+                    lock,
+                    cancel,
+                    on_start=started.set,
+                    on_output=lambda data: log(output.add(data)),
                 )
                 if not outcome:
                     _end_marked(mark)
-        except OSError as error:
+        except (OSError, LocalError) as error:
+            if started.is_set():
+                raise Interrupted(f"the agent has lost the switch command: {error}") from error
+            if isinstance(error, LocalError):
+                raise
             raise LocalError(f"this host cannot run the switch command: {error}") from error
         log(output.end())
         if outcome == "0":
@@ -134,7 +149,7 @@ class ShellCommands:
         if cancel.is_set():
             raise Closing("the switch command was stopped")
         if outcome in ("", watcher.STOPPED):
-            raise LocalError("another process has ended the watcher of the switch command")
+            raise Interrupted("another process has ended the watcher of the switch command")
         return output.failure(_cause(outcome, limit_s))
 
     @contextmanager
@@ -152,11 +167,14 @@ class ShellCommands:
                     pass
             if cancel.is_set():
                 raise Closing("the switch command was stopped before it began")
-            mark = os.urandom(16).hex()
-            if left := os.pread(lock, len(mark), 0):
+            if left := os.pread(lock, _READ_BYTES, 0):  # release 0.4.0 wrote its mark
                 _end_marked(left.decode(errors="replace"))
-            os.pwrite(lock, mark.encode(), 0)
-            yield lock, mark
+                os.ftruncate(lock, 0)
+            elif os.fstat(lock).st_mtime_ns < _MARKS_NS:
+                _end_marked(_mark_of(lock))
+            time_ns = secrets.randbelow(_MARKS_NS)
+            os.utime(lock, ns=(time_ns, time_ns))
+            yield lock, _mark_of(lock)
         finally:
             os.close(lock)
 
@@ -166,6 +184,8 @@ class ShellCommands:
         limit_s: float,
         lock: int,
         cancel: Cancel,
+        *,
+        on_start: Callable[[], None],
         on_output: Callable[[bytes], None],
     ) -> str:
         """The watcher's line; empty if it was killed."""
@@ -187,6 +207,7 @@ class ShellCommands:
                     start_new_session=True,  # it outlives a signal to the agent's group
                 )
             )
+            on_start()
             assert process.stdin is not None
             assert process.stdout is not None
             ends.callback(_stop, process)
@@ -203,6 +224,12 @@ class ShellCommands:
                     _stop(process)
                     break
             return process.stdout.read(100).decode().strip()
+
+
+def _mark_of(lock: int) -> str:
+    """From the time as the file system has rounded it."""
+    found = os.fstat(lock)
+    return hashlib.sha256(f"{found.st_ino} {found.st_mtime_ns}".encode()).hexdigest()[:32]
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:

@@ -1,5 +1,6 @@
 """Switch commands as real processes: what they get, how they end, and what outlives them."""
 
+import errno
 import json
 import os
 import signal
@@ -13,7 +14,7 @@ import pytest
 
 from peer.agent import command_watcher
 from peer.agent.shell_commands import MARK_ENV, ShellCommands, _end_marked
-from peer.agent.switch_commands import Switch
+from peer.agent.switch_commands import Interrupted, Switch
 from peer.tasks import Cancel
 from peer.tasks.scope import Closing
 from tests.drivers.waiting import wait_until
@@ -199,11 +200,43 @@ def test_a_killed_process_is_awaited_after_its_environment_is_gone(monkeypatch):
 
 def test_a_killed_watcher_leaves_no_command_behind(host):
     running = host.start("echo $$ >> pids; kill -KILL $PPID; while :; do sleep 0.01; done")
-    assert isinstance(running.exception(), LocalError)
+    assert isinstance(running.exception(), Interrupted)
     wait_until(lambda: not living(), "its end")
 
 
 def test_a_fault_of_the_host_is_no_failure_of_the_command(host):
     Path("locks").touch()
-    with pytest.raises(LocalError, match="cannot run the switch command"):
+    with pytest.raises(LocalError, match="cannot run the switch command") as raised:
         host.run("true")
+    assert not isinstance(raised.value, Interrupted)
+
+
+def test_a_fault_after_the_start_is_an_interruption(host, monkeypatch):
+    def fails():
+        raise OSError(errno.ENOMEM, "Cannot allocate memory")
+
+    monkeypatch.setattr("peer.agent.shell_commands.select.poll", fails)
+    with pytest.raises(Interrupted, match="has lost the switch command"):
+        host.run("true")
+
+
+def test_a_run_writes_no_byte_and_needs_no_log(host):
+    class FullLog(list):
+        def append(self, line):
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    host.log = FullLog()
+    assert host.run("echo loading; [ $(cat locks/* | wc -c) = 0 ]") is None
+
+
+def test_what_is_left_of_a_run_of_release_0_4_0_is_ended(host):
+    assert host.run("true") is None
+    (lock,) = Path("locks").iterdir()
+    lock.write_text("ab" * 16)
+    with subprocess.Popen(["/bin/sleep", "600"], env={MARK_ENV: "ab" * 16}) as left:
+        Path("pids").write_text(str(left.pid))
+        try:
+            assert host.run("true") is None
+            assert (living(), lock.read_text()) == ([], "")
+        finally:
+            left.kill()
