@@ -153,7 +153,8 @@ def fetch(
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-            stored version that this host verified last.
+            stored version that this host verified last. A fresh call also gets the
+            tag's version while this host's link waits for its turn.
         offline: Ask no tracker, and use only the store of this host. None uses the setting.
         include: Take only the matching files of a directory. One pattern or a list, such as
             ``"*.json"``.
@@ -233,7 +234,8 @@ def open(  # meant to be used as ``peer.open``
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-            stored version that this host verified last.
+            stored version that this host verified last. A fresh call also gets the
+            tag's version while this host's link waits for its turn.
         offline: Ask no tracker, and use only the store of this host. None uses the setting.
         stall_timeout_s: Fail after this time without progress, also in later reads. The default is
             30 seconds.
@@ -303,7 +305,8 @@ def path(
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-            stored version that this host verified last.
+            stored version that this host verified last. A fresh call also gets the
+            tag's version while this host's link waits for its turn.
         offline: Ask no tracker, and use only the store of this host. None uses the setting.
         stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is 30
             seconds.
@@ -371,7 +374,8 @@ def follow(
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Ask the trackers for the first version too. By default, the stored version may come
-            first if no tracker answers.
+            first if no tracker answers. A fresh call also follows the tag instead of the link of a
+            name that is placed on this host with a limit.
         offline: Ask no tracker, give only the stored version, and end. None uses the setting.
         link: Make read-only hard links to the agent's store instead of copies.
         seed: Serve each version to other peers.
@@ -435,7 +439,8 @@ def list_files(
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-            stored version that this host verified last.
+            stored version that this host verified last. A fresh call also gets the
+            tag's version while this host's link waits for its turn.
         offline: Ask no tracker, and use only the store of this host. None uses the setting.
         deadline_s: Fail after this time in total. None sets no limit.
         stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is 30

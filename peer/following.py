@@ -6,7 +6,7 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -16,7 +16,7 @@ from peer.files.partial import remove_left
 from peer.node import Peer
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel, interrupted_by
-from peer.transfer.download.latest_version import RETRY_S, Follow
+from peer.transfer.download.latest_version import RETRY_S, Follow, check_followed
 from peer.transfer.fetcher.cancelling import cancellable
 from tracker_raft.backoff import backoff_s
 from tracker_raft.client import OriginState, TrackerClient
@@ -27,8 +27,11 @@ from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecor
 STALLED_S: Final = 1.0
 """A fetch without progress for this long checks for a newer version, and again at this interval."""
 ASK_S: Final = 0.5
+LINK_S: Final = 0.1
+"""Between two looks at the link of a name that is placed on this host with a limit."""
 ORIGIN_RETRY_MAX_S: Final = 300.0
 """An origin that has failed may be large, and its hash wrong."""
+_NO_CONTENT: Final = ContentId(bytes(32))
 
 
 class CancelWhenSuperseded(Cancel):
@@ -43,10 +46,12 @@ class CancelWhenSuperseded(Cancel):
         cancel: Cancel | None = None,
         progress: Callable[[Progress], object] | None = None,
         clock: Callable[[], float] = time.monotonic,
+        *,
+        linked: Callable[[], FileRecord | None] = lambda: None,
     ) -> None:
         super().__init__(*([] if cancel is None else [cancel]))
         self._client, self._name, self._content = client, name, record.content
-        self._progress, self._clock = progress, clock
+        self._progress, self._clock, self._linked = progress, clock, linked
         self._bytes_done = -1
         self._ask_at_s = 0.0
 
@@ -62,11 +67,62 @@ class CancelWhenSuperseded(Cancel):
                 self.set()
 
     def _is_another(self) -> bool:
+        if (linked := self._linked()) is not None:
+            return linked.content != self._content
         try:
             with interrupted_by(self):
                 return self._client.lookup(self._name, deadline_s=ASK_S).content != self._content
         except P2PError:
             return False
+
+
+class _Link(Cancel):
+    """The link of a followed name. As the ``cancel`` of a :class:`Follow`, it stands for
+    ``cancel``, and also counts as set while the link decides the version."""
+
+    def __init__(self, peer: Peer, name: str, cancel: Cancel, *, fresh: bool) -> None:
+        super().__init__()
+        self._peer, self._name, self._cancel, self._fresh = peer, name, cancel, fresh
+
+    def version(self) -> FileRecord | None:
+        """None: the trackers decide."""
+        return None if self._fresh else self._peer.host.linked(self._name)
+
+    def is_set(self) -> bool:
+        return self._cancel.is_set() or self.version() is not None
+
+    @contextmanager
+    def waking(self, wake: Callable[[], object]) -> Iterator[None]:
+        with self._cancel.waking(wake):
+            yield
+
+    def follow(
+        self,
+        follower: Follow,
+        signed_by: str | Sequence[str],
+        deadline_s: float | None,
+        on_wait: Callable[[FileRecord | None], object] | None,
+    ) -> Iterator[FileRecord]:
+        """Each version that ``follower`` has not fetched, verified, while the link decides."""
+        notified: tuple[bytes | None] | None = None
+        while not self._cancel.is_set() and (linked := self.version()) is not None:
+            record = None
+            with suppress(NotFound):
+                record = self._peer.resolve(
+                    self._name, signed_by=signed_by, offline=False, deadline_s=deadline_s
+                ).record
+                signed_by = _after_first(signed_by)
+            if record is not None and not follower.is_fetched(record.content):
+                yield record
+            content = None if record is None else record.content
+            is_idle = content is None or follower.is_fetched(content)
+            if on_wait is not None and is_idle and notified != (content,):
+                notified = (content,)
+                on_wait(record)
+            retry_at_s = time.monotonic() + RETRY_S
+            while self.version() == linked and time.monotonic() < retry_at_s:
+                if self._cancel.wait(LINK_S):
+                    return
 
 
 def follow(
@@ -93,7 +149,8 @@ def follow(
     is yielded once it is complete. Ends when ``cancel`` is set. A name that is bound to an origin
     is read there, as by :meth:`Peer.fetch`.
 
-    ``fresh`` and ``offline`` are for the first version; offline, it is the only one.
+    ``fresh`` and ``offline`` are for the first version; offline, it is the only one. Without
+    ``fresh``, a name that is placed on this host with a limit follows its link.
     ``signed_by``, ``link``: see :meth:`Peer.fetch`.
     ``on_failed`` gets the error of a failed fetch, which is then retried. A stalled fetch is
     abandoned when there is a newer version. ``on_wait``: see :class:`Follow`.
@@ -106,7 +163,9 @@ def follow(
     """
     with cancellable(cancel, progress) as (token, report):
         served: list[bytes] = []
-        follower = Follow(client, name, deadline_s=deadline_s, on_wait=on_wait, cancel=token)
+        stop = token or Cancel()
+        placed = _Link(peer, check_followed(name), stop, fresh=fresh)
+        follower = Follow(client, name, deadline_s=deadline_s, on_wait=on_wait, cancel=placed)
         offline = peer.is_offline(fresh, offline)
         if offline or (not fresh and not seed and peer.has(follower.name)):
             first = None
@@ -131,22 +190,39 @@ def follow(
                 )
                 follower.fetched(here)
                 on_version(here)
-                yield fetched
+                yield replace(fetched, tag_version=first.tag_version)
             if offline:
                 return
         binding = _Binding(client, follower.name)
-        for published in _verified(follower, peer, signed_by):
+
+        def versions() -> Iterator[FileRecord | None]:
+            signers = signed_by
+            while not stop.is_set():
+                for linked in placed.follow(follower, signers, deadline_s, on_wait):
+                    signers = _after_first(signers)
+                    yield linked
+                for verified in _verified(follower, peer, signers):
+                    signers = signers if verified is None else _after_first(signers)
+                    if placed.version() is None:
+                        yield verified
+
+        for published in versions():
             if (record := published or binding.due()) is None:
                 continue
             if cancel is not None and cancel.is_set():
                 return
             served.clear()
-            superseded = CancelWhenSuperseded(client, follower.name, record, token, report)
+            superseded = CancelWhenSuperseded(
+                client, follower.name, record, token, report, linked=placed.version
+            )
+            # The trackers may have removed the version that a link still gives.
+            by_version = published is not None and placed.version() is None
+            signers = signed_by if published is None else _after_first(signed_by)
             try:
                 fetched = peer.fetch(
-                    record.versioned if published else record.name,
+                    record.versioned if by_version else follower.name,
                     dest,
-                    signed_by=() if published else signed_by,
+                    signed_by=() if by_version else signers,
                     update=True,
                     offline=False,
                     link=link,
@@ -176,6 +252,9 @@ def follow(
                 record = binding.read(record, fetched)
                 if follower.is_fetched(record.content):
                     continue
+            elif fetched.content != record.content:  # the link has just moved
+                follower.fetched(replace(record, content=_NO_CONTENT))
+                continue
             follower.fetched(record)
             on_version(record)
             yield fetched
@@ -199,7 +278,7 @@ class _Binding:
             self._tried, self._failures = tried, 0
         elif self._failures and time.monotonic() < self._retry_at_s:
             return None
-        return FileRecord(self._name, 1, ContentId(bytes(32)), 0, 1, PIECE_BYTES_MIN)
+        return FileRecord(self._name, 1, _NO_CONTENT, 0, 1, PIECE_BYTES_MIN)
 
     def failed(self) -> None:
         self._retry_at_s = time.monotonic() + backoff_s(self._failures, RETRY_S, ORIGIN_RETRY_MAX_S)
@@ -244,8 +323,13 @@ def _verified(
             newest = peer.verified(record, follower.name, signers)
         except NotFound:
             continue  # it was removed meanwhile
-        signers = () if ANYBODY in signers else signers
+        signers = _after_first(signers)
         yield newest
+
+
+def _after_first(signed_by: str | Sequence[str]) -> tuple[str, ...]:
+    signers = signers_of(signed_by)
+    return () if ANYBODY in signers else signers
 
 
 def _remove_given_up(fetched: Fetched) -> None:

@@ -157,6 +157,7 @@ class Peer:
         self.id = check_peer(peer_id) if peer_id is not None else _new_peer_id()
         trackers = () if client is not None and trackers is None else trackers
         meant = settings or Settings.load()
+        usual_agent = meant.agent
         meant = meant.but(
             trackers=None if trackers is None else trackers_meant(trackers, meant),
             identity=None if identity is None else os.fspath(identity),
@@ -199,7 +200,7 @@ class Peer:
             self.scope.close()
             self._close_trackers()
             raise
-        host = self.host = Host(meant.agent, self.trackers)
+        host = self.host = Host(meant.agent, self.trackers, usual_agent)
         self._offline = meant.offline
         self._resolver = Resolver(self.trackers, signed_by, host, self.scope)
         sources = self.sources = Sources(
@@ -440,7 +441,8 @@ class Peer:
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
             fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-                stored version that this host verified last.
+                stored version that this host verified last. A fresh call also gets the
+                tag's version while this host's link waits for its turn.
             offline: Ask no tracker, and use only the store of this host. None uses the setting.
             include: Take only the matching files of a directory. One pattern or a list, such as
                 ``"*.json"``.
@@ -536,7 +538,8 @@ class Peer:
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
             fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-                stored version that this host verified last.
+                stored version that this host verified last. A fresh call also gets the
+                tag's version while this host's link waits for its turn.
             offline: Ask no tracker, and use only the store of this host. None uses the setting.
             stall_timeout_s: Fail after this time without progress, also in later reads. The default
                 is 30 seconds.
@@ -625,7 +628,8 @@ class Peer:
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
             fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-                stored version that this host verified last.
+                stored version that this host verified last. A fresh call also gets the
+                tag's version while this host's link waits for its turn.
             offline: Ask no tracker, and use only the store of this host. None uses the setting.
             deadline_s: Fail after this time in total. None sets no limit.
             stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
@@ -676,7 +680,8 @@ class Peer:
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
             fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-                stored version that this host verified last.
+                stored version that this host verified last. A fresh call also gets the
+                tag's version while this host's link waits for its turn.
             offline: Ask no tracker, and use only the store of this host. None uses the setting.
             stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
                 30 seconds.
@@ -700,6 +705,30 @@ class Peer:
             >>> with peer.Peer() as one:
             ...     weights = one.path("models/a").read_bytes()
         """
+        return self.locate(
+            name_or_id,
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            stall_timeout_s=stall_timeout_s,
+            deadline_s=deadline_s,
+            progress=progress,
+            cancel=cancel,
+        )[0]
+
+    def locate(
+        self,
+        name_or_id: str | bytes,
+        *,
+        signed_by: str | Sequence[str],
+        fresh: bool,
+        offline: bool | None,
+        stall_timeout_s: Duration | None,
+        deadline_s: Duration | None,
+        progress: Callable[[Progress], None] | None,
+        cancel: threading.Event | None = None,
+    ) -> tuple[Path, Resolved]:
+        """Internal: as :meth:`path`, and also which version it is."""
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
         request = dataclasses.replace(request, stall_timeout_s=in_seconds(stall_timeout_s))
         with cancellable(cancel, progress) as (token, report):
@@ -722,7 +751,8 @@ class Peer:
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
             fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-                stored version that this host verified last.
+                stored version that this host verified last. A fresh call also gets the
+                tag's version while this host's link waits for its turn.
             offline: Ask no tracker, and use only the store of this host. None uses the setting.
             deadline_s: Fail after this time in total. None sets no limit.
 

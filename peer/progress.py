@@ -70,6 +70,9 @@ class Fetched:
     """If no tracker said what the name means: the time since this host last verified that."""
     bytes_repeated: int = 0
     """Bytes that did not travel, because an equal piece of this version was copied instead."""
+    tag_version: int | None = None
+    """The version that the trackers name, if this host has given the version of its link instead.
+    ``fresh`` gives that one."""
 
     taken = deprecated.attribute("taken", "bytes_by_peer")
     kept = deprecated.attribute("kept", "bytes_resumed")

@@ -7,6 +7,8 @@ Rules
 * A call for one name costs the same however many there are, and its failure touches no other.
 * A link goes when the trackers no longer place its name. Without trackers, and while no agent
   runs, all links stay.
+* Before a link moves forward, all that its way back needs is on disk
+  (:mod:`peer.store.local.link_history`). On the way back, other writes may come later.
 """
 
 from __future__ import annotations
@@ -22,8 +24,9 @@ from typing import Final, Generic, TypeVar
 
 from peer.files.destination import explained
 from peer.store import ContentStore
-from peer.store.local.bindings import Bindings
+from peer.store.local.bindings import Bindings, bindings_for
 from peer.store.local.directory import Readers, prepare
+from peer.store.local.link_history import LinkHistory, key_of
 from peer.store.local.links import VERSIONS, Links, link_of
 from peer.store.local.versions import VersionPaths
 from tracker_raft.errors import (
@@ -99,18 +102,31 @@ class PlacedPaths:
         self._versions = VersionPaths(store)
         self._bindings = Bindings(store.directory, store.disk)
         self._links = Links(self.directory, store.disk)
+        self._history = LinkHistory(store.directory, store.disk)
         self._lock = threading.Lock()
         """Held while a link changes."""
         with explained(f"read {self.directory}"):
             self._shown = self._links.all()
-        """The content of each link."""
+            """The content of each link."""
+            keys = self._history.keys()
+            self._limited = {
+                link: ""
+                for link in self._shown
+                if key_of(link) in keys and self._history.is_limited(link)
+            }
+            """The reference of each link that has a limit; empty until the trackers name it."""
+        self._orphans = keys - set(map(key_of, self._shown))
+        """The keys of histories that may have no link."""
+        self._unrecorded: dict[str, str] = {}
+        """The references of the links whose history is behind."""
+        self._unbound: dict[str, tuple[str, FileRecord]] = {}
+        """For a link that has gone back: the binding that the disk has not taken."""
         self._placed: dict[str, str] = {}
         """The link of each reference that the trackers place here."""
         self._turns: dict[str, object] = {}
         """The last call of :meth:`switch` for each link."""
         self._surplus = set[str]()
         """Links that are to go."""
-        self._limited = set[str]()
         self._unplaced = set[str]()
         self._problems: dict[str, str] = {}
         self._warned: dict[object, str] = {}
@@ -137,6 +153,9 @@ class PlacedPaths:
         trackers and after a power cut. Raises as :meth:`prepare`, which it includes.
 
         It also raises if a later call overtakes it: one that switches the name or takes it away.
+
+        ``back``: it is a return or a rollback. To one of the link's last versions, that needs no
+        room on the disk.
         """
         link, turn = link_of(reference), object()
         with self._lock:
@@ -145,13 +164,56 @@ class PlacedPaths:
         with self._lock, explained(f"switch the path of {reference}"):
             if self._turns.get(link) is not turn:
                 raise LocalError(f"{reference} has changed while v{record.version} was prepared")
-            self._bindings.secure(reference, record, self._cluster())
-            self._set(link, record.content)
+            if back:
+                self._go_back(link, reference, record)
+            else:
+                moves = self._shown.get(link) not in (None, record.content)
+                if moves or link in self._limited or key_of(link) in self._orphans:
+                    self._record(link, reference, record)
+                self._bindings.secure(reference, record, self._cluster())
+                self._unbound.pop(link, None)
+                self._set(link, record.content)
             self._problems.pop(link, None)
 
-    def _set(self, link: str, content: bytes) -> None:
+    def _go_back(self, link: str, reference: str, record: FileRecord) -> None:
+        with suppress(OSError, LocalError):  # tend repeats it, and says why it cannot
+            self._record(link, reference, record)
+        self._unrecorded[link] = reference  # a spare link is used up
+        self._set(link, record.content, self._history.place(link))
+        self._unbound[link] = reference, record
         try:
-            self._links.set(link, content)
+            self._bind(link)
+        except LocalError:
+            with suppress(LocalError):  # another disk may take it
+                self._bindings.remember(reference, record, self._cluster())
+
+    def _bind(self, link: str) -> None:
+        reference, record = self._unbound[link]
+        if self._shown.get(link) == record.content:
+            self._bindings.secure(reference, record, self._cluster())
+        del self._unbound[link]
+
+    def _record(self, link: str, reference: str, coming: FileRecord | None = None) -> None:
+        """Write the history of a link, with the version that it has and the one that is coming."""
+        cluster, shown = self._cluster(), self._shown.get(link)
+        if shown is None:
+            self._orphans.add(key_of(link))  # the link may never come
+        new = [] if coming is None else [bindings_for(reference, coming, cluster)[-1]]
+        known = [one for one in self._history.versions(link) if one.record.content == shown]
+        if known:
+            new += known
+        elif reference and (record := self.record(reference)) is not None:
+            new.append(bindings_for(reference, record, cluster)[-1])
+        contents = {one.record.content for one in self._history.add(link, new)}
+        self._history.set_limited(link, link in self._limited)
+        if shown is not None:
+            contents.add(shown)
+        self._links.keep_spares(link, contents, self._history.place(link))
+        self._history.sync(link)
+
+    def _set(self, link: str, content: bytes, spares: Path | None = None) -> None:
+        try:
+            self._links.set(link, content, spares)
         except OSError:
             with suppress(OSError):  # the first error says more
                 if self._links.get(link) == content:  # only a later step has failed
@@ -185,6 +247,7 @@ class PlacedPaths:
 
     def _show(self, link: str, content: bytes) -> None:
         self._surplus.discard(link)
+        self._orphans.discard(key_of(link))
         before, self._shown[link] = self._shown.get(link), content
         if before not in (None, content):
             self._versions.touch(before)  # jobs may still read it, so it is evicted last
@@ -207,12 +270,47 @@ class PlacedPaths:
             self._turns = {link: turn for link, turn in self._turns.items() if link in links}
             self._surplus = self._shown.keys() - links
             self._remove_surplus()
+            self._remove_orphans()
 
     def limit(self, references: Collection[str]) -> None:
         """These placed references have a limit, so jobs get what their links give. Raises nothing:
         :meth:`tend` repeats what has failed."""
         with self._lock:
-            self._limited = set(references)
+            before, self._limited = self._limited, {}
+            for reference in references:
+                with suppress(BadRequest):  # switching it gives the reason
+                    self._limited[link_of(reference)] = reference
+            for link in before.keys() ^ self._limited.keys():
+                self._unrecorded[link] = self._limited.get(link) or before[link]
+            self._catch_up()
+
+    def _catch_up(self) -> None:
+        """Write what is due for the links that exist."""
+        for link in sorted({*self._unrecorded, *self._unbound}):
+            try:
+                with explained(f"record the versions of the path {link}"):
+                    if link in self._unrecorded and link in self._shown:
+                        if link not in self._limited:  # first, because it needs no room
+                            self._history.set_limited(link, False)
+                        self._record(link, self._unrecorded[link])
+                    self._unrecorded.pop(link, None)
+                    if link in self._unbound:
+                        self._bind(link)
+            except P2PError as error:
+                self._warn(key_of(link), error)
+            else:
+                self._warned.pop(key_of(link), None)
+
+    def _remove_orphans(self) -> None:
+        for key in sorted(self._orphans):
+            try:
+                with explained("remove the spare links of a path"):
+                    self._history.remove(key)
+            except P2PError as error:
+                self._warn(key, error)
+            else:
+                self._orphans.remove(key)
+                self._warned.pop(key, None)
 
     def _remove_surplus(self) -> None:
         for link in sorted(self._surplus):
@@ -223,6 +321,7 @@ class PlacedPaths:
                 self._warn(link, error)
             else:
                 self._surplus.remove(link)
+                self._orphans.add(key_of(link))
                 self._versions.touch(self._shown.pop(link))
                 self._problems.pop(link, None)
                 self._warned.pop(link, None)
@@ -236,6 +335,8 @@ class PlacedPaths:
         try:
             with self._lock:
                 self._remove_surplus()
+                self._remove_orphans()
+                self._catch_up()
             try:
                 self._prepare_directory()
             except P2PError as error:  # each link shows what follows from that

@@ -47,7 +47,8 @@ TRACKERS_DEADLINE_S = 60.0
     if a version has a new signer.
 
     Without trackers, the command starts with the stored version that this host verified last. With
-    --offline it stops after that version.
+    --offline it stops after that version. If NAME is placed on this host with --at-once, the
+    command follows the host's link; --fresh follows the tag.
 
     \b
     Examples:

@@ -29,6 +29,9 @@ from tracker_raft.system.stopping import stopped_by_signals
     The path belongs to one version, so it does not change when a tag moves. The store may evict
     that version to make room, unless it is placed on this host or pinned ('store pin').
 
+    A name that is placed on this host with --at-once means the version of its link. --fresh gives
+    the tag's version.
+
     \b
     Examples:
       p2p-cluster path models/a@stable
@@ -58,7 +61,7 @@ def path(
         Peer(settings=cluster_meant(trackers)) as peer,
         ProgressDisplay(name_or_id, as_json) as show,
     ):
-        found = peer.path(
+        found, resolved = peer.locate(
             name_or_id,
             signed_by=signed_by,
             fresh=fresh,
@@ -68,6 +71,7 @@ def path(
             progress=None if as_json else show,
         )
     if as_json:
-        emit_json({"path": found, "content": found.name})
+        held_back = {} if resolved.tag_version is None else {"tag_version": resolved.tag_version}
+        emit_json({"path": found, "content": found.name, **held_back})
     else:
         echo(found)

@@ -14,7 +14,7 @@ from __future__ import annotations
 import logging
 import math
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
@@ -38,7 +38,7 @@ from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import Busy, Damaged, LocalError, NotFound, P2PError
-from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.structs import dataclass
 
 if TYPE_CHECKING:
@@ -112,6 +112,10 @@ class Reader:
     def look_up(self, name: str, *, fresh: bool = False) -> Resolved:
         """As :meth:`resolve`, for a name without a path."""
         return self._lookups.first([name], fresh=fresh)
+
+    def as_linked(self, records: Iterable[FileRecord]) -> Iterator[FileRecord]:
+        """A listing of names, with the versions that :meth:`resolve` gives on this host."""
+        return self._peer.host.as_linked(records)
 
     # -- contents ---------------------------------------------------------------------------------
 

@@ -19,6 +19,7 @@
     placed                   the ids of the contents that are placed here, one in a line
     holder                   under which peer id trackers count its copies (:mod:`peer.agent.guard`)
     switches/                the agent's journal (:mod:`peer.store.local.journal`)
+    links/                   the last versions of each link (:mod:`peer.store.local.link_history`)
     lock                     its time advances with each change
 
 Rules

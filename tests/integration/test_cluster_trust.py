@@ -124,3 +124,22 @@ def test_a_join_line_carries_the_choice():
     assert secret_in(str(line)) == "A" * 27
     with pytest.raises(BadRequest, match="expected pinned or cluster"):
         JoinLine.parse(str(line).replace("=cluster", "=all"))
+
+
+@pytest.mark.parametrize("signed_by", [(), ("any",)])
+def test_an_earlier_version_is_checked_and_lowers_nothing(team, signed_by):
+    first = team.cluster.record(NAME)
+    team.ann.publish()
+    assert team.host.get() == 2
+    checks = Verification(team.host.own, team.host.state)
+    checks.check(first, NAME, signed_by, earlier=True)
+    with pytest.raises(NotTrusted, match="old version"):
+        checks.check(first, NAME)
+    team.eve.publish()
+    for lie, reason in (
+        (replace(first, content=bytes(32)), "not valid"),
+        (replace(first, signature=b""), "not signed"),
+        (team.cluster.record(NAME), "Untrusted signer"),
+    ):
+        with pytest.raises(NotTrusted, match=reason):
+            checks.check(lie, NAME, earlier=True)

@@ -31,6 +31,7 @@ from peer.store.disk import DISK, Disk
 from peer.store.inventory import Inventory
 from peer.store.local import binding_files
 from peer.store.local.directory import Readers, prepare
+from peer.store.local.link_history import KEPT_MAX, LINKS
 from peer.store.local.links import link_of
 from peer.store.local.versions import VersionPaths
 from peer.transfer.fetcher.host import Host as JobHost
@@ -321,6 +322,101 @@ def test_a_name_switches_back(host: Host) -> None:
         host.paths.switch("m@stable", record)
     host.start()
     assert host.bound("m@stable") == host.paths.current("m@stable") == one.content
+
+
+def _released(host: Host, reference: str, *texts: str) -> list[FileRecord]:
+    name = reference.partition("@")[0]
+    records = [replace(host.stored(t), name=name, version=n) for n, t in enumerate(texts, 1)]
+    for record in records:
+        host.paths.switch(reference, record)
+    return records
+
+
+@pytest.mark.parametrize("is_limited", [True, False])
+@pytest.mark.parametrize("reference", ["team/m@stable", "team/m"])
+def test_the_way_back_needs_no_room(host: Host, reference: str, is_limited: bool) -> None:
+    host.paths.limit([reference] if is_limited else [])
+    one, _, three = _released(host, reference, "one", "two", "three")
+    host.disk.power_cut("none")
+    host.start()
+    host.disk.fail(errno.ENOSPC)
+    for record, text in ((one, "one"), (three, "three")):  # the second: that rollback has failed
+        host.paths.switch(reference, record, back=True)
+        assert host.shows(reference) == host.shows(link_of(reference)) == text
+        assert host.job().linked(reference) == (record if is_limited else None)
+
+    host.disk.heal()
+    host.paths.tend(0)  # it replaces the spare links
+    host.disk.fail(errno.ENOSPC)
+    host.paths.switch(reference, one, back=True)
+    host.paths.tend(0)
+    assert host.bound(reference) == (one if is_limited else three).content
+    host.disk.heal()
+    host.paths.tend(0)
+    host.disk.power_cut("none")
+    assert (host.bound(reference), host.shows(reference)) == (one.content, "one")
+
+
+def test_a_link_does_not_move_without_its_way_back(host: Host) -> None:
+    _released(host, "m@stable", "one")
+    two = replace(host.stored("two"), version=2)
+    host.paths.prepare("m@stable", two)
+    host.disk.fail(errno.ENOSPC, only=lambda call: call.op == "symlink" and "/links/" in call.path)
+    with pytest.raises(LocalError, match="No space"):
+        host.paths.switch("m@stable", two)
+    assert host.shows("m@stable") == "one"
+
+
+def test_spare_links_are_few_and_go_with_their_link(host: Host) -> None:
+    _released(host, "m@stable", *"abcdef")
+    histories = host.store.directory / LINKS
+    assert sum(one.is_symlink() for one in histories.glob("*/*")) == KEPT_MAX
+    (histories / ("0" * 64)).mkdir()  # its link went just before a kill
+    host.start()
+    host.paths.retain([])
+    assert not any(histories.iterdir())
+
+
+def test_a_limit_outlasts_a_restart_and_a_failed_write(host: Host) -> None:
+    (one,) = _released(host, "m@stable", "one")
+    host.disk.fail(errno.ENOSPC)
+    host.paths.limit(["m@stable", "other"])
+    assert host.job().linked("m@stable") is None
+    host.disk.heal()
+    host.paths.tend(0)
+    host.disk.power_cut("none")
+    host.start()
+    assert host.job().linked("m@stable") == one
+    host.paths.switch("m@stable", two := replace(host.stored("two"), version=2))
+    assert host.job().linked("m@stable") == two
+    host.disk.fail(errno.ENOSPC)
+    host.paths.limit([])
+    assert host.job().linked("m@stable") is None
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("keep", ["none", "names", "empty"])
+def test_jobs_get_what_the_link_gives_after_any_power_cut(tmp_path: Path, keep) -> None:
+    for at in count():
+        host = Host(tmp_path / str(at), FaultyDisk(tmp_path / str(at)))
+        host.paths.limit(["m@stable"])
+        (one,) = _released(host, "m@stable", "one")
+        host.paths.prepare("m@stable", two := replace(host.stored("two"), version=2))
+        cut = host.disk.cut_at(at)
+        with suppress(PowerCut):
+            host.paths.switch("m@stable", two)
+            host.paths.switch("m@stable", one, back=True)
+        host.disk.power_cut(keep)
+        host.start()
+        assert (
+            host.job().binding("m@stable").record
+            == {"one": one, "two": two}[host.shows("m@stable")]
+        )
+        host.disk.fail(errno.ENOSPC)
+        host.paths.switch("m@stable", one, back=True)
+        assert host.shows("m@stable") == "one"
+        if cut.hit is None:
+            break
 
 
 @pytest.mark.parametrize("is_placed", [True, False])

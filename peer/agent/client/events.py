@@ -41,6 +41,8 @@ def of_fetched(fetched: Fetched) -> dict[str, Any]:
         del value["verified_s"]
     if fetched.binding_age_s is None:
         del value["binding_age_s"]
+    if fetched.tag_version is None:
+        del value["tag_version"]
     return {"event": DONE, **value}
 
 

@@ -27,7 +27,7 @@ _WHOLE: Final = r"\.({})\.[0-9a-f]{{8}}\.new"
 
 _VERSIONS: Final[Shape] = {f".*{_ID}.*": None, _UNFINISHED: None}
 _STORED: Final[Shape] = {
-    "(contents|incoming|removed|damaged|switches)/": _BY_ID,
+    "(contents|incoming|removed|damaged|switches|links)/": _BY_ID,
     "(bindings|switch-locks)/": _BY_ID_FIRST,
     "files/": {"[0-9a-f]{2}/": _BY_ID},
     _UNFINISHED: None,

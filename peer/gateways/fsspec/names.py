@@ -163,7 +163,7 @@ class Names:
 
     def _names_below(self, path: str) -> list[Info]:
         prefix, found = f"{path}/" if path else "", dict[str, Info]()
-        for record in self.peer.client.files(prefix):
+        for record in self.peer.host.as_linked(self.peer.client.files(prefix)):
             name = prefix + record.name.removeprefix(prefix).partition("/")[0]
             if name == record.name:
                 found[name] = self._top(record).info(name)

@@ -36,7 +36,7 @@ from peer.agent.fetches import Fetches
 from peer.content.manifest import Manifest
 from peer.gateways.access import Access
 from peer.gateways.http.bound import BoundFiles
-from peer.gateways.http.responses import BYTES, Responder, Unread, refusal, unmet
+from peer.gateways.http.responses import BYTES, Responder, Unread, held_back, refusal, unmet
 from peer.node import Peer
 from peer.reading.reader import Reader
 from peer.reading.references import meanings
@@ -105,7 +105,8 @@ class Interface:
             case ["fetch", reference]:
                 return self._fetch(reference, request)
             case ["stored", reference]:
-                return _json(self._stored_file(reference, request))
+                found, path = self._find(reference, request)
+                return held_back(_json(self._stored_file(found.content, path)), found)
             case ["content", reference]:
                 return self._content(reference, request)
         return said(404, "nothing is here; try /contents, or /content/NAME")
@@ -154,13 +155,18 @@ class Interface:
     def _fetch(self, reference: str, request: Request) -> Response:
         kept = self._bound.kept
         try:
-            content = parse_content_hex(reference) or self._look_up(reference, request)
+            found = self._look_up(reference, request)
         except NotFound:
             if (draft := self._draft_of(reference)) is None:
-                content = self._look_up(reference, request)  # it may be published by now
-            elif not (content := self._bound.content_of(reference, draft) or b""):
+                found = self._look_up(reference, request)  # it may be published by now
+            elif content := self._bound.content_of(reference, draft):
+                found = Resolved(reference, content, None)
+            else:
                 read = self._bound.join_since(reference, kept)
                 return self._fetch(reference, request) if read is None else self._fetch_bound(read)
+        return held_back(self._fetch_content(found.content, reference, request), found)
+
+    def _fetch_content(self, content: bytes, reference: str, request: Request) -> Response:
         if self._store.find(content) is not None:
             done = {"event": events.DONE, "content": content.hex(), **self._place()}
             return Response(200, _event(done), EVENTS)
@@ -190,9 +196,11 @@ class Interface:
                 return self._trackers.origin(name).origin.draft
         return None
 
-    def _look_up(self, name: str, request: Request) -> bytes:
+    def _look_up(self, name: str, request: Request) -> Resolved:
         """Raises also :class:`~tracker_raft.errors.NotTrusted`, as for any fetch of this user."""
-        return self._reader.look_up(name, fresh=_is_fresh(request)).content
+        if (content := parse_content_hex(name)) is not None:
+            return Resolved(name, content, None)
+        return self._reader.look_up(name, fresh=_is_fresh(request))
 
     def _place(self) -> dict[str, str]:
         return {"store": str(self._store.directory)}
@@ -231,9 +239,8 @@ class Interface:
 
     # -- files ------------------------------------------------------------------------------------
 
-    def _stored_file(self, reference: str, request: Request) -> dict[str, Any]:
-        resolved, path = self._find(reference, request)
-        if (found := self._reader.stored(resolved.content, path)) is None:
+    def _stored_file(self, content: bytes, path: str) -> dict[str, Any]:
+        if (found := self._reader.stored(content, path)) is None:
             raise NotFound("this version is not in the store")
         source, file = found
         return {
@@ -262,7 +269,7 @@ class Interface:
         return self._resolved(*now, request)  # it was published meanwhile
 
     def _resolved(self, found: Resolved, path: str, request: Request) -> Response:
-        response = self._published(found.content, path, request)
+        response = held_back(self._published(found.content, path, request), found)
         if found.age_s is None:
             return response
         return replace(response, headers=(*response.headers, ("Age", f"{found.age_s:.0f}")))
@@ -321,7 +328,7 @@ class Interface:
 
 
 def _is_fresh(request: Request) -> bool:
-    """Whether the client wants an error rather than the last known version of a name."""
+    """Whether the client wants the version that the trackers name now, or an error."""
     return "no-cache" in request.headers.get("cache-control", "").lower()
 
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
 from concurrent.futures import Future
+from dataclasses import replace
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from peer.boundary import BOUNDARY
 from peer.tasks import Pool, Scope
+from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError, Refused
 from tracker_raft.http.conditions import Outcome, evaluate
 from tracker_raft.http.connection import HttpConnection
@@ -57,6 +59,13 @@ class Unread(OpenedFile):
 
     def __init__(self, size: int) -> None:
         self.size = size
+
+
+def held_back(response: Response, found: Resolved | None) -> Response:
+    """``response``, with a header if it has the version of this host's link and not the tag's."""
+    if found is None or not found.held_back:
+        return response
+    return replace(response, headers=(*response.headers, ("X-P2P-Held-Back", found.held_back)))
 
 
 def refusal(error: P2PError) -> Response:

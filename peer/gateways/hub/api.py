@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final
 
 from peer.gateways.access import Access
-from peer.gateways.http.responses import OpenedFile, Responder, Unread, refusal
+from peer.gateways.http.responses import OpenedFile, Responder, Unread, held_back, refusal
 from peer.gateways.hub import xet
 from peer.gateways.hub.fetch import FileFetch
 from peer.gateways.hub.files import HubFiles
@@ -111,7 +111,7 @@ class HubApi:
         if self._access.may_read(request, name_of(route.repo)) and (
             own := self._own_api.names.find(route.repo, route.revision)
         ):
-            return self._own_api.answer(request, route, query, own)
+            return held_back(self._own_api.answer(request, route, query, own), own.resolved)
         return self._of_hub(request, route, route.repo, query)
 
     def _of_hub(self, request: Request, route: Route, repo: Repo, query: Query) -> Response:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from peer.content.tree import FileTree
@@ -17,6 +18,7 @@ from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree
 from peer.node import Peer
 from peer.reading.reader import Reader
 from peer.store.files import file_keys
+from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
 from tracker_raft.output.hints import quoted_command
 from tracker_raft.protocol.commands import check_name
@@ -38,6 +40,7 @@ class OwnRevision:
     content: bytes
     files: Mapping[str, OwnFile]
     """By the path in the repository. A single file is named like the last segment."""
+    resolved: Resolved | None = None
 
 
 def name_of(repo: Repo) -> str:
@@ -58,38 +61,43 @@ class OwnNames:
         name = name_of(repo)
         revision = "main" if revision in ("HEAD", "refs/heads/main") else revision
         try:
-            content = self._content(check_name(name), revision.removeprefix("refs/tags/"))
+            resolved = self._content(check_name(name), revision.removeprefix("refs/tags/"))
         except BadRequest:
             return None
         except Unavailable:
             if self._answers.recall(f"own {name}"):
                 raise  # a stranger may have this name at the Hub
             return None
-        if content is None:
+        if resolved is None:
             self._answers.forget(f"own {name}")
             return None
+        content = resolved.content
         if (found := self._known.get((repo, content))) is None:
             found = self._describe(repo, content)
             self._known = {**dict([*self._known.items()][-TREES_MAX:]), (repo, content): found}
             self._answers.keep(f"own {name} {found.revision.commit}", content.hex())
         self._answers.keep(f"own {name}", True)
-        return found
+        return replace(found, resolved=resolved)
 
     def tags(self, repo: Repo) -> dict[str, str]:
         """Their commits. Raises what trackers raise."""
         versions = self._peer.trackers.versions(name_of(repo), deadline_s=TRACKERS_S)
         commits = {one.version: _commit(one.content) for one in versions}
-        return {tag: commits[to] for one in versions for tag, to in one.tags if to in commits}
+        tags = {tag: commits[to] for one in versions for tag, to in one.tags if to in commits}
+        for tag in tags:
+            if (linked := self._peer.host.linked(f"{name_of(repo)}@{tag}")) is not None:
+                tags[tag] = _commit(linked.content)
+        return tags
 
-    def _content(self, name: str, revision: str) -> bytes | None:
+    def _content(self, name: str, revision: str) -> Resolved | None:
         if COMMIT.fullmatch(revision):
             return self._of_commit(name, revision)
         trouble, has_main = None, f"own {name}@main"
         try:
-            if (content := self._resolve(f"{name}@{revision}")) is not None:
+            if (tagged := self._resolve(f"{name}@{revision}")) is not None:
                 if revision == "main":
                     self._answers.keep(has_main, True)
-                return content
+                return tagged
         except Unavailable as error:
             trouble = error
         if (newest := self._resolve(name)) is None:
@@ -102,7 +110,7 @@ class OwnNames:
             raise trouble  # the tag may mean another version than the newest
         return newest
 
-    def _of_commit(self, name: str, commit: str) -> bytes | None:
+    def _of_commit(self, name: str, commit: str) -> Resolved | None:
         known = self._answers.recall(f"own {name} {commit}")
         try:
             if self._resolve(name) is None:
@@ -110,9 +118,8 @@ class OwnNames:
         except Unavailable:
             if known is None:
                 raise
-            return bytes.fromhex(known)
         if known is not None:
-            return bytes.fromhex(known)
+            return Resolved(name, bytes.fromhex(known), None)
         for record in self._peer.trackers.versions(name, deadline_s=TRACKERS_S):
             if _commit(record.content) == commit:
                 return self._resolve(f"{name}@v{record.version}")
@@ -120,17 +127,17 @@ class OwnNames:
             return tagged
         raise _no_revision(name, commit)
 
-    def _resolve(self, reference: str) -> bytes | None:
+    def _resolve(self, reference: str) -> Resolved | None:
         """None: the trackers know no such reference. Raises :class:`Unavailable`."""
         if self._peer.scope.now_s() < self._offline_until_s:
             with suppress(P2PError):
-                return self._peer.resolve(reference, offline=True).content
+                return self._peer.resolve(reference, offline=True)
             raise Unavailable(
                 f"no tracker answers, and {reference} is not in the store; try again when the "
                 f"trackers are back"
             )
         try:
-            return self._peer.resolve(reference, deadline_s=TRACKERS_S).content
+            return self._peer.resolve(reference, deadline_s=TRACKERS_S)
         except (NotFound, BadRequest):
             return None
         except Refused:

@@ -19,6 +19,7 @@ from peer.gateways.s3.holds import Hold, Holds
 from peer.gateways.s3.listing import Entry, Object, Prefix, common_prefix, in_key_order
 from peer.reading.reader import Reader
 from peer.trackers import Trackers
+from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, NotFound
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text
@@ -59,6 +60,8 @@ class Bucket:
     ) -> None:
         self._reader, self._trackers, self._holds = reader, trackers, holds
         self._load, self._access = load, access
+        self.held_back: Resolved | None = None
+        """A reference of this request for which the host's link differs from the tag."""
 
     def find(self, key: str) -> tuple[Place, Object]:
         """Raises :class:`NotFound` and :class:`Forbidden`."""
@@ -93,6 +96,8 @@ class Bucket:
             )
         hold = self._holds.keep(self._load, found.asked, found.content)
         record = found.record if found.content == hold.content else None
+        if record is not None and found.held_back:
+            self.held_back = found
         return Place(found.asked, path, hold, found.is_local or found.record is None, record)
 
     def _below(self, prefix: str, call: ListObjects) -> Iterator[Entry]:
@@ -145,7 +150,7 @@ class Bucket:
 
     def _names(self, prefix: str, after: str) -> Iterator[tuple[str, Entry]]:
         """The entry of each name in the directory in which ``prefix`` ends."""
-        for record in self._records(prefix, after):
+        for record in self._reader.as_linked(self._records(prefix, after)):
             name = record.name
             if not self._may_read(name):
                 continue

@@ -10,7 +10,7 @@ from email.utils import formatdate
 from typing import Final
 
 from peer.gateways.access import Access
-from peer.gateways.http.responses import Responder, Unread
+from peer.gateways.http.responses import Responder, Unread, held_back
 from peer.gateways.s3 import calls, documents
 from peer.gateways.s3.bucket import Bucket
 from peer.gateways.s3.calls import Call, GetObject, ListObjects, S3Error
@@ -94,9 +94,10 @@ class S3Gateway:
         bucket = Bucket(self._reader, self._trackers, self._holds, load, access)
         match calls.call_of(request):
             case GetObject(key):
-                return self._object(request, bucket, key)
+                return held_back(self._object(request, bucket, key), bucket.held_back)
             case ListObjects() as call:
-                return documents.objects(call, page(bucket.entries(call), call))
+                listing = documents.objects(call, page(bucket.entries(call), call))
+                return held_back(listing, bucket.held_back)
             case Call("ListBuckets"):
                 return documents.buckets()
             case _:  # HeadBucket gets its headers

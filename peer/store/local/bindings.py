@@ -125,6 +125,11 @@ class Bindings:
         here = [one for one in found if self.is_here(one.record.content)]
         return next((o for o in here if o is here[-1] or is_intact(o.record.content)), None)
 
+    def newest(self, reference: str, cluster: Collection[str]) -> Binding | None:
+        """The last answer of the trackers, whether its content is here or not."""
+        found = (one for one in self._read(_key(reference)) if one.answers(reference, cluster))
+        return next(found, None)
+
     def record_of(self, content: bytes, cluster: Collection[str]) -> FileRecord | None:
         """A record of a stored content, by one of the names that it was fetched by."""
         with explained(self._reading):
@@ -172,12 +177,12 @@ class Bindings:
 
         with explained(f"record that {reference} is v{record.version}"), self._files.locked():
             found = self._files.read(key)
-            changed = secured(known := _decode(found.data))
+            changed = secured(known := decode(found.data))
             if changed != known or found.is_spare:
                 # A reboot may take a spare file away. Then the one in the store counts again.
-                stored = _decode(self._files.read_stored(key)) if found.is_spare else known
+                stored = decode(self._files.read_stored(key)) if found.is_spare else known
                 try:
-                    self._files.write(key, _encode(changed))
+                    self._files.write(key, encode(changed))
                 except OSError as error:
                     if changed != known or secured(stored) != stored:
                         raise
@@ -219,19 +224,19 @@ class Bindings:
 
     def _read(self, key: str) -> list[Binding]:
         with explained(self._reading):
-            return _decode(self._files.read(key).data)
+            return decode(self._files.read(key).data)
 
     def _change(self, key: str, change: Change) -> None:
         if change(known := self._read(key)) == known:  # the usual case
             return
         with self._files.locked():
-            changed = change(known := _decode(self._files.read(key).data))
+            changed = change(known := decode(self._files.read(key).data))
             try:
-                self._files.write(key, _encode(changed))
+                self._files.write(key, encode(changed))
             except OSError as error:
                 if _meanings(changed) == _meanings(known):
                     _log.info("a binding will seem older than it is: %s", error)
-                elif not self._files.write_spare(key, _encode(changed)):
+                elif not self._files.write_spare(key, encode(changed)):
                     raise
 
 
@@ -252,7 +257,7 @@ def _meanings(bindings: Sequence[Binding]) -> list[tuple[str, frozenset[str], by
     return sorted(meanings, key=lambda one: (one[0], sorted(one[1])))
 
 
-def _encode(bindings: Sequence[Binding]) -> bytes:
+def encode(bindings: Sequence[Binding]) -> bytes:
     return bytes(msgpack.packb([*map(_to_row, bindings)])) if bindings else b""
 
 
@@ -273,7 +278,7 @@ def _from_row(reference: str, record: Any, cluster: Sequence[str], verified_s: f
     return Binding(reference, FileRecord.from_wire(record), members, float(verified_s))
 
 
-def _decode(data: bytes) -> list[Binding]:
+def decode(data: bytes) -> list[Binding]:
     try:
         found = [_from_row(*row) for row in msgpack.unpackb(data)]
         return [one for one in found if split_reference(one.reference)[0] == one.record.name]

@@ -6,6 +6,7 @@ Rules
   collide, and no name leads into a version or into ``@versions``.
 * A name without a tag is ``NAME@``. It is also ``NAME``, unless that is a directory of other names.
 * A segment that is too long for a file name is cut, and gets ``@@`` and a hash.
+* A new link may need a block, and renaming a spare one over the old link needs none.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from __future__ import annotations
 import errno
 import hashlib
 import stat
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
@@ -73,18 +75,37 @@ class Links:
         """Whether it does, and its short form too."""
         return all(self.get(one) == content for one in self._forms(link))
 
-    def set(self, link: str, content: bytes) -> None:
-        """Switch it in one step. It survives a power cut once this returns."""
+    def set(self, link: str, content: bytes, spares: Path | None = None) -> None:
+        """Switch it in one step. It survives a power cut once this returns. ``spares``: use up
+        those that :meth:`keep_spares` has made there."""
         directories = sorted(parents_of([link]))
         for above in directories:
             self._make_directory(above)
         if stat.S_ISDIR(self._mode(link)):  # somebody has put a copy in its place
             self._disk.remove(inside(self._top, link))
-        for one in self._forms(link):
-            if self.get(one) != content:
-                self._disk.replace(inside(self._top, one), Link(_target(one, content)), sync=False)
+        for number, one in enumerate(self._forms(link)):
+            if self.get(one) == content:
+                continue
+            place = inside(self._top, one)
+            if spares is not None and self._disk.exists(spare := spares / _spare(content, number)):
+                self._disk.rename(spare, place)
+            else:
+                self._disk.replace(place, Link(_target(one, content)), sync=False)
         for above in ("", *directories):
             self._disk.sync(inside(self._top, above))
+
+    def keep_spares(self, link: str, contents: Collection[bytes], spares: Path) -> None:
+        """Let the directory ``spares`` have links to these contents, and to no others. It is on the
+        same mount, and the caller syncs it."""
+        forms = range(2 if link.endswith("@") else 1)
+        wanted = {_spare(content, number): content for content in contents for number in forms}
+        found = [one for one in self._disk.names(spares) if parse_content_hex(one.split(".")[0])]
+        for name in found:
+            if name not in wanted:
+                self._disk.unlink(spares / name)
+        for name, content in wanted.items():
+            if name not in found:
+                self._disk.symlink(_target(link, content), spares / name)
 
     def remove(self, link: str) -> None:
         """With the directories that are empty then. A short link takes the place of one."""
@@ -121,6 +142,10 @@ class Links:
             return self._disk.stat(inside(self._top, link)).st_mode
         except (FileNotFoundError, NotADirectoryError):
             return 0
+
+
+def _spare(content: bytes, number: int) -> str:
+    return f"{content.hex()}.{number}"
 
 
 def _target(link: str, content: bytes) -> str:

@@ -73,12 +73,11 @@ class Fetcher:
         if request.seed and files is not None:
             self._sources.service.serve(files, request.on_withdrawn)
         self._sources.counters.found(already_there=fetched.already_there)
-        return replace(fetched, binding_age_s=found.age_s)
+        return replace(fetched, binding_age_s=found.age_s, tag_version=found.tag_version)
 
     def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, Resolved]:
         """After a binding has replaced the trackers, the rest of the request does without them."""
-        asked = replace(request, fresh=request.fresh or request.seed)
-        trackers = self._sources.trackers
+        asked, trackers = request, self._sources.trackers
         limit_s = for_trackers(request.stall_timeout_s, request.left_s, trackers.config.deadline_s)
         if limit_s is not None and trackers.endpoints:  # a caller's own client may take no limit
             until_s = time.monotonic() + limit_s
@@ -135,8 +134,11 @@ class Fetcher:
         request, found = self._resolve(request)
         return request.resolved(found.content, found.record, Path())
 
-    def path(self, request: FetchRequest) -> Path:
+    def path(self, request: FetchRequest) -> tuple[Path, Resolved]:
         request, found = self._resolve(request)
+        return self._path(request, found), found
+
+    def _path(self, request: FetchRequest, found: Resolved) -> Path:
         content, record = found.content, found.record
         if (store := self._sources.host.store_with(content)) is not None:
             with suppress(NotFound):  # it has just left, or was found damaged
@@ -200,7 +202,7 @@ class Fetcher:
             return sources.download(resolved, source=source)
 
         def final() -> Manifest:
-            asked = FetchRequest(name, DownloadOptions(), signed_by=request.signed_by)
+            asked = FetchRequest(name, DownloadOptions(), signed_by=request.signed_by, fresh=True)
             return self.list_files(replace(asked, cancel=interrupting()))  # ends with the download
 
         trackers, peer, allowed = sources.trackers, sources.peer, sources.settings.origins

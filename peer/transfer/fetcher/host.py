@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -12,14 +13,16 @@ from peer.store import ContentStore
 from peer.store.disk import DISK, Disk
 from peer.store.layout import StoreLayout
 from peer.store.local.bindings import Binding, Bindings, bindings_for
+from peer.store.local.link_history import LinkHistory
 from peer.store.local.location import find_store
 from peer.trackers import Trackers
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, PinnedTls, dial
-from tracker_raft.errors import LocalError
+from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.settings import NO_AGENT
 
 PROBE_MIN_S: Final = 0.1
 
@@ -29,11 +32,13 @@ _log = logging.getLogger(__name__)
 class Host:
     """Any thread. The methods raise nothing: without a usable store, the host has nothing.
 
-    ``agent``: the setting. ``trackers``: the peer's client.
+    ``agent``: the setting. ``trackers``: the peer's client. ``bypassed``: the setting before the
+    caller turned the agent off. Such a peer uses no store, but still follows the agent's links.
     """
 
-    def __init__(self, agent: str | None, trackers: Trackers) -> None:
+    def __init__(self, agent: str | None, trackers: Trackers, bypassed: str | None = None) -> None:
         self._agent, self._trackers = agent, trackers
+        self._linking_agent = next((one for one in (agent, bypassed) if one != NO_AGENT), None)
         self.own: ContentStore | None = None
         """The store of this peer, if it is the agent."""
         self._unrecorded: dict[str, Binding] = {}
@@ -75,8 +80,41 @@ class Host:
                 return {one.content for one in stored if one.path.name.startswith(digits)}
         return set()
 
+    def _history(self) -> LinkHistory | None:
+        store = find_store(self._linking_agent) if self.own is None else self.own.directory
+        return None if store is None else LinkHistory(store, self._disk)
+
+    def linked(self, reference: str) -> FileRecord | None:
+        """The version that its link gives now, if it is placed here with a limit."""
+        with suppress(OSError, LocalError, BadRequest):
+            if (history := self._history()) is not None:
+                return history.linked(reference, self.cluster())
+        return None
+
+    def as_linked(self, records: Iterable[FileRecord]) -> Iterator[FileRecord]:
+        """A listing of names, with the :meth:`linked` version of each name that has one."""
+        history, cluster = None, self.cluster()
+        with suppress(OSError):
+            if (found := self._history()) is not None and found.keys():
+                history = found
+        for record in records:
+            linked = None
+            if history is not None:
+                with suppress(OSError, LocalError):
+                    linked = history.linked(record.name, cluster)
+            yield linked or record
+
+    def last_answer(self, reference: str) -> Binding | None:
+        """What the trackers said last, whether its content is here or not. None after a refusal."""
+        with suppress(OSError, LocalError):
+            if (bindings := self._bindings()) is not None:
+                return self._unrecorded.get(reference) or bindings.newest(reference, self.cluster())
+        return None
+
     def binding(self, reference: str) -> Binding | None:
-        """The last one whose content is here."""
+        """The last one whose content is here. The :meth:`linked` version takes its place."""
+        if (linked := self.linked(reference)) and (answer := self.last_answer(reference)):
+            return answer._replace(record=linked)
         with suppress(OSError, LocalError):
             if (bindings := self._bindings()) is not None:
                 found = bindings.find(reference, self.cluster(), self._is_intact)

@@ -8,6 +8,8 @@ Rules
 * If the store has what a name meant last, the trackers get little time. Without an answer that
   binding is used, with a warning.
 * A refusal is an answer. It is raised, and ends the binding.
+* A reference that is placed on this host with a limit means what its link gives
+  (:mod:`peer.store.local.link_history`), unless the request is ``fresh``.
 """
 
 from __future__ import annotations
@@ -80,6 +82,18 @@ class Resolved:
     id."""
     is_local: bool = False
     """No tracker has answered, and none may be there."""
+    tag_version: int | None = None
+    """The version that the trackers name, if the link of this host gives another one."""
+
+    @property
+    def held_back(self) -> str:
+        """Says so in ASCII, and without the name; empty without a :attr:`tag_version`."""
+        if self.tag_version is None or self.record is None:
+            return ""
+        return (
+            f"this host's link gives v{self.record.version}, and the trackers name "
+            f"v{self.tag_version}; --fresh or @v{self.tag_version} gives that one"
+        )
 
 
 class Resolver:
@@ -92,7 +106,7 @@ class Resolver:
         self._trackers, self._signed_by, self._host = trackers, signed_by, host
         self._silent_s = -math.inf
         """When the trackers last let all of :data:`PATIENCE_S` pass."""
-        self._warned_s: dict[tuple[str, int], float] = {}
+        self._warned_s: dict[tuple[object, ...], float] = {}
 
     def resolve(self, request: FetchRequest) -> Resolved:
         """Raises :class:`NotFound` for an unknown name, :class:`NotTrusted`, and what trackers
@@ -105,7 +119,7 @@ class Resolver:
 
     def first(self, request: FetchRequest, names: Sequence[str]) -> Resolved:
         """The first of these ``names`` that exists, in place of that of the ``request``."""
-        known = {} if request.fresh else {name: self._host.binding(name) for name in names}
+        known = {} if _needs_trackers(request) else {one: self._host.binding(one) for one in names}
         if request.offline:
             return self._last_known(request, [*known.values()], "offline")
         started_s, left_s = time.monotonic(), request.left_s
@@ -120,7 +134,7 @@ class Resolver:
                 refusal = error
                 continue
             try:
-                record = self._verified(None, name, request.signed_by, until_s)
+                return self._answered(request, name, until_s)
             except NotFound as error:
                 known.pop(name, None)
                 refusal = error
@@ -131,9 +145,40 @@ class Resolver:
                     self._silent_s = time.monotonic()
                 expired = " and the certificate has expired" if isinstance(error, Forbidden) else ""
                 return self._last_known(request, [*known.values()], f"no tracker answers{expired}")
-            else:
-                return Resolved(name, record.content, record)
         raise refusal
+
+    def _answered(self, request: FetchRequest, name: str, until_s: float | None) -> Resolved:
+        """The link is read after the trackers have answered, because it may move meanwhile."""
+        record, distrust = self._look_up(name, until_s), None
+        try:
+            record = self._verified(record, name, request.signed_by, until_s)
+        except NotTrusted as error:
+            distrust = error
+        linked = None if request.fresh else self._host.linked(name)
+        if linked is not None and not _is_same(linked, record):
+            linked = replace(linked, publishers_ms=record.publishers_ms)
+            return self._by_link(request, name, linked, record)
+        if distrust is not None:
+            raise distrust
+        return Resolved(name, record.content, record)
+
+    def _by_link(
+        self, request: FetchRequest, reference: str, linked: FileRecord, named: FileRecord
+    ) -> Resolved:
+        """The ``linked`` version, in place of the one that the trackers have ``named``."""
+        signed_as = reference if linked.pointer else linked.versioned
+        self._check(linked, signed_as, request.signed_by, earlier=True)
+        found = Resolved(reference, linked.content, linked, tag_version=named.version)
+        if self._is_warning_due(reference, linked.version, named.version):
+            _log.warning("%s: %s", reference, found.held_back)
+        return found
+
+    def _is_warning_due(self, *about: object) -> bool:
+        now_s = time.monotonic()
+        if now_s - self._warned_s.get(about, -math.inf) < WARN_S:
+            return False
+        self._warned_s[about] = now_s
+        return True
 
     def _patience_s(self, left_s: float | None) -> float:
         in_outage = time.monotonic() - self._silent_s < OUTAGE_S
@@ -151,17 +196,24 @@ class Resolver:
             )
         # The list of publishers that this user remembers counts; no newer one is asked for.
         reference, record = binding.reference, replace(binding.record, publishers_ms=0)
-        # As a version it may have any age: a newer one may have been seen that did not arrive.
+        found, answer = None, self._host.last_answer(reference) or binding
+        if (linked := self._host.linked(reference)) is not None:  # it may have moved meanwhile
+            record = replace(linked, publishers_ms=0)
         signers = [one for one in signers_of(request.signed_by) if one != ANYBODY]
-        self._check(record, reference if signers else record.versioned, signers)
-        key, now_s = (record.name, record.version), time.monotonic()
-        if now_s - self._warned_s.get(key, -math.inf) >= WARN_S:
-            self._warned_s[key] = now_s
+        if linked is not None and not _is_same(linked, answer.record):
+            limited = replace(request, signed_by=signers)
+            found = self._by_link(limited, reference, record, answer.record)
+        else:
+            # As a version it may have any age: a newer one may have been seen that did not arrive.
+            record = record if linked is None else replace(answer.record, publishers_ms=0)
+            self._check(record, reference if signers else record.versioned, signers)
+        if self._is_warning_due(record.name, record.version):
             _log.warning(
                 "%s: using v%d of %s from this host, as verified %s ago",
                 *(cause, record.version, reference, duration(binding.age_s)),
             )
-        return Resolved(reference, record.content, record, binding.age_s, is_local=True)
+        found = found or Resolved(reference, record.content, record)
+        return replace(found, age_s=binding.age_s, is_local=True)
 
     def _by_id(self, request: FetchRequest, content: bytes) -> Resolved:
         asked = content.hex()
@@ -169,7 +221,8 @@ class Resolver:
             raise BadRequest(
                 "a content id needs no signature; nothing was fetched. Omit --signed-by"
             )
-        if request.offline or (not request.fresh and self._host.store_with(content) is not None):
+        may_be_local = not _needs_trackers(request)
+        if request.offline or (may_be_local and self._host.store_with(content) is not None):
             return Resolved(asked, content, self._host.record_of(content), is_local=True)
         return Resolved(asked, content, self.record_of(request, content))
 
@@ -188,7 +241,7 @@ class Resolver:
         contents = self._host.starting_with(digits)
         try:
             until_s = request.options.until_s
-            if contents and not request.fresh:
+            if contents and not _needs_trackers(request):
                 until_s = time.monotonic() + self._patience_s(request.left_s)
             limited = replace(request, options=replace(request.options, until_s=until_s))
             with suppress(NotFound):
@@ -200,7 +253,7 @@ class Resolver:
                 required = named is None and not contents
                 contents |= self._published(request, digits, required=required)
         except _NO_ANSWER:
-            if request.fresh or not (contents or named):
+            if _needs_trackers(request) or not (contents or named):
                 raise
         content = short_ids.only(text, contents | ({named.content} if named else set()))
         if content is None:
@@ -310,6 +363,14 @@ class Resolver:
         """None: the cluster has no identity, so nothing is signed."""
         credentials, lists = self._trackers.identity, self._trackers.publisher_lists
         return None if credentials is None else Verification(credentials, user_state(), lists)
+
+
+def _needs_trackers(request: FetchRequest) -> bool:
+    return request.fresh or request.seed
+
+
+def _is_same(one: FileRecord, other: FileRecord) -> bool:
+    return (one.version, one.content) == (other.version, other.content)
 
 
 def _limit(until_s: float | None) -> dict[str, Any]:
