@@ -1,8 +1,8 @@
 """Real agents, stores and paths around the real state machine, on a virtual clock.
 
 * :mod:`world`: the fleet and its operator; read it first. :mod:`host`: one host.
-* :mod:`trackers`, :mod:`turns`, :mod:`transfers`, :mod:`versions`: what stands in for sockets,
-  threads and pushed files.
+* :mod:`trackers`, :mod:`turns`, :mod:`transfers`, :mod:`versions`, :mod:`origins`: what stands in
+  for sockets, threads, pushed files and origins.
 * :mod:`promises` and :mod:`checks`: what must hold.
 * :mod:`sweep`, :mod:`stories`, :mod:`random_runs`: what happens. :mod:`seeded_run`: the faults
   that runs share.

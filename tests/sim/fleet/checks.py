@@ -17,7 +17,7 @@ class Checks:
     def __init__(self, fleet):
         self._fleet = fleet
         self.evictions = 0
-        self._index, self._rollouts, self._copies = 0, {}, {}
+        self._index, self._rollouts, self._copies, self._repos = 0, {}, {}, {}
         self._stored = defaultdict(set)
         self._changes = {}
         """By host: of its disk, when it was last looked at."""
@@ -33,6 +33,7 @@ class Checks:
             self._index = fleet.trackers.index
             self._rollouts = {name: fleet.operator.rollout(name) for name in fleet.placed}
             self._copies = {name: fleet.operator.copies(name) for name in fleet.versions}
+            self._repos = {name: fleet.operator.rollout(name) for name in fleet.placed_repos}
 
     def _is_new(self, host, *check):
         is_new = check not in self._passed[host]
@@ -64,6 +65,8 @@ class Checks:
     def _check_eviction(self, host, version):
         fleet = self._fleet
         self.evictions += 1
+        if version not in fleet.versions.values():
+            return  # its origin still has it
         (name,) = (name for name, one in fleet.versions.items() if one is version)
         is_linked = (host.top / version.content.hex()).exists()
         require(not is_linked or host.places is not None, Promise.FREES, f"{name} on {host}")
@@ -83,6 +86,7 @@ class Checks:
     def always(self):
         self._ask()
         self._check_placed()
+        self._check_repos()
         self._check_copies()
         self._check_assignments()
 
@@ -99,6 +103,16 @@ class Checks:
                     self._check_still_has_one(host, reference)
                     had.add((host, reference))
         self._had = had
+
+    def _check_repos(self):
+        fleet = self._fleet
+        for name, rollout in self._repos.items():
+            for row in rollout.hosts:
+                host = fleet.hosts.get(row.peer)
+                if host is not None and row.state == "has" and self._is_new(host, name):
+                    files = fleet.hub[fleet.placed_repos[name]]
+                    is_whole = all(host.holds(one) or one.content in host.damaged for one in files)
+                    require(is_whole, Promise.HAS, f"{host} has {name}, and lacks a file of it")
 
     def _check_has(self, host, reference, record):
         said = f"{host} has {reference} = v{record.version}, and"
@@ -183,6 +197,11 @@ class Checks:
         live = {one.peer for one in fleet.operator.agents() if one.state == "live"}
         yield from (f"{peer} is not live" for peer in fleet.hosts if peer not in live)
         yield from (f"{host} is down" for host in fleet.hosts.values() if not host.is_up)
+        yield from (f"{name} is not published" for name in fleet.unpublished)
+        for name, rollout in self._repos.items():
+            for row in rollout.hosts:
+                if row.peer in fleet.hosts and row.state != "has":
+                    yield f"{name} is {row.state} on {row.peer}: {row.message}"
         for reference, rollout in self._rollouts.items():
             if self._has_source(fleet.contents[rollout.file.content]):
                 yield from self._lacking_hosts(reference, rollout)

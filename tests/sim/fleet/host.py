@@ -16,6 +16,7 @@ from peer.store.files import file_key
 from peer.store.local.links import VERSIONS, link_of
 from peer.store.upkeep import Upkeep
 from peer.tasks import Scope
+from tests.sim.fleet.origins import OriginReader
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.trackers import Client
 from tests.sim.fleet.transfers import Transfers
@@ -135,7 +136,9 @@ class Host:
                 run=self._starts,
                 commands=self.commands,
             )
-            core.start()
+            origins = OriginReader(self, scope)
+            core.on_removed = origins.repos.removed
+            core.start(origins.bound, origins.repos)
             Upkeep(self.store, scope, wall_s=lambda: self.fleet.wall_ns() / 10**9)
             self.core = core
 
@@ -157,6 +160,10 @@ class Host:
         self.disk.calls.clear()
         if self._turns is not None:
             self._turns.kill()
+        if self.store is not None:  # the system releases the locks of a process that dies
+            locks = self.store._arrivals._fetches
+            while locks:
+                os.close(locks.popitem()[1])
 
     def crash(self, keep, down_s=0.0):
         """A power cut (:meth:`FaultyDisk.power_cut`); None: only the agent is killed."""

@@ -6,7 +6,6 @@ Each is a job that may pause or die at any call to the trackers. Only its files 
 from __future__ import annotations
 
 import logging
-from contextlib import ExitStack
 from itertools import count
 from types import SimpleNamespace
 from unittest.mock import patch
@@ -42,7 +41,6 @@ class PushFleet(Fleet):
         self.pushes: list[Publisher] = []
         self.names = PushChecks(self)
         self.trackers.after_entry = self.names.after_entry
-        self._patches = ExitStack()
 
     def __enter__(self):
         self._patches.enter_context(
@@ -50,13 +48,14 @@ class PushFleet(Fleet):
         )
         self.directory.mkdir(parents=True)
         (self.directory / "source").write_text("It is listed, and stands for the version.")
-        return self
+        return super().__enter__()
 
     def __exit__(self, *error):
-        with self._patches:
+        try:
             for push in self.pushes:
                 push.kill()
-        super().__exit__(*error)
+        finally:
+            super().__exit__(*error)
 
     def step(self, *seconds):
         super().step(*seconds)

@@ -10,6 +10,7 @@ from faulty_disk import SYNC
 
 from peer.cli import store as store_commands
 from peer.store.local.versions import VersionPaths
+from tests.sim.fleet.origins import AWAY
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.versions import LARGE, read_tree
 from tracker_raft.protocol import commands
@@ -365,6 +366,47 @@ def a_host_with_the_content_refuses_its_signer(fleet):
     fleet.run(5)
     join(fleet, "x2")
     fleet.settle(60)
+
+
+@story
+def a_bound_name_is_read_and_published(fleet):
+    hosts = join(fleet, "x1", "y1")
+    files = fleet.place_bound("b")
+    fleet.settle(SOON_S)
+    fleet.is_origin_away = True
+    hosts += join(fleet, "z1")
+    fleet.settle(SOON_S)
+    for host in hosts:
+        require(read_tree(host.link("b")) == files.files, Promise.HAS, f"{host} has no path")
+        require(not host.listed("incoming"), Promise.COLLECTS, f"{host} keeps its draft")
+        host.crash("none")
+
+
+@story
+def a_placed_repository_is_kept_whole(fleet):
+    (host,) = join(fleet, "x1", places=3)
+    fleet.place_repo("org/model")
+    fleet.settle(SOON_S)
+    for number in range(3):
+        cache(fleet, host, f"other{number}")
+    require(not any(fleet.checks.lacking()), Promise.KEEPS, "a job has evicted a placed file")
+    host.crash("none")
+    fleet.run(5)
+    fleet.settle()
+
+
+@story
+def an_origin_is_away_for_a_while(fleet):
+    (host,) = join(fleet, "x1")
+    fleet.is_origin_away = True
+    fleet.place_bound("b")
+    names = "b", fleet.place_repo("org/model")
+    fleet.run(SOON_S)
+    for name in names:
+        row = state(fleet, name, host)
+        require((row.state, row.message) == ("failed", AWAY), Promise.ENDS, f"{name} is {row}")
+    fleet.heal()
+    fleet.settle()
 
 
 @story

@@ -83,6 +83,17 @@ def _repair(fleet, arm):
     return host, hit
 
 
+def _bound(fleet, arm):
+    """A bound name is placed: the host reads its origin, publishes it and makes its path."""
+    (host,) = join(fleet, "x1", places=1)
+    cache(fleet, host, "cached")
+    hit = arm(host)
+    fleet.place_bound("b")
+    _go_on(fleet)
+    _recover(fleet)
+    return host, hit
+
+
 def _go_on(fleet):
     fleet.run(LASTS_S, lambda: not any(fleet.checks.lacking()))
 
@@ -92,7 +103,7 @@ def _recover(fleet):
     fleet.settle()
 
 
-SCENES = {"release": _release, "repair": _repair}
+SCENES = {"release": _release, "repair": _repair, "bound": _bound}
 
 
 def play(fleet, scene, fault, at):

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack, suppress
 from itertools import count
 
 from peer.boundary import BOUNDARY
 from peer.files.removal import remove
 from tests.sim.fleet.checks import Checks
 from tests.sim.fleet.host import Host
+from tests.sim.fleet.origins import waiting_on
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.trackers import Client, Trackers
 from tests.sim.fleet.versions import PIECE, version
+from tracker_raft.errors import NotFound
+from tracker_raft.protocol.placed_repos import BOUND_TO, SCHEME, repo_name
 
 PUBLISHER = "publisher"
 STEP_MIN_S, STEP_MAX_S = 0.5, 5.0
@@ -51,16 +55,28 @@ class Fleet:
         self.tags: dict[str, str] = {}
         self.published: set[bytes] = set()
         """What the publisher serves."""
+        self.at_origins = {}
+        """The files at the origin of each bound name."""
+        self.unpublished: set[str] = set()
+        """The bound names that are placed, and that no host has published yet."""
+        self.hub = {}
+        """The files of each repository, as contents."""
+        self.placed_repos: dict[str, str] = {}
+        """The repositories by the names under which they are placed."""
+        self.is_origin_away = False
         self.checks = Checks(self)
+        self._patches = ExitStack()
         self._publisher, self._defects = Publisher(self), BOUNDARY.counts
         self._swarms = {}
 
     def __enter__(self):
+        self._patches.enter_context(waiting_on(self.now_s))
         return self
 
     def __exit__(self, *_):
-        for host in self.hosts.values():
-            host.switch_off()
+        with self._patches:
+            for host in self.hosts.values():
+                host.switch_off()
         remove(self.directory)
 
     # -- time -------------------------------------------------------------------------------------
@@ -80,6 +96,7 @@ class Fleet:
         self.pass_time(seconds)
         for host in [*self.hosts.values()]:
             host.run()
+            self._follow_bound_names()
             self.checks.after_turn(host)
         require(BOUNDARY.counts == self._defects, Promise.SOUND, "a task raised; see the log")
         self.checks.always()
@@ -102,6 +119,7 @@ class Fleet:
         """All faults end."""
         for host in self.hosts.values():
             host.heal()
+        self.is_origin_away = False
         self.trackers.deliver()
 
     # -- hosts ------------------------------------------------------------------------------------
@@ -134,19 +152,50 @@ class Fleet:
 
     # -- the operator -----------------------------------------------------------------------------
 
+    def _new_version(self):
+        new = version(len(self.contents))
+        self.contents[new.content] = new
+        return new
+
     def push(self, name, copies=0, *, served=True):
         """A new version; returns ``NAME@vN``."""
-        new = version(len(self.contents))
+        new = self._new_version()
         sizes = {"size": new.manifest.size, "manifest_bytes": len(new.manifest.encode())}
         self.operator.publish(name, content=new.content, piece_bytes=PIECE, replace=True, **sizes)
         versioned = self.resolve(name)
-        self.versions[versioned] = self.contents[new.content] = new
+        self.versions[versioned] = new
         if served:
             self.published.add(new.content)
             self.operator.join(PUBLISHER, "127.0.0.1:1", new.content, complete=True, lease_s=3600)
         if copies:
             self.wanted[versioned] = self.operator.keep(versioned, copies).wanted
         return versioned
+
+    def place_bound(self, name):
+        """Bind a name to new files at an origin, and place it on all hosts. Returns the files."""
+        self.at_origins[name] = self._new_version()
+        self.operator.bind_origin(name, f"https://origin.example/{name}")
+        self.operator.place(name)
+        self.unpublished.add(name)
+        return self.at_origins[name]
+
+    def _follow_bound_names(self):
+        """Once a host has published a bound name, it is checked like any placed version."""
+        for name in sorted(self.unpublished):
+            with suppress(NotFound):
+                record, files = self.operator.lookup(name), self.at_origins[name]
+                require(record.content == files.content, Promise.HAS, f"{name} has other files")
+                self.versions[record.versioned], self.placed[name] = files, 0
+                self.unpublished.remove(name)
+
+    def place_repo(self, repo, files=2):
+        """Place a new repository of the Hub on all hosts. Returns the name of the placement."""
+        self.hub[repo] = [self._new_version() for _ in range(files)]
+        name = repo_name(SCHEME + repo)
+        self.operator.bind_origin(name, BOUND_TO)
+        self.operator.place(name)
+        self.placed_repos[name] = repo
+        return name
 
     def unpublish(self, versioned):
         """The publisher stops serving it."""
