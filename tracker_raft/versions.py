@@ -19,12 +19,12 @@ from __future__ import annotations
 
 from typing import Final
 
-SOFTWARE: Final = "0.4.0"
+SOFTWARE: Final = "0.5.0"
 """This release."""
 OLDEST: Final = 1
-NEWEST: Final = 5
+NEWEST: Final = 6
 """This software reads logs and snapshots of cluster versions OLDEST to NEWEST."""
-SOFTWARE_SINCE: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.3.0", 5: "0.4.0"}
+SOFTWARE_SINCE: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.3.0", 5: "0.4.0", 6: "0.5.0"}
 """The first release that supports each version."""
 
 RAISE_VERSION: Final = "raise_version"
@@ -51,8 +51,8 @@ WIDE_LABELS_SINCE: Final = 4
 """From this version on values of labels may have spaces and characters beyond ASCII."""
 
 CONVERGES_SINCE: Final = 5
-"""From this version on only served copies count, and :mod:`~machine.placement.copies.choice` chooses their
-agents."""
+"""From this version on only served copies count, and :mod:`~machine.placement.copies.choice`
+chooses their agents."""
 
 WIDE_TAGS_SINCE: Final = 5
 """From this version on a tag may begin with a digit, and have capitals."""
@@ -62,6 +62,9 @@ PLACED_AHEAD_SINCE: Final = 5
 
 TURNS_SINCE: Final = 5
 """From this version on hosts can take turns to switch to a new version."""
+
+ROLLOUTS_SINCE: Final = 6
+"""From this version on the trackers record what each host runs, and the last good version."""
 
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),

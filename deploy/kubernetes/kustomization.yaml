@@ -4,4 +4,4 @@ kind: Kustomization
 resources: [trackers.yaml, agents.yaml]
 images:
   # Where you have pushed the image of deploy/container/Containerfile.
-  - {name: p2p-cluster, newName: registry.example.com/p2p-cluster, newTag: 0.4.0}
+  - {name: p2p-cluster, newName: registry.example.com/p2p-cluster, newTag: 0.5.0}

@@ -73,7 +73,9 @@ class Placement:
     is_pending: bool = False
     """In a listing: nothing has the name now. Its hosts fetch it once it is pushed."""
     at_once: int | str | None = None
-    """How many hosts switch at a time, or a share such as ``"25%"``; None: all."""
+    """How many hosts of the reference switch at a time, or a share such as ``"25%"``; None: all."""
+    fetch_only: bool = False
+    """Its hosts fetch the files, and run no switch command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +116,12 @@ class Turn:
     """Only in the reply to an ask: it may begin."""
     halted: bool = False
     """Only in the reply to a report: a failure has halted the rollout."""
+    runs: int | None = None
+    """The version that the trackers believe the host runs; 0: none. None: they do not ask."""
+    down: bool = False
+    """They believe that its server is out of service."""
+    back: bool = False
+    """It has a turn, and the reference names a version that has been rolled out before."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +151,10 @@ class Switches:
     halted: bool
     failure: SwitchFailure | None = None
     """The first one."""
+    down: int = 0
+    """Hosts that are out of service after a failure, without the skipped ones."""
+    blocked: SwitchFailure | None = None
+    """As :attr:`Rollout.blocked`."""
 
 
 _NO_TURN = Turn()
@@ -157,6 +169,11 @@ class Assignment:
     record: FileRecord | None
     """What it refers to now; None: it is bound to an origin, and nobody has published it yet."""
     turn: Turn = _NO_TURN
+    fetch_only: bool = False
+    """The name is only preheated on this agent."""
+    fallback: FileRecord | None = None
+    """The last good version, with the tag's signature of that time. Only a host that runs no
+    version gets it, while the rollout cannot go on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,6 +188,8 @@ class Assignments:
     run: int = 0
     """With which it is registered; 0: it is not."""
     copies_revision: int = 0
+    held: tuple[Assignment, ...] = ()
+    """References without a version to fetch, whose links stay as they are."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,6 +207,16 @@ class RolloutHost:
     """None: it is not queued, does not switch and has not failed to."""
     previous: int = 0
     """The version that it returned to after a failed switch; 0: none."""
+    runs: int = 0
+    """The version that it runs, or ran before it went down; 0: none, or it is not known."""
+    down: bool = False
+    """Its last switch command failed, so its server counts as out of service."""
+    skipped: bool = False
+    """The rollout goes past it (``skip_host``)."""
+    retries: bool = False
+    """Its switch has failed, which halts nothing. It tries again by itself."""
+    switching_s: float | None = None
+    """How long it has had its turn; None: it has none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,9 +232,16 @@ class Rollout:
     is_bound: bool = False
     """The name has no version yet, and agents read its files at their origin."""
     at_once: int | None = None
-    """How many hosts switch at a time, over all paced placements; None: all."""
+    """How many hosts switch at a time; None: all."""
     halted: SwitchFailure | None = None
     """The failure that keeps the other hosts from switching."""
+    blocked: SwitchFailure | None = None
+    """A host that is down and cannot try this version, so that no other host may begin."""
+    last_good: int = 0
+    """The latest version whose rollout completed; 0: none."""
+    undo: int = 0
+    """The version to go back to: the last good one, or the one before it if the reference names
+    that; 0: none."""
 
     def count(self, state: RolloutState) -> int:
         return sum(host.state is state for host in self.hosts)

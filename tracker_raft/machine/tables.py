@@ -55,6 +55,7 @@ class Tables:
         self.placements = PlacementTable(limits, digest, *sources)
         self.origins = OriginTable(limits, digest)
         self.placements.is_bound = self.origins.__contains__
+        self.placements.progress.is_revoked = self.access.is_revoked
         self.pushes = PushTable(self.registry, self.placements.copies)
         self.parts: tuple[StatePart, ...] = (
             self.changes,  # first: they are written soon, and later ones then need not be tracked

@@ -69,6 +69,7 @@ from tracker_raft.versions import (
     NEWEST,
     OLDEST,
     RAISE_VERSION,
+    ROLLOUTS_SINCE,
     SESSIONS_GUARDED,
     SWARMS_BOUNDED,
 )
@@ -279,6 +280,8 @@ class TrackerMachine:
         if version >= CONVERGES_SINCE:
             self.placements.copies.converge()
             self.placements.shows_pending = True
+        if version >= ROLLOUTS_SINCE:
+            self.placements.know_hosts(self.time_ms)
         self._tables.access.keeps_long = version >= KEYS_RENEWABLE_SINCE
 
     def on_changes(self, changed: Callable[[], None] | None) -> None:

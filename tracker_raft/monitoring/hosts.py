@@ -138,7 +138,7 @@ class PlacedHosts:
         longest_ms = round((now_s - min(since_s.values(), default=now_s)) * 1000)
         by_status, turns = (
             Counter(statuses.values()),
-            [*self._machine().placements.turns.summaries()],
+            [*self._machine().placements.rollouts.summaries(self._now_ms())],
         )
         self.counts = HostCounts(
             *(live, gone, len(failing), complete, len(since_s), longest_ms),
@@ -153,7 +153,7 @@ class PlacedHosts:
         if key not in placements:
             return None
         row, due = placements.row(key, self._now_ms()), placements.due(key)
-        halt = _halt(row, placements.turns.summary(row["name"]))
+        halt = _halt(row, placements.rollouts.replies.summary(row["name"], self._now_ms()))
         states, switches = Counter[str](), Counter[tuple[str, str | None]]()
         percent = rate_bytes_s = stored = 0
         shown, peers = list[Row](), list(due.peers)

@@ -47,6 +47,7 @@ from tracker_raft.protocol.quotas import *
 from tracker_raft.protocol.records import *
 from tracker_raft.protocol.retention import *
 from tracker_raft.protocol.role_requests import *
+from tracker_raft.protocol.rollouts import *
 from tracker_raft.protocol.rollover import *
 from tracker_raft.protocol.sessions import *
 from tracker_raft.protocol.staging import *

@@ -40,11 +40,14 @@ FAILURES_MAX: Final = 1_000
 """More than an agent has assignments."""
 
 
-def ready_mark(reference: str, record: FileRecord | None) -> bytes:
-    """Stands for one assignment with all that an agent verifies of it."""
+def ready_mark(reference: str, record: FileRecord | None, *, fetch_only: bool = False) -> bytes:
+    """Stands for one assignment with all that an agent verifies of it. ``fetch_only``: the host
+    has the files of a preheated version, and does not claim to run it."""
     fields: list[object] = [reference]
     if record is not None:
         fields += record.version, bytes(record.content), record.signature, record.pointer
+    if fetch_only:
+        fields.append("fetch_only")
     return blake2b(msgpack.packb(fields), digest_size=READY_MARK_BYTES).digest()
 
 

@@ -9,7 +9,7 @@ spec:
   securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001}
   containers:
     - name: job
-      image: registry.example.com/p2p-cluster:0.4.0
+      image: registry.example.com/p2p-cluster:0.5.0
       args: [get, team/a, --output, /data/a]
       env:
         - {name: P2P_IDENTITY, value: /identity}

@@ -27,7 +27,6 @@ from tracker_raft.client.results import (
     Placement,
     Rollout,
     RolloutHost,
-    SwitchFailure,
 )
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -227,8 +226,8 @@ class PlacementCalls:
             file = read_reply(make(), reply, _file)
             unassigned = read_reply(make(), reply, lambda body: count_of(body, "unassigned"))
             is_bound = read_reply(make(), reply, lambda body: body.get("bound") is True)
-            pace = read_reply(make(), reply, _pace)
-            found = Rollout(name, file, tuple(hosts), unassigned, is_bound, *pace)
+            state = read_reply(make(), reply, _rollout_state)
+            found = Rollout(name, file, tuple(hosts), unassigned, is_bound, **state)
         return found
 
     def report_agent(
@@ -304,16 +303,23 @@ def _placement(row: dict[str, Any]) -> Placement:
     at_once: int | str | None = _optional(row, "at_once") or None
     if percent := _optional(row, "at_once_percent"):
         at_once = f"{percent}%"
-    return Placement(str(row["name"]), str(row["on"]), copies, hosts, left_s, is_pending, at_once)
+    name, on, fetch_only = str(row["name"]), str(row["on"]), row.get("fetch_only") is True
+    return Placement(name, on, copies, hosts, left_s, is_pending, at_once, fetch_only)
 
 
 def _optional(row: dict[str, Any], key: str) -> int:
     return count_of(row, key) if key in row else 0
 
 
-def _pace(body: dict[str, Any]) -> tuple[int | None, SwitchFailure | None]:
-    halted = failure_of(body["halted"]) if "halted" in body else None
-    return _optional(body, "at_once") or None, halted
+def _rollout_state(body: dict[str, Any]) -> dict[str, Any]:
+    """The fields of :class:`Rollout` that older trackers omit."""
+    return {
+        "at_once": _optional(body, "at_once") or None,
+        "halted": failure_of(body["halted"]) if "halted" in body else None,
+        "blocked": failure_of(body["blocked"]) if "blocked" in body else None,
+        "last_good": _optional(body, "last_good"),
+        "undo": _optional(body, "undo"),
+    }
 
 
 def _agent(row: dict[str, Any]) -> AgentRecord:
@@ -341,6 +347,11 @@ def rollout_host(row: dict[str, Any]) -> RolloutHost:
         str(row["message"]),
         SwitchState(row["switch"]) if "switch" in row else None,
         _optional(row, "previous"),
+        runs=_optional(row, "runs"),
+        down=row.get("down") is True,
+        skipped=row.get("skipped") is True,
+        retries=row.get("retries") is True,
+        switching_s=count_of(row, "switching_ms") / 1000 if "switching_ms" in row else None,
     )
 
 
@@ -349,12 +360,19 @@ def _file(body: dict[str, Any]) -> FileRecord | None:
 
 
 def _assignment(row: dict[str, Any]) -> Assignment:
-    return Assignment(str(row["name"]), _file(row), turn_of(row.get("turn", {})))
+    return Assignment(
+        str(row["name"]),
+        _file(row),
+        turn_of(row.get("turn", {})),
+        fetch_only=row.get("fetch_only") is True,
+        fallback=FileRecord.from_wire(row["fallback"]) if "fallback" in row else None,
+    )
 
 
 def _assignments(body: dict[str, Any]) -> Assignments:
     placed, kept = (
         tuple(map(_assignment, rows)) for rows in (body["assignments"], body.get("kept", ()))
     )
-    counts = (count_of(body, key) for key in ("run", "copies") if "run" in body)
-    return Assignments(str(body["revision"]), placed, kept, *counts)
+    run, revision = (count_of(body, key) if "run" in body else 0 for key in ("run", "copies"))
+    held = tuple(map(_assignment, body.get("held", ())))
+    return Assignments(str(body["revision"]), placed, kept, run, revision, held)

@@ -37,6 +37,9 @@ class TurnCalls:
         *,
         previous: int = 0,
         serial: int = 0,
+        runs: int | None = None,
+        down: bool = False,
+        interrupted: bool = False,
         deadline_s: Duration | None = None,
     ) -> Turn:
         """Ask for the turn of agent ``peer`` to switch ``name``, or report how the switch ended.
@@ -45,9 +48,34 @@ class TurnCalls:
         host returns to. ``serial``: count it up with each call, so that a late report cannot undo a
         newer one. Raises :class:`NotFound` unless the agent is registered, and :class:`Conflict` if
         that is with another ``run``.
+
+        ``runs``: the version that the host runs, or 0. It needs cluster version 6, as do ``down``
+        and ``interrupted`` (:class:`~tracker_raft.protocol.rollouts.ReportSwitch`).
         """
         fields = peer, run, name, version, content, step, _one_line(message), previous, serial
-        operation = commands.ReportTurn(*fields)
+        if runs is None:
+            operation = commands.ReportTurn(*fields)
+        else:
+            operation = commands.ReportSwitch(*fields, runs, down, interrupted)
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(operation, reply, lambda body: turn_of(body["turn"]))
+
+    def report_running(
+        self,
+        peer: str,
+        run: int,
+        name: str,
+        runs: int,
+        *,
+        down: bool = False,
+        serial: int = 0,
+        deadline_s: Duration | None = None,
+    ) -> Turn:
+        """Say which version of ``name`` the host of agent ``peer`` runs, outside of a turn.
+
+        It needs cluster version 6. The arguments and errors are those of :meth:`report_turn`.
+        """
+        operation = commands.ReportRunning(peer, run, name, runs, down, serial)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: turn_of(body["turn"]))
 
@@ -111,6 +139,9 @@ def turn_of(row: dict[str, Any]) -> Turn:
         asks=count_of(row, "asks"),
         granted=row.get("granted") is True,
         halted=row.get("halted") is True,
+        runs=count_of(row, "runs") if "runs" in row else None,
+        down=row.get("down") is True,
+        back=row.get("back") is True,
     )
 
 
@@ -129,4 +160,6 @@ def _switches(row: dict[str, Any]) -> Switches:
         count_of(row, "failed"),
         row["halted"] is True,
         failure_of(row["failure"]) if "failure" in row else None,
+        down=count_of(row, "down") if "down" in row else 0,
+        blocked=failure_of(row["blocked"]) if "blocked" in row else None,
     )

@@ -16,6 +16,11 @@ def place(op: ops.AddPlacement, tables: Tables, call: Call) -> Reply:
 
 
 @handler
+def preheat(op: ops.Preheat, tables: Tables, call: Call) -> Reply:
+    return tables.placements.place(op, call.actor, call.time_ms)
+
+
+@handler
 def unplace(op: ops.EndPlacement, tables: Tables, call: Call) -> Reply:
     return tables.placements.unplace(op, call.time_ms)
 
@@ -39,12 +44,27 @@ def placements(op: ops.ReadPlacements, tables: Tables, call: Call) -> Reply:
 @handler
 def rollout(op: ops.ReadRollout, tables: Tables, call: Call) -> Reply:
     require_seen(op.name, tables, call)
-    return tables.origins.explain(op.name, tables.placements.rollout(op))
+    return tables.origins.explain(op.name, tables.placements.rollout(op, call.now_ms))
 
 
 @handler
 def turn(op: ops.ReportTurn, tables: Tables, call: Call) -> Reply:
-    return tables.placements.turns.report(op)
+    return tables.placements.rollouts.report(op)
+
+
+@handler
+def report_switch(op: ops.ReportSwitch, tables: Tables, call: Call) -> Reply:
+    return tables.placements.rollouts.report(op)
+
+
+@handler
+def report_running(op: ops.ReportRunning, tables: Tables, call: Call) -> Reply:
+    return tables.placements.rollouts.report(op)
+
+
+@handler
+def skip_host(op: ops.SkipHost, tables: Tables, call: Call) -> Reply:
+    return tables.placements.skip(op)
 
 
 @handler
@@ -55,7 +75,7 @@ def retry_rollout(op: ops.RetryRollout, tables: Tables, call: Call) -> Reply:
 @handler
 def switches(op: ops.ReadSwitches, tables: Tables, call: Call) -> Reply:
     require_turns(tables.version)
-    return tables.placements.turns.page(op, tables.namespaces.view(call.actor))
+    return tables.placements.rollouts.page(op, tables.namespaces.view(call.actor), call.now_ms)
 
 
 @handler
@@ -65,7 +85,7 @@ def register_agent(op: ops.RegisterAgent, tables: Tables, call: Call) -> Reply:
 
 @handler
 def report_copies(op: ops.ReportCopies, tables: Tables, call: Call) -> Reply:
-    return tables.placements.copies.report(op, call.time_ms)
+    return tables.placements.report_copies(op, call.time_ms)
 
 
 @handler
@@ -106,4 +126,4 @@ def missing_copies(op: ops.ReadMissingCopies, tables: Tables, call: Call) -> Rep
 
 @handler
 def drain(op: ops.Drain, tables: Tables, call: Call) -> Reply:
-    return tables.placements.copies.drain(op, call.time_ms)
+    return tables.placements.drain(op, call.time_ms)

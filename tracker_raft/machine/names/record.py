@@ -16,7 +16,7 @@ Rules
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import msgpack
@@ -186,18 +186,18 @@ def to_pack(history: VersionHistory) -> tuple[object, ...]:
 
 
 def versions_to_keep(
-    name: str, history: VersionHistory, kept_max: int, wanted: int
+    name: str, history: VersionHistory, kept_max: int, wanted: int, spared: Collection[int] = ()
 ) -> Sequence[Version]:
     """The present versions that are kept when a new one is published.
 
     ``wanted``: untagged versions to keep by the retention policy, including the new one; 0: all.
     With ``kept_max`` versions the oldest untagged one is dropped. Raises :class:`LimitReached` if
-    all have tags.
+    all have tags. The ``spared`` versions stay as if they had tags.
     """
     kept = history.kept
     if len(kept) < (wanted or kept_max):
         return kept
-    tagged = dict.fromkeys(version for _, version in history.tags)
+    tagged = {*spared, *(version for _, version in history.tags)}
     if wanted:
         newest = len(kept) + 1 - wanted
         kept = [one for at, one in enumerate(kept) if at >= newest or one.version in tagged]
@@ -206,8 +206,9 @@ def versions_to_keep(
     for at, record in enumerate(kept):
         if record.version not in tagged:
             return [*kept[:at], *kept[at + 1 :]]
+    running = " or run on hosts" if spared else ""
     raise LimitReached(
-        f"{name!r} has {len(kept)} versions, limit {kept_max}, and all of them have tags; "
+        f"{name!r} has {len(kept)} versions, limit {kept_max}, and all of them have tags{running}; "
         f"nothing was changed. Remove a tag or a version first"
     )
 

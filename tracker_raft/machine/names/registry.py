@@ -5,7 +5,7 @@ Rules
 * A name has versions 1, 2, 3..., of which the newest ``versions_per_name_max`` are kept. A number
   is never reused while the name exists. Removing the last version removes the name.
 * A new version drops the oldest one without a tag, once there are too many. If the retention policy
-  sets a lower number, it drops all older versions without a tag.
+  sets a lower number, it drops all older versions without a tag. It spares those that hosts run.
 * Publishing the newest content again changes nothing. Other content needs ``replace``.
 * The content id determines size, manifest length and piece length. A publish with the same id and
   other values is refused.
@@ -22,7 +22,7 @@ so byte order and the order of Python strings are the same.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice, repeat
 from operator import itemgetter
@@ -109,6 +109,8 @@ class Registry(StatePart):
     ) -> None:
         self.versions = 0
         """Versions of all names together."""
+        self.spared: Callable[[str], Collection[int]] = lambda name: ()
+        """The versions of a name that only an explicit removal may take away."""
         self._limits = limits
         self._digest = digest
         self._changes = changes
@@ -150,7 +152,7 @@ class Registry(StatePart):
         if newest.content == wanted.content:
             return {"file": newest.record(wanted.name, history.tags).to_wire(), "created": False}
         version = Version(history.highest + 1, *naming.fields_of(wanted, signature)[1:], account.id)
-        stay = versions_to_keep(wanted.name, history, *self._kept_max())
+        stay = versions_to_keep(wanted.name, history, *self._kept_max(), self.spared(wanted.name))
         self._replace(wanted.name, history, version.version, [*stay, version])
         return {"file": version.record(wanted.name, history.tags).to_wire(), "created": True}
 
@@ -171,7 +173,7 @@ class Registry(StatePart):
             )
         else:
             naming.require_next(wanted.name, signature, history)
-            versions_to_keep(wanted.name, history, *self._kept_max())
+            versions_to_keep(wanted.name, history, *self._kept_max(), self.spared(wanted.name))
         return history
 
     def _bind(
@@ -224,9 +226,12 @@ class Registry(StatePart):
         and never the newest."""
         kept_max, wanted = self._kept_max()
         if not history.kept or history.kept[-1].version < version:
-            return versions_to_keep(name, history, kept_max, wanted)
+            return versions_to_keep(name, history, kept_max, wanted, self.spared(name))
         older = history._replace(kept=history.kept[:-1])
-        return [*versions_to_keep(name, older, kept_max - 1, 0), history.kept[-1]]
+        return [
+            *versions_to_keep(name, older, kept_max - 1, 0, self.spared(name)),
+            history.kept[-1],
+        ]
 
     def _add(self, name: str, version: Version) -> None:
         """Add a version with a number that was reserved."""
@@ -383,14 +388,14 @@ class Registry(StatePart):
         return {"removed": [one.record(name, history.tags).to_wire() for one in removed]}
 
     def take_away(self, name: str, versions: Sequence[int], place: Place) -> int:
-        """Remove the untagged ones among these versions of ``name``; returns the number of changes.
+        """Remove these versions, unless they are tagged or spared; returns the number of changes.
 
         Each is a change of its own from ``place`` on. If no version is left, there is one change.
         """
         index, position = place
         history = self.history(name)
-        tagged = dict.fromkeys(version for _, version in history.tags)
-        going = [version for version in versions if version not in tagged]
+        staying = {*self.spared(name), *(version for _, version in history.tags)}
+        going = [version for version in versions if version not in staying]
         if len(going) == len(history.kept):
             self._changes.place = place
             self._replace(name, history, history.highest, [])

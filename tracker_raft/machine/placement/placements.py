@@ -9,14 +9,13 @@ Rules
   (:mod:`~machine.placement.copies.table`). Before, its agents follow from their weights alone.
 * What an agent should have is its *assignments*. Their *revision* is a hash of them. So all
   trackers agree on it, and an agent can change to another one.
-* A placement may limit how many hosts switch at a time (:mod:`~machine.placement.rollouts.turns`).
+* A placement may limit how many hosts switch at a time (:mod:`~machine.placement.rollouts`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
-from functools import partial
 from hashlib import blake2b
 from itertools import accumulate, islice
 from operator import itemgetter
@@ -40,9 +39,10 @@ from tracker_raft.machine.placement.agents.rendezvous import (
 from tracker_raft.machine.placement.agents.table import AgentTable
 from tracker_raft.machine.placement.copies.demands import Demand
 from tracker_raft.machine.placement.copies.table import CopyTable
-from tracker_raft.machine.placement.rollouts.limits import Pace, PaceTable
+from tracker_raft.machine.placement.rollouts.cluster import Rollouts
+from tracker_raft.machine.placement.rollouts.limits import Limit
+from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.progress import AgentProgress, DueVersion
-from tracker_raft.machine.placement.rollouts.turns import TurnTable
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
@@ -50,7 +50,7 @@ from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.access import Actor, check_key
 from tracker_raft.protocol.agents import ReportAgent
 from tracker_raft.protocol.commands import FileRecord, split_reference
-from tracker_raft.protocol.copies import RegisterAgent, ready_mark
+from tracker_raft.protocol.copies import Drain, RegisterAgent, ReportCopies, ready_mark
 from tracker_raft.protocol.fields import is_wide_tag
 from tracker_raft.protocol.namespaces import namespace_of
 from tracker_raft.protocol.placed_repos import is_repo, mark_of
@@ -61,10 +61,13 @@ from tracker_raft.protocol.placements import (
     ReadPlacements,
     ReadRollout,
 )
+from tracker_raft.protocol.rollouts import Preheat, SkipHost
 
 REVISION_BYTES: Final = 8
 ASSIGNMENTS_BYTES_MAX: Final = 900_000
 """Kept versions that have failed are assigned as far as the reply stays below this."""
+FALLBACKS_MAX: Final = 16
+"""Last good versions in the assignments of an agent. The next follow when it runs these."""
 
 
 class PlacementRow(NamedTuple):
@@ -109,9 +112,21 @@ class PlacementTable(TimedPart):
         self._agents = AgentTable(limits, digest)
         sources = registry, swarm, namespaces, self._agents
         self.copies = CopyTable(digest, *sources, self._placed, self._placed_on, self._reassign)
-        self._paces = PaceTable(digest, self._agents, self.copies.demands, namespaces, self._ons)
-        hosts = self._agents, self.copies.holders, self._paces
-        self.turns = TurnTable(digest, registry, namespaces, *hosts, self._wake)
+        self._chosen = ChosenAgents(self._who_may_have)
+        members = Members(
+            digest, self._agents, self._chosen, self.copies.demands, namespaces, self._ons
+        )
+        self.rollouts = Rollouts(
+            digest,
+            registry,
+            namespaces,
+            self._agents,
+            self.copies,
+            members,
+            wake=self._wake,
+            wake_placed=self._wake_placed,
+        )
+        self._agents.on_forgotten = self._forgotten
         self.progress = AgentProgress(
             self._agents, swarm, self.copies.holders, self.copies.failures
         )
@@ -123,7 +138,6 @@ class PlacementTable(TimedPart):
         self._by_name: dict[str, dict[PlacementKey, None]] = {}
         """By the name without its version or tag."""
         self._next_end_ms: int | None = None
-        self._chosen = ChosenAgents(self._who_may_have)
         self._rights = namespaces.generation
         self._files: dict[str, dict[str, Any] | None] = {}
         """Records by reference, until their names change."""
@@ -144,14 +158,31 @@ class PlacementTable(TimedPart):
             self._chosen.leave(agent.peer)  # and choose it again only for what it may have
         self._chosen.enter(agent.peer, agent.labels)
         if before is None or before.gone or not before.is_like(agent):
-            self.turns.agent_changed(agent.peer)
+            self.rollouts.table.agent_changed(agent.peer)
         if isinstance(said, RegisterAgent):
-            if (holder := self.copies.holders.get(said.peer)) and holder.run != said.run:
-                self.turns.agent_restarted(said.peer)
+            self.rollouts.table.agent_registers(said.peer, said.run)
             self.copies.register(said.peer, said.run, now_ms)
         if self._counts_copies:
             self.copies.agent_reported(before, agent, now_ms)
         return {"lease_ms": agent.ttl_ms}
+
+    def report_copies(self, said: ReportCopies, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound` or :class:`Conflict`."""
+        before = self.copies.holders.require(said.peer).ready
+        reply = self.copies.report(said, now_ms)
+        if self.rollouts.knows_hosts and said.ready != before:
+            self.rollouts.current.marks_changed(said.peer, before, said.ready)
+        return reply
+
+    def drain(self, wanted: Drain, now_ms: int) -> dict[str, Any]:
+        """Raises :class:`NotFound` or :class:`LimitReached`."""
+        reply = self.copies.drain(wanted, now_ms)
+        self.rollouts.current.host_drained(wanted.host)
+        return reply
+
+    def _forgotten(self, peer: str) -> None:
+        if self.rollouts.knows_hosts:
+            self.rollouts.current.agent_changed(peer)
 
     def says_nothing_new(self, said: ReportAgent, actor: Actor | None) -> bool:
         """Whether a report only renews the lease."""
@@ -164,18 +195,22 @@ class PlacementTable(TimedPart):
     def expire(self, now_ms: int) -> None:
         """End leases of agents, and placements."""
         self._entry_rights = self._namespaces.generation
+        if self.rollouts.knows_hosts:
+            self.rollouts.current.begin_entry(now_ms)
         for peer in self._agents.expire(now_ms):
             self._chosen.leave(peer)
             self.copies.agent_gone(peer, now_ms)
-            self.turns.agent_gone(peer)
+            self.rollouts.table.agent_gone(peer)
         if self._next_end_ms is not None and self._next_end_ms <= now_ms:
             for key, row in [*self._rows.items()]:
                 if row.ends_ms and row.ends_ms <= now_ms:
-                    self._drop(key)
-            self.turns.settle()
+                    self._end(key)
+            self.rollouts.table.settle()
+        self.rollouts.current.expire()
 
     def next_expiry_ms(self, time_ms: int) -> int | None:
-        times = self._agents.next_expiry_ms(), self._next_end_ms, self.copies.due_ms
+        times = [self._agents.next_expiry_ms(), self._next_end_ms]
+        times += self.copies.due_ms, self.rollouts.current.due_ms
         return min((time_ms for time_ms in times if time_ms is not None), default=None)
 
     # -- copies -----------------------------------------------------------------------------------
@@ -193,6 +228,10 @@ class PlacementTable(TimedPart):
                 self._chosen.unplace(row[:2])
                 self.copies.demands.choose(self._demand(row), peers)
 
+    def know_hosts(self, now_ms: int) -> None:
+        """The cluster is at version 6."""
+        self.rollouts.upgrade({name for name, _ in self._rows}, now_ms)
+
     def _demand(self, row: PlacementRow) -> Demand:
         self._chosen.watch(row[:2])
         return self.copies.demands.put(Demand(row[:2], row.on, row.copies, row.copies))
@@ -204,7 +243,7 @@ class PlacementTable(TimedPart):
             if self._entry_rights != self._namespaces.generation:
                 self.copies.rights_changed(now_ms)
             self.copies.end_entry(now_ms)
-            self.turns.settle()
+            self.rollouts.table.settle()
 
     def _placed(self, name: str) -> list[str]:
         return [reference for reference, _ in self._by_name.get(name, ())]
@@ -217,9 +256,12 @@ class PlacementTable(TimedPart):
     def _wake(self, peer: str) -> None:
         self._chosen.affected[peer] = None
 
+    def _wake_placed(self, reference: str) -> None:
+        self._moved.update(((reference, on), None) for on in self._ons(reference))
+
     def _reassign(self, peer: str) -> None:
         self._wake(peer)
-        self.turns.agent_changed(peer)
+        self.rollouts.table.agent_changed(peer)
 
     def _ons(self, reference: str) -> list[str]:
         """The selectors of the placements of a reference, in no order."""
@@ -245,8 +287,8 @@ class PlacementTable(TimedPart):
                 f"{wanted.name!r} is placed on {wanted.on or 'all hosts'} already, without an end; "
                 f"nothing was done"
             )
-        if not wanted.is_paced and self._paces.get(key) is not None:
-            self.turns.require_running(wanted.name)
+        if not wanted.is_paced:
+            self.rollouts.before_removing_limit(key)
         ends_ms = now_ms + wanted.ttl_ms if wanted.ttl_ms else 0
         owner = "" if actor is None else actor.key
         row = PlacementRow(*key, wanted.copies, ends_ms, owner)
@@ -254,9 +296,10 @@ class PlacementTable(TimedPart):
         peers, marks = ([], {}) if before is None else ([*before.chosen], {**before.marks})
         if present is not None:
             self._drop(key)
+        self.rollouts.members.set_preheat(key, is_preheat=isinstance(wanted, Preheat))
         self._put(row)
         if wanted.is_paced:
-            self._paces.put(Pace(*key, wanted.at_once, wanted.at_once_percent))
+            self.rollouts.limits.put(Limit(*key, wanted.at_once, wanted.at_once_percent))
         if (demand := self.copies.demands.all.get(key)) is not None:
             self.copies.demands.choose(demand, peers)
             if before is not None and before.content == demand.content:
@@ -291,15 +334,23 @@ class PlacementTable(TimedPart):
             raise NotFound(f"{self._not_placed(wanted.name, wanted.on)}; nothing was done")
         shown = [self._shown(row, now_ms) for row in ended]
         for row in ended:
-            self._drop((row.name, row.on))
-        self.turns.settle()
+            self._end((row.name, row.on))
+        self.rollouts.table.settle()
         return {"placements": shown}
 
     def retry(self, name: str) -> dict[str, Any]:
         """The reply to ``retry_rollout``. Raises :class:`NotFound`."""
+        self._require_placed(name)
+        return self.rollouts.table.retry(name)
+
+    def skip(self, wanted: SkipHost) -> dict[str, Any]:
+        """The reply to ``skip_host``. Raises :class:`NotFound` or :class:`Conflict`."""
+        self._require_placed(wanted.name)
+        return self.rollouts.current.skip(wanted)
+
+    def _require_placed(self, name: str) -> None:
         if not self._of(name):
             raise NotFound(f"{self._not_placed(name)}; nothing was done")
-        return self.turns.retry(name)
 
     def _of(self, name: str) -> list[PlacementRow]:
         """The placements of exactly this reference."""
@@ -324,8 +375,14 @@ class PlacementTable(TimedPart):
         else:
             self._chosen.place(key, row.copies)
         self._digest.add("placement", *row)
-        self.turns.placements_changed(row.name)
+        self.rollouts.table.placements_changed(row.name)
         self._changes.named = self.names_changed
+
+    def _end(self, key: PlacementKey) -> None:
+        """Drop a placement that no other one replaces."""
+        limit = self.rollouts.limits.get(key)
+        self._drop(key)
+        self.rollouts.placement_ended(limit)
 
     def _drop(self, key: PlacementKey) -> None:
         row = self._rows.pop(key)
@@ -337,8 +394,9 @@ class PlacementTable(TimedPart):
             self._note_ends()
         self._chosen.unplace(key)
         self.copies.demands.drop(key)
-        self._paces.drop(key)
-        self.turns.placements_changed(row.name)
+        self.rollouts.limits.drop(key)
+        self.rollouts.members.set_preheat(key, is_preheat=False)
+        self.rollouts.table.placements_changed(row.name)
         self._touched.pop(key, None)
         self._moved.pop(key, None)
         self._files.pop(row.name, None)
@@ -360,7 +418,7 @@ class PlacementTable(TimedPart):
                 self._touched.update(self._by_name.get(name, {}))
                 self.copies.name_changed(name)
                 for reference, _ in self._by_name.get(name, ()):
-                    self.turns.name_changed(reference)
+                    self.rollouts.table.name_changed(reference)
 
     @property
     def has_changed(self) -> bool:
@@ -419,9 +477,8 @@ class PlacementTable(TimedPart):
             raise NotFound(f"agent {peer!r} has no lease here; report it again")
         self._update()
         found = list[dict[str, Any]]()
-        for name in self._placed_on(peer):
-            if not self._sees(agent, name):
-                continue
+        placed = [name for name in self._placed_on(peer) if self._sees(agent, name)]
+        for name in placed:
             if (assignment := self._assignment(name)) is not None:
                 found.append(assignment)
             elif self.is_bound(name):
@@ -429,18 +486,38 @@ class PlacementTable(TimedPart):
         if (holder := self.copies.holders.get(peer)) is None:
             versions = [(one["name"], *_version_of(one.get("file"))) for one in found]
             return {"revision": _revision(versions), "assignments": found}
-        found = [self._with_turn(one, peer) for one in found]
+        found = self._for_rollouts(found, peer)
+        assigned = {one["name"] for one in found}
+        held = [
+            self._with_turn({"name": name}, peer)
+            for name in self.rollouts.replies.held(peer, placed)
+            if name not in assigned and self._sees(agent, name)
+        ]
         kept, failed = (self._kept(agent, names) for names in self.copies.to_fetch(agent))
         if failed:
-            left = ASSIGNMENTS_BYTES_MAX - len(msgpack.packb([found, kept]))
+            left = ASSIGNMENTS_BYTES_MAX - len(msgpack.packb([found, held, kept]))
             sizes = accumulate(len(msgpack.packb(one)) for one in failed)
             kept += failed[: sum(size <= left for size in sizes)]
             kept.sort(key=itemgetter("name"))
         reply = {"assignments": found, "kept": kept, "run": holder.run}
+        if held:
+            reply["held"] = held
         return {"revision": _revision(reply), **reply, "copies": holder.revision}
 
+    def _for_rollouts(self, assignments: list[dict[str, Any]], peer: str) -> list[dict[str, Any]]:
+        """Add to each assignment what the rollout of its reference asks of this agent."""
+        found, fallbacks = list[dict[str, Any]](), 0
+        for one in assignments:
+            name, more = one["name"], dict[str, Any]()
+            if self.rollouts.members.only_fetches(name, peer):
+                more["fetch_only"] = True
+            elif fallbacks < FALLBACKS_MAX and (good := self.rollouts.replies.fallback(name, peer)):
+                more["fallback"], fallbacks = _signed(self._show(good)), fallbacks + 1
+            found.append(self._with_turn(one | more, peer))
+        return found
+
     def _with_turn(self, assignment: dict[str, Any], peer: str) -> dict[str, Any]:
-        hint = self.turns.hint(assignment["name"], peer)
+        hint = self.rollouts.replies.hint(assignment["name"], peer)
         return {**assignment, "turn": hint} if hint else assignment
 
     def _assignment(self, name: str) -> dict[str, Any] | None:
@@ -507,18 +584,18 @@ class PlacementTable(TimedPart):
         ]
         return {"agents": rows, "more": len(found) > limit}
 
-    def rollout(self, wanted: ReadRollout) -> dict[str, Any]:
+    def rollout(self, wanted: ReadRollout, now_ms: int) -> dict[str, Any]:
         """The reply to ``rollout``. Raises :class:`NotFound`."""
         rows = self._of(wanted.name)
         if not rows:
             raise NotFound(self._not_placed(wanted.name))
-        placed = [self.due((row.name, row.on)) for row in rows]
+        placed = [self.due((row.name, row.on), now_ms) for row in rows]
         peers = {peer: None for one in placed for peer in one.peers}
         unassigned, file = sum(one.unassigned for one in placed), placed[0].file
         due = sorted(peer for peer in peers if peer > wanted.after)
         hosts = [self.progress.row(peer, placed[0]) for peer in due[: wanted.limit]]
         found = {"hosts": hosts, "unassigned": unassigned, "more": len(due) > wanted.limit}
-        found |= self.turns.of_rollout(wanted.name)
+        found |= self.rollouts.replies.of_rollout(wanted.name, now_ms)
         if file is None:
             return {**found, "bound": placed[0].is_bound}
         return {"file": file, **found}
@@ -533,24 +610,42 @@ class PlacementTable(TimedPart):
     def _shown(self, row: PlacementRow, now_ms: int) -> dict[str, Any]:
         left_ms = max(0, row.ends_ms - now_ms)
         shown = {"name": row.name, "on": row.on, "copies": row.copies, "ttl_ms": left_ms}
-        if (pace := self._paces.get(row[:2])) is not None:
-            shown |= {"at_once": pace.hosts} if pace.hosts else {"at_once_percent": pace.percent}
+        if (limit := self.rollouts.limit_of(row[:2])) is not None:
+            shown |= {"at_once": limit.hosts} if limit.hosts else {"at_once_percent": limit.percent}
+        if self.rollouts.members.is_preheat(row[:2]):
+            shown["fetch_only"] = True
         return shown
 
-    def due(self, key: PlacementKey) -> DueVersion:
-        """What the agents of a placement should have."""
+    def due(self, key: PlacementKey, now_ms: int = 0) -> DueVersion:
+        """What the agents of a placement should have. Durations count up to ``now_ms``."""
         self._update()
         row, chosen = self._rows[key], self._agents_of(key)
         peers = dict.fromkeys(chosen)
         if not row.copies:  # else another host took the place of one that is gone
             peers.update(dict.fromkeys(self.progress.gone_from(row.on)))
+        peers.update(dict.fromkeys(self._silent_in_turn(row.name)))
         file, unassigned = self._file(row.name), max(0, row.copies - len(chosen))
         record = None if file is None else FileRecord.from_wire(file)
         is_bound, mark = file is None and self.is_bound(row.name), ready_mark(row.name, record)
         content = mark_of(row.name) if is_bound or is_repo(row.name) else _version_of(file)[1]
-        older_mark = self._older_mark(row.name, record)
-        turns = partial(self.turns.get, row.name)
-        return DueVersion(file, is_bound, peers, unassigned, content, mark, older_mark, turns)
+        return DueVersion(
+            file,
+            is_bound,
+            peers,
+            unassigned,
+            content,
+            mark,
+            older_mark=self._older_mark(row.name, record),
+            fetched_mark=ready_mark(row.name, record, fetch_only=True),
+            hosts=self.rollouts.replies.hosts(row.name, now_ms),
+        )
+
+    def _silent_in_turn(self, reference: str) -> list[str]:
+        """The gone agents that keep their turns. No other host takes their place in a wait."""
+        if (rollout := self.rollouts.current.all.get(reference)) is None or not rollout.busy:
+            return []
+        rows = (rollout.rows.get(agent.peer) for agent in self._agents.gone())
+        return [row.peer for row in rows if row is not None and row.has_turn]
 
     def _older_mark(self, reference: str, record: FileRecord | None) -> bytes | None:
         """None if the version is placed too: then any agent may report its mark."""
@@ -567,7 +662,7 @@ class PlacementTable(TimedPart):
         key, check = itemgetter(1, 2), row_checks.each(_check_placement)
         rows = Table("placements", "placement", key, self._rows_after, check, self.load, all_rows)
         before = self._agents.table(self.load_agents), rows, self._agents.drains_table()
-        return *before, *self.copies.tables(), self._paces.table(), self.turns.table()
+        return *before, *self.copies.tables(), *self.rollouts.tables()
 
     def _rows_after(self, key: PlacementKey | None) -> Iterator[tuple[PlacementKey, Row]]:
         for row in self.rows():

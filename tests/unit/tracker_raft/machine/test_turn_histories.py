@@ -80,7 +80,7 @@ class History:
         return dict([*self.machine.records()][-1].tags).get("stable", 3)
 
     def rows(self):
-        found = {peer: self.machine.placements.turns.get(NAME, peer) for peer in PEERS}
+        found = {peer: self.machine.placements.rollouts.version5.get(NAME, peer) for peer in PEERS}
         return {peer: row for peer, row in found.items() if row}
 
     def live(self):
@@ -134,8 +134,8 @@ class History:
         woken = set()
         while placements.has_changed:
             woken.update(placements.take_affected())
-        hints = {peer: placements.turns.hint(NAME, peer) for peer in PEERS}
-        assert hints == {peer: self.twin.placements.turns.hint(NAME, peer) for peer in PEERS}
+        hints = {peer: placements.rollouts.version5.hint(NAME, peer) for peer in PEERS}
+        assert hints == {peer: self.twin.placements.rollouts.version5.hint(NAME, peer) for peer in PEERS}
         for (
             peer
         ) in PEERS:  # a change of rights wakes nobody, so "paced" may come with the next poll

@@ -8,8 +8,8 @@ from test_audit import ANN, BOB, Audited
 
 from tracker_raft.errors import BadRequest, Damaged, Unsupported
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.placement.rollouts import turns
-from tracker_raft.machine.placement.rollouts.turn_rows import TurnRow
+from tracker_raft.machine.placement.rollouts.version5 import turns
+from tracker_raft.machine.placement.rollouts.version5.rows import TurnRow
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.placed_repos import repo_name
 from tracker_raft.protocol.turns import parse_at_once
@@ -282,7 +282,7 @@ def test_a_snapshot_with_an_invalid_turn_is_damaged(field, odd):
     """The row is in the digest too, so only its check can refuse it."""
     hosts = Hosts()
     assert hosts.gets("a")
-    table = hosts.machine.placements.turns
+    table = hosts.machine.placements.rollouts.version5
     row = table.get(NAME, "a")
     table._rows[NAME, "a"] = forged = row._replace(**{field: odd})
     hosts.machine._digest.remove("turn", *row)

@@ -3,8 +3,8 @@
 Rules
 -----
 * An agent has a row for a reference while it is queued, switches or has failed.
-* A host gets its turn by its own ask. Each of its paces (:mod:`~machine.placement.rollouts.limits`) must have
-  a free place for it, after the hosts that were queued before. A host without a pace needs none.
+* A host gets its turn by its own ask. Each of its paces (:mod:`.paces`) must have a free
+  place for it, after the hosts that were queued before. A host without a pace needs none.
 * A host keeps its turn until it reports or its lease ends, also after a restart, when the version
   changes, and when it leaves the placement.
 * A failure for the present version halts all paces of the reference. Only a retry, another version
@@ -18,20 +18,22 @@ because a machine that was loaded from a snapshot looks at more than one that wa
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator
-from itertools import islice
+from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 from typing import Any, Final
 
 from sortedcontainers import SortedDict
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound
-from tracker_raft.machine.access.namespaces import NamespaceTable, View
+from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.holders import HolderTable
 from tracker_raft.machine.placement.agents.table import AgentTable
-from tracker_raft.machine.placement.rollouts.limits import PaceTable
-from tracker_raft.machine.placement.rollouts.turn_rows import (
+from tracker_raft.machine.placement.rollouts.limits import LimitTable, halted_keeps_limit
+from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.progress import HostView
+from tracker_raft.machine.placement.rollouts.version5.paces import Paces
+from tracker_raft.machine.placement.rollouts.version5.rows import (
     FAILED,
     QUEUED,
     RETURNING,
@@ -42,11 +44,12 @@ from tracker_raft.machine.placement.rollouts.turn_rows import (
     carried,
     check_turn,
     next_order,
+    pace_id,
 )
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table
-from tracker_raft.protocol.turns import ReadSwitches, ReportTurn, TurnStep
+from tracker_raft.protocol.turns import ReportTurn, TurnStep
 
 TURNS_MAX: Final = 100_000
 """Rows of all references. Beyond it, each can still have one host that switches and one failure."""
@@ -62,7 +65,8 @@ class TurnTable:
         namespaces: NamespaceTable,
         agents: AgentTable,
         holders: HolderTable,
-        paces: PaceTable,
+        limits: LimitTable,
+        members: Members,
         wake: Callable[[str], None],
     ) -> None:
         self._digest = digest
@@ -70,7 +74,8 @@ class TurnTable:
         self._namespaces = namespaces
         self._agents = agents
         self._holders = holders
-        self._paces = paces
+        self._paces = Paces(limits, members)
+        self._members = members
         self._wake = wake
         self._rows: SortedDict[tuple[str, str], TurnRow] = SortedDict()
         self._lines: dict[str, Line] = {}
@@ -88,8 +93,9 @@ class TurnTable:
 
     # -- operations -------------------------------------------------------------------------------
 
-    def report(self, said: ReportTurn) -> dict[str, Any]:
-        """Raises :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
+    def report(self, said: ReportTurn) -> bool:
+        """Returns whether the agent may begin its switch. Raises :class:`NotFound`,
+        :class:`Conflict` or :class:`LimitReached`."""
         name, peer = said.name, said.peer
         if self._holders.require(peer).run != said.run:
             raise Conflict(f"agent {peer!r} has registered again with another run; nothing changed")
@@ -105,13 +111,11 @@ class TurnTable:
             if (row := self.get(name, peer)) is not None and row.state != FAILED:
                 self._replace(row, row._replace(serial=said.serial))
             self.settle()
-        turn = self.hint(name, peer)
-        flags = {"granted": is_granted, "halted": "paced" in turn and self._is_halted(name)}
-        return {"turn": turn | {key: True for key, is_set in flags.items() if is_set}}
+        return is_granted
 
     def _ask(self, said: ReportTurn, row: TurnRow | None) -> bool:
         if row is not None and row.state != QUEUED:
-            is_halted = bool(row.paces) and self._is_halted(row.name)
+            is_halted = bool(row.paces) and self.is_halted(row.name)
             return row.state == SWITCHING and self._is_due(said) and not is_halted
         if not self._is_due(said):
             return False
@@ -159,7 +163,7 @@ class TurnTable:
     def _is_due(self, said: ReportTurn) -> bool:
         """Whether the agent should have this version."""
         is_present = self._present(said.name) == (said.version, said.content)
-        return is_present and self._paces.is_placed(said.name, said.peer)
+        return is_present and self._members.is_placed(said.name, said.peer)
 
     def _new(self, said: ReportTurn, state: str, order: int) -> TurnRow:
         agent = self._agents.get(said.peer)
@@ -187,13 +191,17 @@ class TurnTable:
     def require_running(self, name: str) -> None:
         """Before a pace is removed. Raises :class:`Conflict` if the rollout has halted."""
         self.settle()
-        if self._is_halted(name):
-            host = _first_failure(self._lines[name])["host"]
-            raise Conflict(
-                f"the rollout of {name!r} has halted at {host}, and without its limit all hosts "
-                f"would switch to the version that failed. Keep the limit, or first move to "
-                f"another version or retry the rollout. Nothing was done"
-            )
+        if self.is_halted(name):
+            raise halted_keeps_limit(name, _first_failure(self._lines[name])["host"])
+
+    def take_all(self) -> list[TurnRow]:
+        """Empty the table, and return its rows in order."""
+        self.settle()
+        rows = [*self._rows.values()]
+        for row in rows:
+            self._replace(row, None)
+        self.settle()
+        return rows
 
     # -- what happens to agents, names and placements ---------------------------------------------
 
@@ -202,11 +210,13 @@ class TurnTable:
             self._replace(row, row.abandoned())
         self.agent_changed(peer)
 
-    def agent_restarted(self, peer: str) -> None:
-        """The new process asks for itself. It keeps the turns that its assignments show it."""
+    def agent_registers(self, peer: str, run: int) -> None:
+        """A new process asks for itself. It keeps the turns that its assignments show it."""
+        if (holder := self._holders.get(peer)) is None or holder.run == run:
+            return
         self.settle()
         for row in self._rows_of(peer):
-            is_shown = self._present(row.name) and self._paces.is_placed(row.name, peer)
+            is_shown = self._present(row.name) and self._members.is_placed(row.name, peer)
             if row.state == QUEUED or not is_shown:
                 self._replace(row, row.abandoned())
             else:
@@ -222,6 +232,7 @@ class TurnTable:
             self._renamed[reference] = None
 
     def placements_changed(self, reference: str) -> None:
+        self._paces.placements_changed(reference)
         if reference in self._lines:
             self._replaced[reference] = None
 
@@ -239,7 +250,7 @@ class TurnTable:
             self._follow(name)
         for name in self._replaced:
             self._stirred[name] = None
-            exists = self._paces.exists(name)
+            exists = self._members.exists(name)
             for row in [*self._lines[name].rows.values()]:
                 self._replace(row, self._reviewed(row) if exists else None)
         for peer in self._reassigned:
@@ -262,8 +273,8 @@ class TurnTable:
             return row
         ids = self._paces.ids_for(row.name, row.peer)
         if row.has_turn:
-            ids |= {pace.id for pace in self._paces.of(row.name)}.intersection(row.pace_ids)
-        elif not ids and not self._paces.is_placed(row.name, row.peer):
+            ids |= {pace_id(pace) for pace in self._paces.of(row.name)}.intersection(row.pace_ids)
+        elif not ids and not self._members.is_placed(row.name, row.peer):
             return None
         return row._replace(paces=b"".join(sorted(ids)))
 
@@ -272,8 +283,8 @@ class TurnTable:
         for name in stirred:
             if (line := self._lines.get(name)) is None:
                 continue
-            paces = (pace for pace in self._paces.of(name) if line.waits_for(pace.id))
-            for peer in line.call({pace.id: self._paces.limit(pace) for pace in paces}):
+            paces = (pace for pace in self._paces.of(name) if line.waits_for(pace_id(pace)))
+            for peer in line.call({pace_id(pace): self._paces.limit(pace) for pace in paces}):
                 self._wake(peer)
             if not line.rows:
                 del self._lines[name]
@@ -317,10 +328,12 @@ class TurnTable:
 
     def _has_place(self, line: Line, row: TurnRow) -> bool:
         ids = row.pace_ids
-        paces = (pace for pace in self._paces.of(row.name) if pace.id in ids)
-        return all(line.has_place(pace.id, self._paces.limit(pace), row.rank) for pace in paces)
+        paces = (pace for pace in self._paces.of(row.name) if pace_id(pace) in ids)
+        return all(
+            line.has_place(pace_id(pace), self._paces.limit(pace), row.rank) for pace in paces
+        )
 
-    def _is_halted(self, name: str) -> bool:
+    def is_halted(self, name: str) -> bool:
         line = self._lines.get(name)
         return line is not None and bool(line.failures) and bool(self._paces.of(name))
 
@@ -341,14 +354,14 @@ class TurnTable:
                     hint["may_ask"] = True
         return hint
 
-    def of_rollout(self, name: str) -> dict[str, Any]:
+    def of_rollout(self, name: str, now_ms: int) -> dict[str, Any]:
         """The keys ``at_once`` and ``halted`` of the reply to ``rollout``, where they apply."""
         found: dict[str, Any] = {"at_once": limit} if (limit := self._paces.total(name)) else {}
-        if self._is_halted(name):
+        if self.is_halted(name):
             found["halted"] = _first_failure(self._lines[name])
         return found
 
-    def summary(self, name: str) -> dict[str, Any] | None:
+    def summary(self, name: str, now_ms: int) -> dict[str, Any] | None:
         """As in the reply to ``switches``; None: the reference has no rows."""
         if (line := self._lines.get(name)) is None:
             return None
@@ -359,19 +372,35 @@ class TurnTable:
             "queued": len(line.queued),
             "switching": line.switching,
             "failed": len(line.failures),
-            "halted": self._is_halted(name),
+            "halted": self.is_halted(name),
             **({"failure": _first_failure(line)} if line.failures else {}),
         }
 
-    def summaries(self, names: Collection[str] | None = None) -> Iterator[dict[str, Any]]:
-        """Of these references in order; None: of all that have rows."""
-        return filter(None, map(self.summary, sorted(self._lines if names is None else names)))
+    def names(self) -> list[str]:
+        """The references that have rows."""
+        return [*self._lines]
 
-    def page(self, wanted: ReadSwitches, sees: View | None) -> dict[str, Any]:
-        """The reply to ``switches``."""
-        names = [one for one in self._lines if one > wanted.after and (sees is None or sees(one))]
-        rollouts = [*islice(self.summaries(names), wanted.limit)]
-        return {"rollouts": rollouts, "more": len(names) > len(rollouts)}
+    def hosts(self, name: str, now_ms: int) -> Callable[[str], HostView]:
+        """Describes each agent of a reference."""
+
+        def view(peer: str) -> HostView:
+            if (row := self.get(name, peer)) is None:
+                return HostView()
+            return HostView(
+                switch=SWITCHING if row.is_cleared else row.state,
+                content=row.content,
+                failure=(row.message, row.previous) if row.is_failure else None,
+                is_held_back=True,
+            )
+
+        return view
+
+    def fallback(self, name: str, peer: str) -> None:
+        """Version 5 knows no last good version."""
+
+    def held(self, peer: str, placed: list[str]) -> list[str]:
+        """Version 5 keeps no link without a version."""
+        return []
 
     # -- snapshot ---------------------------------------------------------------------------------
 
@@ -387,7 +416,7 @@ class TurnTable:
     def _load(self, rows: Iterable[Any]) -> None:
         self._rights = self._namespaces.generation
         for row in map(TurnRow._make, rows):
-            if row[:2] in self._rows or not self._paces.exists(row.name):
+            if row[:2] in self._rows or not self._members.exists(row.name):
                 raise ValueError("a turn that is repeated, or has no placement")
             if row.state != FAILED and self._holders.get(row.peer) is None:
                 raise ValueError("a turn without an agent")

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from sortedcontainers import SortedList
 
-from tracker_raft.machine.placement.rollouts.limits import PACE_ID_BYTES
+from tracker_raft.machine.placement.rollouts.limits import Limit
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.table import Row
 from tracker_raft.protocol.agents import check_host
@@ -18,6 +19,7 @@ QUEUED: Final = SwitchState.QUEUED.value
 SWITCHING: Final = SwitchState.SWITCHING.value
 RETURNING: Final = SwitchState.RETURNING.value
 FAILED: Final = SwitchState.FAILED.value
+PACE_ID_BYTES: Final = 8
 
 Version = tuple[int, bytes]
 """Number and content."""
@@ -143,6 +145,11 @@ class Line:
             low, high = sorted((before.get(pace, _NOBODY), self._called[pace]))
             changed += [peer for _, peer in queue.irange(low, high, inclusive=(False, True))]
         return changed
+
+
+def pace_id(pace: Limit) -> bytes:
+    """Tells the paces of a reference apart in the rows. A selector may be long."""
+    return blake2b(pace.on.encode(), digest_size=PACE_ID_BYTES).digest()
 
 
 def next_order(ranks: SortedList[Rank]) -> int:

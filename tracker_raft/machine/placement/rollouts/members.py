@@ -1,0 +1,143 @@
+"""Finds the hosts that take part in the rollouts of a reference. Pure.
+
+A reference can have several placements. A live agent that one of them selects is *placed*. It is a
+*member* of the rollout unless all those placements are preheats, whose hosts only fetch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
+from functools import lru_cache
+from typing import Final
+
+from tracker_raft.machine.access.namespaces import NamespaceTable
+from tracker_raft.machine.placement.agents.rendezvous import ChosenAgents, PlacementKey
+from tracker_raft.machine.placement.agents.table import AgentTable
+from tracker_raft.machine.placement.copies.demands import DemandTable
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.keyed import KeyedRows
+from tracker_raft.machine.snapshot.table import Table, all_rows
+from tracker_raft.protocol.agents import parse_labels
+
+selector_of: Final = lru_cache(maxsize=1_024)(parse_labels)
+
+
+class Members:
+    """``selectors`` returns those of the placements of a reference, in no order."""
+
+    def __init__(
+        self,
+        digest: Digest,
+        agents: AgentTable,
+        matching: ChosenAgents,
+        demands: DemandTable,
+        namespaces: NamespaceTable,
+        selectors: Callable[[str], list[str]],
+    ) -> None:
+        self._agents = agents
+        self._matching = matching
+        self._demands = demands
+        self._namespaces = namespaces
+        self.selectors = selectors
+        self._preheats = KeyedRows[int]("preheats", digest)
+        self._counts: dict[str, int] = {}
+        self._rights = namespaces.generation
+
+    def changed(self) -> None:
+        """Call it whenever an agent or a placement has changed."""
+        self._counts.clear()
+
+    # -- placements -------------------------------------------------------------------------------
+
+    def exists(self, name: str) -> bool:
+        """Whether a reference has a placement."""
+        return bool(self.selectors(name))
+
+    def is_preheat(self, key: PlacementKey) -> bool:
+        return self._preheats.get(*key) is not None
+
+    def set_preheat(self, key: PlacementKey, *, is_preheat: bool) -> None:
+        self._preheats.put(key, 1 if is_preheat else None)
+
+    def placements(self, name: str) -> list[PlacementKey]:
+        """The placements of a reference that are no preheats, in order."""
+        keys = ((name, on) for on in sorted(self.selectors(name)))
+        return [key for key in keys if not self.is_preheat(key)]
+
+    def copies_of(self, key: PlacementKey) -> int:
+        """The number of hosts that a placement wants; 0: all that match."""
+        demand = self._demands.all.get(key)
+        return 0 if demand is None else int(demand.copies)
+
+    # -- one agent --------------------------------------------------------------------------------
+
+    def matches(self, key: PlacementKey, peer: str) -> bool:
+        """Whether an agent is live, has the labels of a placement, and may know its name."""
+        agent = self._agents.live(peer)
+        return (
+            agent is not None
+            and self._may_know(key, peer)
+            and selector_of(key[1]).items() <= agent.labels.items()
+        )
+
+    def _may_know(self, key: PlacementKey, peer: str) -> bool:
+        agent, name = self._agents.live(peer), key[0].partition("@")[0]
+        return agent is not None and self._namespaces.sees(agent.about.actor, name)
+
+    def is_in(self, key: PlacementKey, peer: str) -> bool:
+        """Whether one placement selects an agent."""
+        if (demand := self._demands.all.get(key)) is not None:
+            return peer in demand.chosen and self._may_know(key, peer)
+        return self.matches(key, peer)
+
+    def is_placed(self, name: str, peer: str) -> bool:
+        return any(self.is_in((name, on), peer) for on in self.selectors(name))
+
+    def is_member(self, name: str, peer: str) -> bool:
+        return any(self.is_in(key, peer) for key in self.placements(name))
+
+    def only_fetches(self, name: str, peer: str) -> bool:
+        """Whether an agent is placed, but by preheats alone."""
+        if not self._preheats:
+            return False
+        return not self.is_member(name, peer) and self.is_placed(name, peer)
+
+    # -- all agents -------------------------------------------------------------------------------
+
+    def of(self, key: PlacementKey) -> Collection[str]:
+        """The agents for which :meth:`is_in` holds, in no order."""
+        if (demand := self._demands.all.get(key)) is not None:
+            return [peer for peer in demand.chosen if self._may_know(key, peer)]
+        return self._matching.of(key)
+
+    def all(self, name: str) -> Iterator[str]:
+        """The members of a reference, in no order. Some may come more than once."""
+        for key in self.placements(name):
+            yield from self.of(key)
+
+    def count(self, name: str) -> int:
+        """The number of members, without the extra ones that are chosen while a copy moves."""
+        if self._rights != self._namespaces.generation:
+            self._rights = self._namespaces.generation
+            self.changed()
+        if name not in self._counts:
+            most = sum(self.copies_of(key) or len(self.of(key)) for key in self.placements(name))
+            self._counts[name] = min(most, len({*self.all(name)}))
+        return self._counts[name]
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def table(self) -> Table:
+        """``preheats``: (name, on, 1)."""
+        return replace(self._preheats.table(_check_preheat, self._load), carried=all_rows)
+
+    def _load(self, name: str, on: str, _: int) -> None:
+        if on not in self.selectors(name):
+            raise ValueError("a preheat without a placement")
+        self.set_preheat((name, on), is_preheat=True)
+
+
+def _check_preheat(name: str, on: str, value: int) -> None:
+    if type(name) is not str or type(on) is not str or type(value) is not int or value != 1:
+        raise ValueError("an invalid preheat")

@@ -1,0 +1,152 @@
+"""Derives what the rest of the state means for the row of a host, and for its rollout. Pure.
+
+A row depends on more than its agent's reports: the host may leave the placement or be drained, the
+limit may change, and a successor may come to run. :meth:`Review.row` takes all that into account.
+Applying it to its own result changes nothing.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from tracker_raft.backoff import backoff_s
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.table import AgentTable
+from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.rollout import Rollout
+from tracker_raft.machine.placement.rollouts.rows import FAILED, IDLE, PARKED, QUEUED, HostRow
+
+RETRY_MIN_S: Final = 5
+RETRY_MAX_S: Final = 300
+"""Each attempt may take a working server out of service for a while, so they become rare."""
+LACKING_MAX: Final = 256
+"""So many members that lack the target are noted at a time, to spare a search for each report."""
+
+
+class Review:
+    """Reads the agents and placements, and changes none of them."""
+
+    def __init__(self, agents: AgentTable, holders: HolderTable, members: Members) -> None:
+        self._agents = agents
+        self._holders = holders
+        self._members = members
+
+    def row(self, rollout: Rollout, row: HostRow, now_ms: int) -> HostRow | None:
+        """The row as it should be now; None: there is nothing to record."""
+        if row.verdict and rollout.is_limited and _is_excused(rollout, row):
+            row = row._replace(verdict=0)
+        if row.has_turn:
+            return row._replace(is_leaving=False)
+        is_member = self._members.is_member(row.name, row.peer)
+        if is_member:
+            row = self._with_mark(rollout, row)
+        if not self._is_pending(rollout, row, is_member=is_member):
+            row = row.in_state(IDLE)
+        if row.state == FAILED:
+            row = _with_back_off(rollout, row, now_ms)
+        if rollout.target is not None and row.runs == rollout.target.version and not row.is_down:
+            row = row._replace(is_skipped=row.is_skipped and row.state != IDLE)
+        agent = self._agents.get(row.peer)
+        is_live = agent is not None and not agent.gone
+        if not is_live and self._agents.is_drained(row.peer, row.host):  # it has left for good
+            row = row._replace(is_down=False)
+        row = row._replace(is_leaving=not is_member and self._awaits_successor(rollout, row))
+        if row.is_plain:
+            row = row.plain()
+        may_come_back = agent is not None and agent.gone
+        if is_member or may_come_back:
+            return row if row.runs or not row.is_plain else None
+        counts = row.is_down and not row.is_skipped and rollout.is_limited
+        return row if counts or row.verdict or row.is_leaving or row.state == PARKED else None
+
+    def _with_mark(self, rollout: Rollout, row: HostRow) -> HostRow:
+        """An agent that does not say what it runs reports a ready mark once it runs the target."""
+        if row.is_exact or row.state == QUEUED or not self.has_mark(rollout, row.peer):
+            return row
+        assert rollout.target is not None  # it has a mark
+        return row._replace(runs=rollout.target.version, is_down=False)
+
+    def has_mark(self, rollout: Rollout, peer: str) -> bool:
+        holder = self._holders.get(peer)
+        return holder is not None and rollout.target is not None and holder.is_ready(rollout.mark)
+
+    def _is_pending(self, rollout: Rollout, row: HostRow, *, is_member: bool) -> bool:
+        """Whether the state of a host without a turn is about a version that it still lacks."""
+        if row.state == PARKED:
+            return rollout.is_target(row.target) and self._members.only_fetches(row.name, row.peer)
+        if row.state == QUEUED:
+            return is_member and rollout.is_due(row, row.target)
+        has_recovered = row.runs == row.version and not row.is_down
+        return rollout.is_due(row, row.target) and not has_recovered
+
+    def _awaits_successor(self, rollout: Rollout, row: HostRow) -> bool:
+        """Whether a placement with a number of copies still needs the server of a former member."""
+        if not row.runs or row.is_down or not rollout.is_limited:
+            return False
+        for key in self._members.placements(row.name):
+            if (copies := self._members.copies_of(key)) and self._members.matches(key, row.peer):
+                serving = sum(self.is_in_service(rollout, peer) for peer in self._members.of(key))
+                if serving < copies:
+                    return True
+        return False
+
+    def is_in_service(self, rollout: Rollout, peer: str) -> bool:
+        """Whether a host runs any version, or has left one only for its turn."""
+        if (row := rollout.rows.get(peer)) is None:
+            return self.has_mark(rollout, peer)
+        return bool(row.runs) and not row.is_down
+
+    # -- the whole rollout ------------------------------------------------------------------------
+
+    def is_complete(self, rollout: Rollout) -> bool:
+        """Whether a member runs the target, and so do all others that are not skipped."""
+        if rollout.target is None or rollout.is_halted:
+            return False
+        if rollout.busy:  # also a host that has fallen silent, and is no member any more
+            return False
+        while rollout.lacking:
+            peer = rollout.lacking[-1]
+            if self._members.is_member(rollout.name, peer) and self._is_awaited(rollout, peer):
+                return False
+            rollout.lacking.pop()
+        members = self._members.all(rollout.name)
+        rollout.lacking += islice((o for o in members if self._is_awaited(rollout, o)), LACKING_MAX)
+        if rollout.lacking:
+            return False
+        return any(self.runs_target(rollout, peer) for peer in self._members.all(rollout.name))
+
+    def _is_awaited(self, rollout: Rollout, peer: str) -> bool:
+        """Agents before release 0.3.0 report no marks, so no rollout waits for them."""
+        row = rollout.rows.get(peer)
+        if self._holders.get(peer) is None or (row is not None and row.is_skipped):
+            return False
+        return not self.runs_target(rollout, peer)
+
+    def runs_target(self, rollout: Rollout, peer: str) -> bool:
+        return not is_held_back(rollout, rollout.rows.get(peer)) and self.has_mark(rollout, peer)
+
+
+def is_held_back(rollout: Rollout, row: HostRow | None) -> bool:
+    """Whether a row shows that its host does not run the target. Its ready mark may be older."""
+    if row is None:
+        return False
+    runs_another = (
+        row.is_exact and rollout.target is not None and row.runs != rollout.target.version
+    )
+    return row.state != IDLE or row.is_down or bool(row.verdict) or runs_another
+
+
+def _is_excused(rollout: Rollout, row: HostRow) -> bool:
+    """Whether a failure on the target says more about the host than about the version."""
+    return row.is_skipped or (
+        rollout.target is not None and rollout.is_good(rollout.target.content)
+    )
+
+
+def _with_back_off(rollout: Rollout, row: HostRow, now_ms: int) -> HostRow:
+    """Under a limit, a failure that halts nothing is tried again."""
+    if not rollout.is_limited or (row.verdict and rollout.is_target(row.target)):
+        return row._replace(due_ms=0)
+    pause_ms = round(1000 * backoff_s(row.retries, RETRY_MIN_S, RETRY_MAX_S))
+    return row._replace(due_ms=row.due_ms or now_ms + pause_ms)

@@ -1,0 +1,195 @@
+"""The rollout of one reference: its rows, and which hosts may begin to switch. Pure.
+
+A release must never take more servers out of service than its limit allows. So a healthy host may
+begin only while the hosts that switch and the hosts that are down leave room for it. A host that
+is down has nothing to lose: it needs no room, and it tries a new version before any healthy host.
+
+The way back must stay open beside a sick host. So the hosts that are down do not count while the
+reference names a version that has been rolled out before.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from sortedcontainers import SortedList
+
+from tracker_raft.machine.placement.rollouts.limits import Limit, LimitTable
+from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.rows import QUEUED, GoodRow, HostRow, Version
+from tracker_raft.protocol.copies import ready_mark
+from tracker_raft.protocol.records import FileRecord
+
+Rank = tuple[int, str]
+"""A position in a queue, and the peer that has it."""
+_NOBODY: Final[Rank] = (0, "")
+
+
+class Rollout:
+    """:class:`~.table.RolloutTable` changes it, and keeps its ``target`` up to date."""
+
+    def __init__(self, name: str, limits: LimitTable, members: Members) -> None:
+        self.name = name
+        self.target: FileRecord | None = None
+        """The version that the reference names."""
+        self.mark = b""
+        """What an agent reports once its host runs the target."""
+        self.good: GoodRow | None = None
+        self.rows: dict[str, HostRow] = {}
+        self.special: set[str] = set()
+        """The peers whose rows are not plain."""
+        self.queue: SortedList[Rank] = SortedList()
+        """The healthy hosts that wait for a turn."""
+        self.verdicts: SortedList[Rank] = SortedList()
+        self.down: set[str] = set()
+        """The hosts that are down and not skipped."""
+        self.leaving: set[str] = set()
+        self.states: Counter[str] = Counter()
+        self.versions: Counter[int] = Counter()
+        """How many hosts run each version, or switch to it."""
+        self.lacking: list[str] = []
+        """Some members that did not run the target when they were last looked at. It only saves
+        work, and may differ between replicas."""
+        self.busy = 0
+        """The hosts that have a turn, and were in service before it."""
+        self._limits = limits
+        self._members = members
+        self._called = _NOBODY
+
+    # -- indexes ----------------------------------------------------------------------------------
+
+    def aim_at(self, target: FileRecord | None) -> None:
+        self.target = target
+        self.mark = b"" if target is None else ready_mark(self.name, target)
+
+    def add(self, row: HostRow) -> None:
+        self.rows[row.peer] = row
+        self._count(row, 1)
+        if not row.is_plain:
+            self.special.add(row.peer)
+        if row.state == QUEUED and not row.is_down:
+            self.queue.add((row.order, row.peer))
+        if row.verdict:
+            self.verdicts.add((row.verdict, row.peer))
+        if row.is_down and not row.is_skipped:
+            self.down.add(row.peer)
+        if row.is_leaving:
+            self.leaving.add(row.peer)
+
+    def remove(self, row: HostRow) -> None:
+        del self.rows[row.peer]
+        self._count(row, -1)
+        self.queue.discard((row.order, row.peer))
+        self.verdicts.discard((row.verdict, row.peer))
+        for peers in (self.special, self.down, self.leaving):
+            peers.discard(row.peer)
+
+    def _count(self, row: HostRow, change: int) -> None:
+        self.states[row.state] += change
+        self.versions[row.runs] += change
+        if row.has_turn:
+            self.versions[row.version] += change
+            if not row.is_down:
+                self.busy += change
+        for version in (row.runs, row.version):
+            if not self.versions[version]:
+                del self.versions[version]
+
+    # -- the versions -----------------------------------------------------------------------------
+
+    def is_target(self, version: Version) -> bool:
+        return self.target is not None and version == (self.target.version, self.target.content)
+
+    def is_good(self, content: bytes) -> bool:
+        """Whether these are the files of the last good version."""
+        return self.good is not None and content == self.good.content
+
+    @property
+    def goes_back(self) -> bool:
+        """Whether the target has the files of the last good version, or of the one before."""
+        if self.target is None or self.good is None:
+            return False
+        return self.target.content in (self.good.content, self.good.before_content)
+
+    def falls_back(self, row: HostRow | None) -> bool:
+        """Whether a member with this row should take the last good version instead of the target.
+
+        A host that runs nothing must not wait for a rollout that may never go on.
+        """
+        if not self.is_stalled or (row is not None and row.runs):
+            return False
+        return self.is_halted or row is None or not row.is_down
+
+    def is_due(self, row: HostRow, version: Version) -> bool:
+        """Whether a member with this row may ask for a version."""
+        if self.is_target(version):
+            return True
+        good = self.good
+        return good is not None and version == good[1:3] and self.falls_back(row)
+
+    # -- the limit --------------------------------------------------------------------------------
+
+    @property
+    def is_limited(self) -> bool:
+        return bool(self._limits.of(self.name))
+
+    @property
+    def is_halted(self) -> bool:
+        return bool(self.verdicts) and self.is_limited
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether a new version may have to wait for an operator."""
+        return self.is_halted or (bool(self.down) and self.is_limited and not self.goes_back)
+
+    def strictest(self) -> Limit | None:
+        """The limit of the reference, which is the lowest among its placements."""
+        limits = self._limits.of(self.name)
+        return min(limits, key=lambda one: (self._hosts(one), one), default=None)
+
+    def _hosts(self, limit: Limit) -> int:
+        return limit.hosts or limit.among(self._members.count(self.name))
+
+    @property
+    def limit(self) -> int:
+        """How many servers may be out of service; 0: all."""
+        return min(map(self._hosts, self._limits.of(self.name)), default=0)
+
+    def room(self) -> int:
+        """How many more healthy hosts may begin to switch to the target, if it has a limit."""
+        if self.is_halted:
+            return 0
+        if self.goes_back:
+            return max(self.limit - self.busy, 0)
+        room = self.limit - self.busy - len(self.down)
+        if room <= 0 or any(self._members.is_member(self.name, peer) for peer in self.down):
+            return 0
+        return room
+
+    def may_begin(self, row: HostRow) -> bool:
+        """Whether a host that is queued with this row would get its turn."""
+        if not self.is_limited or not self.is_target(row.target):
+            return True
+        if row.is_down:
+            return not self.is_halted
+        ahead: int = self.queue.bisect_left((row.order, row.peer))
+        return ahead < self.room()
+
+    def next_order(self) -> int:
+        return _after(self.queue)
+
+    def next_verdict(self) -> int:
+        return _after(self.verdicts)
+
+    def newly_called(self) -> list[str]:
+        """The hosts in the queue for which :meth:`may_begin` has changed since the last call."""
+        room = min(self.room(), len(self.queue)) if self.queue else 0
+        before, self._called = self._called, self.queue[room - 1] if room else _NOBODY
+        low, high = sorted((before, self._called))
+        return [peer for _, peer in self.queue.irange(low, high, inclusive=(False, True))]
+
+
+def _after(ranks: SortedList[Rank]) -> int:
+    order: int = ranks[-1][0] + 1 if ranks else 1
+    return order

@@ -1,0 +1,178 @@
+"""What the trackers record of a rollout: a row for each host, and the last good version. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from tracker_raft.machine.snapshot import row_checks
+from tracker_raft.machine.snapshot.table import Row
+from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX, check_host
+from tracker_raft.protocol.fields import check_peer, check_text, split_reference
+from tracker_raft.protocol.signatures import check_signature
+from tracker_raft.protocol.turns import SwitchState
+
+IDLE: Final = ""
+QUEUED: Final = SwitchState.QUEUED.value
+SWITCHING: Final = SwitchState.SWITCHING.value
+RETURNING: Final = SwitchState.RETURNING.value
+FAILED: Final = SwitchState.FAILED.value
+PARKED: Final = "parked"
+"""An agent of release 0.4.0 has asked to run a preheated version. It waits, and never may."""
+_STATES: Final = IDLE, QUEUED, SWITCHING, RETURNING, FAILED, PARKED
+
+RESTORED_MS: Final = 1
+"""The ``due_ms`` of a turn from a backup. Its host gets the usual time to come back."""
+
+Version = tuple[int, bytes]
+"""The number and the content of a version."""
+
+
+class HostRow(NamedTuple):
+    """A row of ``rollout_hosts``: one agent in the rollouts of one reference."""
+
+    name: str
+    peer: str
+    host: str
+    runs: int = 0
+    """The version that the host runs, or ran before it went down; 0: none."""
+    is_down: bool = False
+    """Its server is out of service after a failure. A turn leaves this as it was until its end."""
+    is_exact: bool = False
+    """The running agent has said ``runs`` and ``is_down``. Otherwise its ready marks tell them."""
+    is_skipped: bool = False
+    """An operator has let the rollouts go past this host."""
+    is_leaving: bool = False
+    """It is no longer chosen, and keeps its link until its successor runs."""
+    state: str = IDLE
+    version: int = 0
+    """The version that ``state`` and ``interruptions`` are about; ``content`` too."""
+    content: bytes = b""
+    order: int = 0
+    """Its position in the queue. A retry gives a host that has failed 0, so that it goes first."""
+    asks: int = 0
+    """How often it was queued. Each time changes its assignments, so that it is woken again."""
+    run: int = 0
+    """The run of the agent that may be executing the command; 0: none."""
+    since_ms: int = 0
+    """When it got its turn."""
+    interruptions: int = 0
+    """How often the command began and ended without a verdict."""
+    verdict: int = 0
+    """The host has failed on the version that the reference names, and that halts a rollout with a
+    limit. The number orders such failures; 0: there is none."""
+    message: str = ""
+    """Why it failed."""
+    previous: int = 0
+    """The version that it returned to; 0: none."""
+    is_cleared: bool = False
+    """The host still returns, but a retry or another version has cleared its failure."""
+    retries: int = 0
+    """How often it has tried again by itself, for the back-off."""
+    due_ms: int = 0
+    """When a silent host loses its turn, or a failed one tries again; 0: never."""
+    serial: int = 0
+    """Of the agent's last report in its present run."""
+
+    @property
+    def target(self) -> Version:
+        return self.version, self.content
+
+    @property
+    def has_turn(self) -> bool:
+        return self.state in (SWITCHING, RETURNING)
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it has a failure that a retry would clear."""
+        return bool(self.verdict) or (self.state in (RETURNING, FAILED) and not self.is_cleared)
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether the row only records a version."""
+        is_special = self.is_down or self.is_skipped or self.is_leaving or self.verdict
+        return self.state == IDLE and not is_special
+
+    def plain(self) -> HostRow:
+        """The row without the remains of earlier turns."""
+        own = HostRow(self.name, self.peer, self.host, self.runs)
+        return own._replace(is_exact=self.is_exact, asks=self.asks, serial=self.serial)
+
+    def in_state(self, state: str) -> HostRow:
+        """The row in another state, without the times and marks of the one that it leaves."""
+        return self._replace(state=state, order=0, run=0, since_ms=0, due_ms=0, is_cleared=False)
+
+
+class GoodRow(NamedTuple):
+    """A row of ``last_good``: the latest versions of a reference whose rollouts completed."""
+
+    name: str
+    version: int
+    content: bytes
+    pointer: bytes = b""
+    """The signed statement that the reference named this version; empty: there was none."""
+    before: int = 0
+    """The last good version until then; 0: none."""
+    before_content: bytes = b""
+    before_pointer: bytes = b""
+
+    def followed_by(self, newer: GoodRow) -> GoodRow:
+        """``newer``, which remembers the latest earlier version that has other files."""
+        if newer.content == self.content:
+            return self._replace(version=newer.version, pointer=newer.pointer)
+        return newer._replace(
+            before=self.version, before_content=self.content, before_pointer=self.pointer
+        )
+
+    def earlier(self) -> GoodRow | None:
+        """What is left when the last good version is removed."""
+        if not self.before:
+            return None
+        return GoodRow(self.name, self.before, self.before_content, self.before_pointer)
+
+
+def carried(rows: Iterable[Row]) -> Iterator[Row]:
+    """A cluster that is restored from a backup has no agents, but its halts and turns hold."""
+    for row in map(HostRow._make, rows):
+        row = row._replace(serial=0, is_leaving=False)
+        if row.has_turn:
+            yield row._replace(due_ms=RESTORED_MS)
+        elif row.verdict or (row.is_down and not row.is_skipped):
+            yield row.in_state(FAILED if row.state == FAILED and row.verdict else IDLE)
+
+
+def check_host_row(*fields: object) -> None:
+    if len(fields) != len(HostRow._fields):
+        raise ValueError(f"a host of a rollout with {len(fields)} fields")
+    row = HostRow._make(fields)
+    split_reference(row.name)
+    check_peer(row.peer)
+    check_host(row.host)
+    check_text("message", row.message, MESSAGE_BYTES_MAX)
+    for field, default in HostRow._field_defaults.items():
+        value = getattr(row, field)
+        if type(value) is not type(default):
+            raise ValueError(f"a host of a rollout with an invalid {field}")
+        if type(default) is int:
+            row_checks.numbers(value)
+    row_checks.indices(row.order, row.asks, row.verdict, row.retries, row.interruptions)
+    if row.state not in _STATES or (row.is_cleared and row.state != RETURNING):
+        raise ValueError("a host of a rollout in an unknown state")
+    if row.state != IDLE or row.content:
+        row_checks.content(row.content)
+    if row.due_ms and not (row.has_turn or row.state == FAILED):
+        raise ValueError("a host of a rollout with a time limit for nothing")
+
+
+def check_good_row(*fields: object) -> None:
+    if len(fields) != len(GoodRow._fields):
+        raise ValueError(f"a last good version with {len(fields)} fields")
+    row = GoodRow._make(fields)
+    split_reference(row.name)
+    row_checks.numbers(row.version, row.before)
+    row_checks.content(row.content)
+    if row.before or row.before_content != b"":
+        row_checks.content(row.before_content)
+    for pointer in (row.pointer, row.before_pointer):
+        if pointer != b"":
+            check_signature("pointer", pointer)

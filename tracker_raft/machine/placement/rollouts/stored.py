@@ -1,0 +1,125 @@
+"""Stores the rows of all rollouts, and keeps the digest and the indexes in step with them. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from operator import itemgetter
+from typing import Any, Final
+
+from sortedcontainers import SortedDict, SortedList
+
+from tracker_raft.machine.placement.rollouts.rollout import Rollout
+from tracker_raft.machine.placement.rollouts.rows import (
+    GoodRow,
+    HostRow,
+    carried,
+    check_good_row,
+    check_host_row,
+)
+from tracker_raft.machine.snapshot import row_checks
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Row, Table, all_rows
+
+PLAIN_MAX: Final = 200_000
+"""Rows that only record a version. Beyond them, the trackers do not record what more hosts run."""
+
+
+class StoredRows:
+    """``rollout_of`` returns the rollout of a placed reference, for a row that is loaded."""
+
+    def __init__(self, digest: Digest, rollout_of: Callable[[str], Rollout | None]) -> None:
+        self.special = 0
+        """The number of rows that are not plain."""
+        self._digest = digest
+        self._rollout_of = rollout_of
+        self._hosts: SortedDict[tuple[str, str], HostRow] = SortedDict()
+        self._good: SortedDict[str, GoodRow] = SortedDict()
+        self._by_peer: dict[str, set[str]] = {}
+        self._timers: SortedList[tuple[int, str, str]] = SortedList()
+
+    @property
+    def is_full(self) -> bool:
+        """Whether no further plain row may be added."""
+        return len(self._hosts) - self.special >= PLAIN_MAX
+
+    def of_peer(self, peer: str) -> list[HostRow]:
+        """In the order of their references."""
+        return [self._hosts[name, peer] for name in sorted(self._by_peer.get(peer, ()))]
+
+    def next_due(self) -> HostRow | None:
+        """The row with the earliest ``due_ms``."""
+        row: HostRow | None = self._hosts[self._timers[0][1:]] if self._timers else None
+        return row
+
+    def put(self, rollout: Rollout, peer: str, row: HostRow | None) -> None:
+        """None removes the row."""
+        name = rollout.name
+        if (before := rollout.rows.get(peer)) is not None:
+            rollout.remove(before)
+            self._digest.remove("rollout_host", *before)
+            self._timers.discard((before.due_ms, name, peer))
+            self.special -= not before.is_plain
+        if row is not None:
+            rollout.add(row)
+            self._digest.add("rollout_host", *row)
+            self._hosts[name, peer] = row
+            self._by_peer.setdefault(peer, set()).add(name)
+            if row.due_ms:
+                self._timers.add((row.due_ms, name, peer))
+            self.special += not row.is_plain
+        elif before is not None:
+            del self._hosts[name, peer]
+            self._by_peer[peer].remove(name)
+            if not self._by_peer[peer]:
+                del self._by_peer[peer]
+
+    def put_good(self, rollout: Rollout, good: GoodRow | None) -> None:
+        """None removes the row."""
+        if rollout.good is not None:
+            self._digest.remove("last_good", *self._good.pop(rollout.name))
+        if good is not None:
+            self._good[rollout.name] = good
+            self._digest.add("last_good", *good)
+        rollout.good = good
+
+    # -- snapshot ---------------------------------------------------------------------------------
+
+    def tables(self) -> tuple[Table, ...]:
+        """``last_good`` and ``rollout_hosts``: the fields of their rows, in their order."""
+        return (
+            Table(
+                kind="last_good",
+                item="last_good",
+                key=itemgetter(1),
+                after=lambda key: _after(self._good, key),
+                check=row_checks.each(check_good_row),
+                load=self._load_good,
+                carried=all_rows,
+            ),
+            Table(
+                kind="rollout_hosts",
+                item="rollout_host",
+                key=itemgetter(1, 2),
+                after=lambda key: _after(self._hosts, key),
+                check=row_checks.each(check_host_row),
+                load=self._load_hosts,
+                carried=carried,
+            ),
+        )
+
+    def _load_good(self, rows: Iterable[Any]) -> None:
+        for good in map(GoodRow._make, rows):
+            if (rollout := self._rollout_of(good.name)) is None or rollout.good is not None:
+                raise ValueError("a last good version that is repeated, or has no placement")
+            self.put_good(rollout, good)
+
+    def _load_hosts(self, rows: Iterable[Any]) -> None:
+        for row in map(HostRow._make, rows):
+            if (rollout := self._rollout_of(row.name)) is None or row.peer in rollout.rows:
+                raise ValueError("a host of a rollout that is repeated, or has no placement")
+            self.put(rollout, row.peer, row)
+
+
+def _after(rows: SortedDict[Any, Any], key: object) -> Iterator[tuple[Any, Row]]:
+    for found in rows.irange(key, inclusive=(False, True)):
+        yield found, rows[found]

@@ -1,0 +1,505 @@
+"""The rollouts of all placed references, from cluster version 6 on. Pure.
+
+Operations change the row of one host (:mod:`.transitions`). Everything else that matters, such as
+a moved tag or an agent that goes, only marks rows as dirty. :meth:`RolloutTable.settle` reviews
+those (:mod:`.review`), notes a rollout that is complete, and wakes the agents whose turn has come.
+
+What to re-check when you change it: whatever a review reads must mark rows as dirty when it
+changes, and rows must be changed in an order that does not depend on a set or a dict.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Collection, Iterable
+from typing import Any, Final, NamedTuple
+
+from tracker_raft.errors import Conflict, LimitReached, NotFound
+from tracker_raft.machine.access.namespaces import NamespaceTable
+from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.placement.agents.holders import HolderTable
+from tracker_raft.machine.placement.agents.table import ENDED_MAX, AgentRow, AgentTable
+from tracker_raft.machine.placement.copies.conditions import AWAY_MS
+from tracker_raft.machine.placement.copies.servers import Servers
+from tracker_raft.machine.placement.rollouts import transitions
+from tracker_raft.machine.placement.rollouts.events import (
+    EVENTS_MAX,
+    Happened,
+    RolloutEvent,
+    event_of,
+)
+from tracker_raft.machine.placement.rollouts.limits import LimitTable, halted_keeps_limit
+from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.review import Review
+from tracker_raft.machine.placement.rollouts.rollout import Rollout
+from tracker_raft.machine.placement.rollouts.rows import QUEUED, RESTORED_MS, GoodRow, HostRow
+from tracker_raft.machine.placement.rollouts.stored import StoredRows
+from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.table import Table
+from tracker_raft.output.units import first_few
+from tracker_raft.protocol.copies import READY_MARK_BYTES
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.rollouts import ReportRunning, SkipHost
+from tracker_raft.protocol.turns import ReportTurn, TurnStep
+
+SPECIAL_MAX: Final = 100_000
+"""Rows that are not plain. Beyond them, each reference can still switch one host and halt."""
+
+
+class Signals(NamedTuple):
+    """How the table tells the rest of the machine of a change."""
+
+    wake: Callable[[str], None]
+    """The assignments of this agent may have changed."""
+    wake_placed: Callable[[str], None]
+    """Those of all agents of this reference may have changed."""
+    servers_changed: Callable[[str], None]
+    """Another set of hosts runs this reference."""
+
+
+class RolloutTable(Servers):
+    """A method that raises has changed nothing."""
+
+    def __init__(
+        self,
+        digest: Digest,
+        registry: Registry,
+        namespaces: NamespaceTable,
+        agents: AgentTable,
+        holders: HolderTable,
+        limits: LimitTable,
+        members: Members,
+        signals: Signals,
+    ) -> None:
+        self.all: dict[str, Rollout] = {}
+        """By reference. Read only."""
+        self.stored = StoredRows(digest, self.all.get)
+        """Read only."""
+        self.events = deque[RolloutEvent](maxlen=EVENTS_MAX)
+        self.now_ms = 0
+        self._registry = registry
+        self._namespaces = namespaces
+        self._agents = agents
+        self._holders = holders
+        self._limits = limits
+        self._members = members
+        self._signals = signals
+        self._review = Review(agents, holders, members)
+        self._by_name: dict[str, set[str]] = {}
+        """The references of each name."""
+        self._by_mark: dict[bytes, Rollout] = {}
+        self._open: set[str] = set()
+        """The references that name another version than the last good one."""
+        self._gates: dict[str, tuple[bool, ...]] = {}
+        """What :func:`_gates` said of each reference when it was last settled."""
+        self._rights = namespaces.generation
+        self._is_new = True
+        """No entry has been applied since the state was loaded."""
+        self._dirty_names: set[str] = set()
+        """References that may name another version."""
+        self._dirty_placements: set[str] = set()
+        self._dirty_peers: set[str] = set()
+        self._dirty: set[str] = set()
+        """References that may have completed, or have room for other hosts."""
+
+    def tables(self) -> tuple[Table, ...]:
+        return self.stored.tables()
+
+    # -- operations -------------------------------------------------------------------------------
+
+    def report(self, said: ReportTurn | ReportRunning) -> bool:
+        """Returns whether the agent may begin its switch. Raises :class:`NotFound`,
+        :class:`Conflict` or :class:`LimitReached`."""
+        if self._holders.require(said.peer).run != said.run:
+            raise Conflict(
+                f"agent {said.peer!r} has registered again with another run; nothing changed"
+            )
+        self.settle()
+        if (rollout := self.all.get(said.name)) is None:
+            return False
+        before = self._row(rollout, said.peer)
+        if said.serial < before.serial:
+            return False
+        row, is_granted = self._after(rollout, before._replace(serial=said.serial), said)
+        if before.is_plain and not row.is_plain:
+            self._require_room(rollout, row)
+        if said.peer in rollout.rows or self._members.is_placed(said.name, said.peer):
+            self._put(rollout, row)
+            self.settle()
+        return is_granted
+
+    def _after(
+        self, rollout: Rollout, row: HostRow, said: ReportTurn | ReportRunning
+    ) -> tuple[HostRow, bool]:
+        if isinstance(said, ReportRunning):
+            return transitions.with_facts(row, said), False
+        is_member = self._members.is_member(row.name, row.peer)
+        if said.step != TurnStep.ASK:
+            row = transitions.reported(rollout, row, said, self.now_ms, is_member=is_member)
+            return transitions.with_facts(row, said), False
+        if not is_member:
+            return transitions.parked(row, said), False
+        return transitions.asked(rollout, transitions.with_facts(row, said), said, self.now_ms)
+
+    def _require_room(self, rollout: Rollout, row: HostRow) -> None:
+        is_first = not rollout.verdicts if row.verdict else row.has_turn and not rollout.busy
+        if self.stored.special >= SPECIAL_MAX and not is_first:
+            raise LimitReached(
+                f"{self.stored.special} switches are queued, running or failed, limit "
+                f"{SPECIAL_MAX}; retry or unplace the rollouts that have halted"
+            )
+
+    def retry(self, name: str) -> dict[str, Any]:
+        """The reply to ``retry_rollout``, for a reference that is placed."""
+        self.settle()
+        rollout = self.all[name]
+        failures = [row for row in _special(rollout) if row.has_failed]
+        for row in failures:
+            self._put(rollout, transitions.retried(rollout, row))
+        self.settle()
+        return {"cleared": len(failures)}
+
+    def skip(self, wanted: SkipHost) -> dict[str, Any]:
+        """The reply to ``skip_host``, for a reference that is placed. Raises :class:`NotFound` or
+        :class:`Conflict`."""
+        self.settle()
+        rollout = self.all[wanted.name]
+        if not rollout.is_limited:
+            raise Conflict(
+                f"{wanted.name!r} is placed without --at-once, so no host holds up another; "
+                f"nothing was done"
+            )
+        rows = [self._row(rollout, peer) for peer in self._peers_of(rollout, wanted.host)]
+        lacking = [row for row in rows if not self._review.runs_target(rollout, row.peer)]
+        for row in lacking:  # a command that hangs must not keep the turn from the others
+            self._put(rollout, row._replace(is_skipped=True, is_down=row.is_down or row.has_turn))
+        self.settle()
+        return {"skipped": len(lacking)}
+
+    def _peers_of(self, rollout: Rollout, host: str) -> list[str]:
+        """The agents of a rollout with this host name or peer id. Raises :class:`NotFound`."""
+        peers = {*rollout.rows, *self._members.all(rollout.name)}
+        hosts = {peer: self._row(rollout, peer).host for peer in peers}
+        if found := sorted(peer for peer in peers if host in (peer, hosts[peer])):
+            return found
+        troubled = sorted({row.host for row in _special(rollout) if row.has_failed or row.is_down})
+        others = f" These have failed: {first_few(troubled)}." if troubled else ""
+        raise NotFound(f"no host of {rollout.name!r} is named {host!r}.{others} Nothing was done")
+
+    def require_running(self, name: str) -> None:
+        """Before the last limit of a reference is removed. Raises :class:`Conflict` in a halt."""
+        self.settle()
+        if (rollout := self.all[name]).is_halted:
+            raise halted_keeps_limit(name, rollout.rows[rollout.verdicts[0][1]].host)
+
+    def adopt(self, rows: Iterable[HostRow], goods: Iterable[GoodRow]) -> None:
+        """Begin with what cluster version 5 has left, once all placements are known."""
+        for good in goods:
+            self.stored.put_good(self.all[good.name], good)
+        for row in rows:
+            self.stored.put(self.all[row.name], row.peer, row)
+        self._is_new = False
+        self._dirty_names.update(self.all)
+        for name, rollout in sorted(self.all.items()):  # the choice of copies needs these rows
+            for key in filter(self._members.copies_of, self._members.placements(name)):
+                for peer in sorted(self._members.of(key)):
+                    self._put(rollout, self._row(rollout, peer))
+        self.settle()
+
+    # -- time -------------------------------------------------------------------------------------
+
+    def begin_entry(self, now_ms: int) -> None:
+        self.now_ms = now_ms
+        if self._is_new:  # loading has marked rows that the other replicas have reviewed long ago
+            self._is_new, self._rights = False, self._namespaces.generation
+            for dirty in (
+                self._dirty,
+                self._dirty_names,
+                self._dirty_placements,
+                self._dirty_peers,
+            ):
+                dirty.clear()
+            for rollout in self.all.values():
+                self._note(rollout)
+
+    @property
+    def due_ms(self) -> int | None:
+        return None if (row := self.stored.next_due()) is None else row.due_ms
+
+    def expire(self) -> None:
+        """Take the turns of silent hosts away, and let hosts try again after their pause."""
+        for _ in range(ENDED_MAX):
+            if (row := self.stored.next_due()) is None or row.due_ms > self.now_ms:
+                return
+            rollout = self.all[row.name]
+            if not row.has_turn:
+                self._put(rollout, transitions.backed_off(rollout, row))
+            elif row.due_ms == RESTORED_MS:
+                self._put(rollout, row._replace(due_ms=self.now_ms + AWAY_MS))
+            else:
+                self._put(rollout, transitions.fell_silent(rollout, row))
+
+    # -- what happens to agents, names and placements ---------------------------------------------
+
+    def agent_gone(self, peer: str) -> None:
+        """Under a limit, it keeps its turn for as long as a restart may take."""
+        agent = self._agents.get(peer)
+        until_ms = self.now_ms if agent is None else agent.alive_until_ms + AWAY_MS
+        for row in self.stored.of_peer(peer):
+            rollout = self.all[row.name]
+            if row.has_turn and rollout.is_limited:
+                self._put(rollout, row._replace(due_ms=until_ms))
+            elif row.has_turn:
+                self._put(rollout, transitions.fell_silent(rollout, row))
+        self.agent_changed(peer)
+
+    def agent_registers(self, peer: str, run: int) -> None:
+        """Call it before the agent becomes a holder with this run."""
+        if (holder := self._holders.get(peer)) is not None and holder.run == run:
+            return
+        for row in self.stored.of_peer(peer):
+            rollout = self.all[row.name]
+            row = transitions.restarted(rollout, row, run)
+            if row.has_turn:
+                # An agent of release 0.4.0 sees a turn only beside a version that it should have.
+                is_assigned = rollout.target and self._members.is_placed(row.name, peer)
+                is_shown = row.is_exact or is_assigned
+                row = row._replace(due_ms=0 if is_shown else self.now_ms + AWAY_MS)
+            self._put(rollout, row)
+        self.agent_changed(peer)
+
+    def agent_changed(self, peer: str) -> None:
+        """An agent may have other placements."""
+        self._members.changed()
+        self._dirty_peers.add(peer)
+
+    def host_drained(self, host: str) -> None:
+        """Its agent may be forgotten already."""
+        for rollout in self.all.values():
+            self._dirty_peers.update(
+                o for o in rollout.special if host in (o, rollout.rows[o].host)
+            )
+
+    def marks_changed(self, peer: str, before: bytes, after: bytes) -> None:
+        """An agent has reported other ready marks."""
+        self.settle()
+        for mark in sorted(_marks(after) - _marks(before)):
+            if (rollout := self._by_mark.get(mark)) is not None:
+                self._put(rollout, self._row(rollout, peer))
+                self._dirty.add(rollout.name)
+        self.settle()
+
+    def name_changed(self, reference: str) -> None:
+        self._dirty_names.add(reference)
+
+    def placements_changed(self, reference: str) -> None:
+        if reference not in self.all:
+            self.all[reference] = rollout = Rollout(reference, self._limits, self._members)
+            self._by_name.setdefault(reference.partition("@")[0], set()).add(reference)
+            self._aim(rollout, self._lookup(reference))
+        self._members.changed()
+        self._dirty_placements.add(reference)
+
+    def settle(self) -> None:
+        """Take in all those changes."""
+        if self._rights != self._namespaces.generation:
+            self._rights = self._namespaces.generation
+            self._dirty_placements.update(self.all)
+        for name in _taken(self._dirty_names):
+            if name in self.all:
+                self._follow_name(self.all[name])
+        for name in _taken(self._dirty_placements):
+            self._follow_placements(self.all[name])
+        if self._dirty_peers:
+            self._follow_agents(_taken(self._dirty_peers))
+        while self._dirty:
+            for name in _taken(self._dirty):
+                self._conclude(self.all[name])
+
+    def _follow_name(self, rollout: Rollout) -> None:
+        before, target = rollout.target, self._lookup(rollout.name)
+        self._aim(rollout, target)
+        good = rollout.good
+        if good is not None and not self._exists(good.name, good.before, good.before_content):
+            good = GoodRow(good.name, good.version, good.content, good.pointer)
+        if good is not None and not self._exists(good.name, good.version, good.content):
+            good = good.earlier()
+        self.stored.put_good(rollout, good)
+        is_same = target is None if before is None else rollout.is_target(_version(before))
+        for row in _special(rollout):
+            self._put(rollout, row if is_same else transitions.cleared(row))
+        self._dirty.add(rollout.name)
+
+    def _follow_placements(self, rollout: Rollout) -> None:
+        name = rollout.name
+        if self._members.exists(name):
+            others = rollout.rows.keys() - self._members.all(name)
+            for peer in sorted(others | rollout.special):
+                self._put(rollout, rollout.rows[peer])
+            self._dirty.add(name)
+            return
+        for peer in [*rollout.rows]:
+            self.stored.put(rollout, peer, None)
+            self._signals.wake(peer)
+        self.stored.put_good(rollout, None)
+        self._aim(rollout, None)
+        del self.all[name]
+        self._gates.pop(name, None)
+        for names in (self._open, self._dirty, references := self._by_name[name.partition("@")[0]]):
+            names.discard(name)
+        if not references:
+            del self._by_name[name.partition("@")[0]]
+
+    def _follow_agents(self, peers: Iterable[str]) -> None:
+        for rollout in self.all.values():
+            if rollout.special or rollout.name in self._open:
+                self._dirty.add(rollout.name)
+        for peer in peers:
+            for row in self.stored.of_peer(peer):
+                self._put(self.all[row.name], row)
+
+    def _conclude(self, rollout: Rollout) -> None:
+        """Note a rollout that has completed, and wake the hosts that may go on."""
+        name, target, good = rollout.name, rollout.target, rollout.good
+        if target is not None and _is_open(rollout) and self._review.is_complete(rollout):
+            newer = GoodRow(name, *_version(target), target.pointer)
+            self.stored.put_good(rollout, newer if good is None else good.followed_by(newer))
+            if good is None or good.version != target.version:
+                self.events.append(
+                    RolloutEvent(self.now_ms, Happened.COMPLETED, name, target.version)
+                )
+        for peer in sorted(rollout.leaving):
+            self._put(rollout, rollout.rows[peer])
+        if self._gates.get(name) != _gates(rollout):
+            for row in _special(rollout):
+                self._put(rollout, row)
+                if row.state == QUEUED or row.has_turn:
+                    self._signals.wake(row.peer)
+            self._wake_for_gates(rollout)
+        self._note(rollout)
+        for peer in rollout.newly_called():
+            self._signals.wake(peer)
+
+    def _wake_for_gates(self, rollout: Rollout) -> None:
+        """Assignments say whether a reference has a limit, and may offer the last good version."""
+        was_limited = self._gates.get(rollout.name, (False,))[0]
+        if was_limited != rollout.is_limited:
+            self._signals.wake_placed(rollout.name)
+        elif rollout.is_limited:
+            for peer in self._members.all(rollout.name):
+                if (row := rollout.rows.get(peer)) is None or not row.runs:
+                    self._signals.wake(peer)
+
+    def _note(self, rollout: Rollout) -> None:
+        self._gates[rollout.name] = _gates(rollout)
+        if _is_open(rollout):
+            self._open.add(rollout.name)
+        else:
+            self._open.discard(rollout.name)
+
+    # -- rows -------------------------------------------------------------------------------------
+
+    def _row(self, rollout: Rollout, peer: str) -> HostRow:
+        """Of an agent that has a row or is known."""
+        if (row := rollout.rows.get(peer)) is not None:
+            return row
+        agent: AgentRow | None = self._agents.get(peer)
+        assert agent is not None
+        return HostRow(rollout.name, peer, agent.about.host)
+
+    def _put(self, rollout: Rollout, changed: HostRow) -> None:
+        """Review a row, and store the result."""
+        peer, before = changed.peer, rollout.rows.get(changed.peer)
+        row = self._review.row(rollout, changed, self.now_ms)
+        is_added = before is None or not before.is_plain
+        if row is not None and row.is_plain and is_added and self.stored.is_full:
+            row = None
+        if row == before:
+            return
+        self.stored.put(rollout, peer, row)
+        self._dirty.add(rollout.name)
+        blank = HostRow(rollout.name, peer, changed.host)
+        before, row = before or blank, row or blank
+        if rollout.is_limited or not (before.is_plain and row.is_plain) or row.is_exact:
+            self._signals.wake(peer)
+        if bool(row.runs) != bool(before.runs):
+            self._signals.servers_changed(rollout.name)
+        if (event := event_of(rollout, before, row, self.now_ms)) is not None:
+            self.events.append(event)
+
+    def _lookup(self, reference: str) -> FileRecord | None:
+        try:
+            return self._registry.by_name(reference)
+        except NotFound:
+            return None
+
+    def _exists(self, reference: str, version: int, content: bytes) -> bool:
+        kept = self._registry.versions_of(reference.partition("@")[0])
+        return any((one.version, one.content) == (version, content) for one in kept)
+
+    def _aim(self, rollout: Rollout, target: FileRecord | None) -> None:
+        self._by_mark.pop(rollout.mark, None)
+        rollout.aim_at(target)
+        if target is not None:
+            self._by_mark[rollout.mark] = rollout
+
+    # -- what retention and the choice of copies ask ----------------------------------------------
+
+    def is_limited(self, reference: str) -> bool:
+        return bool(self._limits.of(reference))
+
+    def runs(self, reference: str, peer: str) -> bool:
+        if (rollout := self.all.get(reference)) is None:
+            return False
+        if (row := rollout.rows.get(peer)) is None:
+            return self._review.has_mark(rollout, peer)
+        return bool(row.runs) or row.has_turn or row.is_down or row.has_failed
+
+    def handing_over(self, peer: str, content: bytes) -> str:
+        for row in self.stored.of_peer(peer):
+            is_finishing = row.has_turn and not self._members.is_member(row.name, peer)
+            if row.is_leaving or (is_finishing and self.is_limited(row.name)):
+                for version in (row.runs, row.version):
+                    if self._exists(row.name, version, content):
+                        return f"{row.name.partition('@')[0]}@v{version}"
+        return ""
+
+    def spared(self, name: str) -> Collection[int]:
+        found = set[int]()
+        for reference in self._by_name.get(name, ()):
+            if (rollout := self.all[reference]).is_limited:
+                found.update(rollout.versions)
+                if rollout.good is not None:
+                    found.add(rollout.good.version)
+        return found
+
+
+def _gates(rollout: Rollout) -> tuple[bool, ...]:
+    """What the reviews and the assignments of all hosts depend on."""
+    return rollout.is_limited, rollout.is_halted, rollout.is_stalled, rollout.goes_back
+
+
+def _is_open(rollout: Rollout) -> bool:
+    target, good = rollout.target, rollout.good
+    if target is None or good is None:
+        return target is not None
+    return (*_version(target), target.pointer) != (good.version, good.content, good.pointer)
+
+
+def _special(rollout: Rollout) -> list[HostRow]:
+    return [rollout.rows[peer] for peer in sorted(rollout.special)]
+
+
+def _version(record: FileRecord) -> tuple[int, bytes]:
+    return record.version, bytes(record.content)
+
+
+def _marks(ready: bytes) -> set[bytes]:
+    return {ready[at : at + READY_MARK_BYTES] for at in range(0, len(ready), READY_MARK_BYTES)}
+
+
+def _taken(dirty: set[str]) -> list[str]:
+    """Empty a set, and return what it had in order."""
+    taken = sorted(dirty)
+    dirty.clear()
+    return taken

@@ -1,0 +1,182 @@
+"""How the row of a host changes when it reports, falls silent or restarts. Pure.
+
+Each function returns the next row, and changes nothing. :mod:`.review` then adds what follows from
+the rest of the state.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from tracker_raft.machine.placement.rollouts.rollout import Rollout
+from tracker_raft.machine.placement.rollouts.rows import (
+    FAILED,
+    IDLE,
+    PARKED,
+    QUEUED,
+    RETURNING,
+    SWITCHING,
+    HostRow,
+)
+from tracker_raft.protocol.rollouts import ReportRunning, ReportSwitch
+from tracker_raft.protocol.turns import ReportTurn, TurnStep
+
+INTERRUPTIONS_MAX: Final = 3
+"""A command that is interrupted this often has failed. It may be what kills the agent."""
+INTERRUPTED: Final = f"the switch was interrupted {INTERRUPTIONS_MAX} times"
+SILENT: Final = "the agent stopped answering during the switch"
+
+
+def with_facts(row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
+    """Take what an agent says of its server. During a turn, that server is expected to be down."""
+    if not isinstance(said, (ReportSwitch, ReportRunning)):
+        return row
+    if row.has_turn:
+        return row._replace(is_exact=True)
+    return row._replace(is_exact=True, runs=said.runs, is_down=said.down)
+
+
+def asked(rollout: Rollout, row: HostRow, said: ReportTurn, now_ms: int) -> tuple[HostRow, bool]:
+    """A member asks for its turn. Returns whether it may begin, too."""
+    version = said.version, said.content
+    if row.has_turn:  # the reply was lost, or the agent has restarted
+        is_halted = rollout.is_halted and rollout.is_target(version)
+        is_same = row.state == SWITCHING and row.target == version
+        if is_same and rollout.is_due(row, version) and not is_halted:
+            return row._replace(run=said.run), True
+        return row, False
+    if not rollout.is_due(row, version) or (row.state == FAILED and row.target == version):
+        return row, False
+    if row.target != version:
+        row = row.in_state(IDLE)._replace(interruptions=0, retries=0)
+    if row.state != QUEUED:
+        row = _about(row, said).in_state(QUEUED)._replace(order=rollout.next_order())
+    if rollout.may_begin(row):
+        return row.in_state(SWITCHING)._replace(run=said.run, since_ms=now_ms), True
+    return row._replace(asks=row.asks + 1), False
+
+
+def parked(row: HostRow, said: ReportTurn) -> HostRow:
+    """An agent asks for a turn although it should only fetch."""
+    return row if row.has_turn else _about(row, said).in_state(PARKED)
+
+
+def reported(
+    rollout: Rollout, row: HostRow, said: ReportTurn, now_ms: int, *, is_member: bool
+) -> HostRow:
+    """An agent says how its switch has ended, or gives up its place in the queue."""
+    version = said.version, said.content
+    is_current = row.state != IDLE and row.target == version
+    if said.step == TurnStep.DONE:
+        return _done(rollout, row, said) if is_current else row
+    if is_current and row.state in (RETURNING, FAILED):  # the failure is known
+        if rollout.is_target(version) or not row.verdict:
+            row = _explained(row, said.message or row.message, said.previous or row.previous)
+    elif is_current and row.has_turn:
+        row = _returning(rollout, row, said.message, said.previous)
+    elif is_member and not row.has_turn and rollout.is_due(row, version):
+        row = _about(row, said).in_state(SWITCHING)._replace(run=said.run, since_ms=now_ms)
+        row = _returning(rollout, row, said.message, said.previous)
+    else:
+        return row
+    if said.step == TurnStep.RETURNING or row.state == FAILED:
+        return row
+    return _returned(rollout, row)
+
+
+def _done(rollout: Rollout, row: HostRow, said: ReportTurn) -> HostRow:
+    if row.state == FAILED:
+        return row
+    if row.state == RETURNING:
+        return _returned(rollout, row)
+    if row.state == SWITCHING and isinstance(said, ReportSwitch) and said.interrupted:
+        row = row._replace(interruptions=row.interruptions + 1)
+        if rollout.is_limited and row.interruptions >= INTERRUPTIONS_MAX:
+            return _taken_away(rollout, row, INTERRUPTED)
+    return row.in_state(IDLE)
+
+
+def fell_silent(rollout: Rollout, row: HostRow) -> HostRow:
+    """The agent of a host with a turn has gone, and has not come back in time."""
+    if not rollout.is_limited:
+        return _returned(rollout, row) if row.state == RETURNING else row.in_state(IDLE)
+    if not row.runs and rollout.is_good(row.content):  # no release has cost a server here
+        return row.in_state(IDLE)._replace(is_down=False)
+    return _taken_away(rollout, row, SILENT)
+
+
+def restarted(rollout: Rollout, row: HostRow, run: int) -> HostRow:
+    """An agent has registered. It keeps its turn, and asks again for all else."""
+    row = row._replace(serial=0)
+    if not row.has_turn:
+        row = row._replace(is_exact=False)
+        return row.in_state(IDLE) if row.state in (QUEUED, PARKED) else row
+    if row.run in (0, run):
+        return row
+    # A host returns without asking, so the new process may be interrupted at once.
+    row = row._replace(
+        interruptions=row.interruptions + 1, run=run if row.state == RETURNING else 0
+    )
+    if rollout.is_limited and row.interruptions >= INTERRUPTIONS_MAX:
+        return _taken_away(rollout, row, INTERRUPTED)
+    return row
+
+
+def cleared(row: HostRow) -> HostRow:
+    """The reference names another version, or an operator retries this one."""
+    row = row._replace(verdict=0, retries=0)
+    if row.state == RETURNING:
+        return row._replace(is_cleared=True)
+    return row if row.state == SWITCHING else row.in_state(IDLE)._replace(interruptions=0)
+
+
+def retried(rollout: Rollout, row: HostRow) -> HostRow:
+    """The host that failed goes first, so that a version that is still broken reaches no other."""
+    had_failed, row = row.has_failed, cleared(row)
+    target = rollout.target
+    if row.has_turn or not had_failed or not rollout.is_limited or target is None:
+        return row
+    row = row._replace(version=target.version, content=bytes(target.content))
+    return row.in_state(QUEUED)._replace(asks=row.asks + 1)
+
+
+def backed_off(rollout: Rollout, row: HostRow) -> HostRow:
+    """The pause after a failure that halts nothing is over."""
+    return row.in_state(QUEUED)._replace(
+        order=rollout.next_order(), asks=row.asks + 1, retries=row.retries + 1, interruptions=0
+    )
+
+
+def _about(row: HostRow, said: ReportTurn) -> HostRow:
+    return row._replace(version=said.version, content=said.content)
+
+
+def _explained(row: HostRow, message: str, previous: int) -> HostRow:
+    return row._replace(message=message, previous=previous)
+
+
+def _returning(rollout: Rollout, row: HostRow, message: str, previous: int) -> HostRow:
+    """The switch of a host with a turn has failed."""
+    row = row._replace(state=RETURNING)
+    if not rollout.is_target(row.target):
+        row = row._replace(is_cleared=not rollout.is_due(row, row.target))
+        return row if row.verdict else _explained(row, message, previous)
+    if not (row.is_down and rollout.goes_back and rollout.is_limited):  # else it was sick before
+        row = row._replace(verdict=row.verdict or rollout.next_verdict())
+    return _explained(row, message, previous)
+
+
+def _returned(rollout: Rollout, row: HostRow) -> HostRow:
+    """The turn of a host that has failed ends. It is down unless its agent says otherwise."""
+    is_cleared, row = row.is_cleared, row.in_state(FAILED)
+    row = row._replace(is_down=row.is_down or rollout.is_limited)
+    if not is_cleared:
+        return row
+    return retried(rollout, row) if rollout.is_target(row.target) else row.in_state(IDLE)
+
+
+def _taken_away(rollout: Rollout, row: HostRow, why: str) -> HostRow:
+    """The trackers end a turn that its host cannot finish."""
+    if row.state == SWITCHING:
+        row = _returning(rollout, row, why, row.runs)
+    return _returned(rollout, row)
