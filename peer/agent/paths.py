@@ -213,7 +213,9 @@ class PlacedPaths:
 
     def _set(self, link: str, content: bytes, spares: Path | None = None) -> None:
         try:
-            self._links.set(link, content, spares)
+            if spares is not None:
+                self._links.use_spares(link, content, spares)
+            self._links.set(link, content)
         except OSError:
             with suppress(OSError):  # the first error says more
                 if self._links.get(link) == content:  # only a later step has failed

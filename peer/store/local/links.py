@@ -75,22 +75,16 @@ class Links:
         """Whether it does, and its short form too."""
         return all(self.get(one) == content for one in self._forms(link))
 
-    def set(self, link: str, content: bytes, spares: Path | None = None) -> None:
-        """Switch it in one step. It survives a power cut once this returns. ``spares``: use up
-        those that :meth:`keep_spares` has made there."""
+    def set(self, link: str, content: bytes) -> None:
+        """Switch it in one step. It survives a power cut once this returns."""
         directories = sorted(parents_of([link]))
         for above in directories:
             self._make_directory(above)
         if stat.S_ISDIR(self._mode(link)):  # somebody has put a copy in its place
             self._disk.remove(inside(self._top, link))
-        for number, one in enumerate(self._forms(link)):
-            if self.get(one) == content:
-                continue
-            place = inside(self._top, one)
-            if spares is not None and self._disk.exists(spare := spares / _spare(content, number)):
-                self._disk.rename(spare, place)
-            else:
-                self._disk.replace(place, Link(_target(one, content)), sync=False)
+        for one in self._forms(link):
+            if self.get(one) != content:
+                self._disk.replace(inside(self._top, one), Link(_target(one, content)), sync=False)
         for above in ("", *directories):
             self._disk.sync(inside(self._top, above))
 
@@ -106,6 +100,14 @@ class Links:
         for name, content in wanted.items():
             if name not in found:
                 self._disk.symlink(_target(link, content), spares / name)
+
+    def use_spares(self, link: str, content: bytes, spares: Path) -> None:
+        """Switch an existing link with those of :meth:`keep_spares`. :meth:`set` must follow: it
+        does what is left, and syncs."""
+        for number, one in enumerate(self._forms(link)):
+            spare = spares / _spare(content, number)
+            if self.get(one) not in (None, content) and self._disk.exists(spare):
+                self._disk.rename(spare, inside(self._top, one))
 
     def remove(self, link: str) -> None:
         """With the directories that are empty then. A short link takes the place of one."""
