@@ -182,6 +182,18 @@ def test_each_gateway_reads_and_lists_the_version_of_the_link(site, kind, refere
     assert gateway.read(reference, "weights") == b"second"
 
 
+def test_an_s3_load_keeps_its_version_in_a_switch_but_not_after_a_return(site):
+    without_placements(site)
+    s3, host = GATEWAYS["s3"](site), Waiting(site)
+    assert s3.read(TAG, "weights") == b"one"
+    host.paths.switch(TAG, host.two)
+    assert s3.read(TAG, "weights") == b"one"
+    s3.expire()
+    assert s3.read(TAG, "weights") == b"second"
+    host.paths.switch(TAG, host.one, back=True)
+    assert s3.read(TAG, "weights") == b"one"
+
+
 def test_listings_of_names_and_tags_show_the_version_of_the_link(site):
     without_placements(site)
     s3 = GATEWAYS["s3"](site)

@@ -94,9 +94,11 @@ class Bucket:
             raise NotFound(
                 "no published name, version or tag matches; 'p2p-cluster ls' lists the names"
             )
-        hold = self._holds.keep(self._load, found.asked, found.content)
+        # After a return, the server must not load the failed version again.
+        is_held_back = found.tag_version is not None
+        hold = self._holds.keep(self._load, found.asked, found.content, overrides=is_held_back)
         record = found.record if found.content == hold.content else None
-        if record is not None and found.held_back:
+        if is_held_back:
             self.held_back = found
         return Place(found.asked, path, hold, found.is_local or found.record is None, record)
 

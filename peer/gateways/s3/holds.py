@@ -50,11 +50,14 @@ class Holds:
             hold = self._holds.get((load, reference))
             return None if hold is None or hold.has_ended(self._now_s()) else hold
 
-    def keep(self, load: str, reference: str, content: bytes) -> Hold:
-        """What ``reference`` means for this load. ``content``: its verified meaning now."""
+    def keep(self, load: str, reference: str, content: bytes, *, overrides: bool = False) -> Hold:
+        """What ``reference`` means for this load. ``content``: its verified meaning now.
+        ``overrides``: a load of another content ends."""
         with self._lock:
             now_s = self._now_s()
             hold = self.find(load, reference)
+            if overrides and hold is not None and hold.content != content:
+                hold = None
             hold = hold or Hold(content, self.modified_s(reference, content), now_s, now_s)
             hold.asked_s = now_s
             return _put(self._holds, (load, reference), hold)
