@@ -1,6 +1,8 @@
 """A program for every release: ``write PREFIX`` fills the registry, ``read`` prints all of it.
 
-From 0.3.0 on, ``copies NAME`` prints how many copies are wanted and held, and by whom.
+From 0.3.0 on, ``copies NAME`` prints how many copies are wanted and held, and by whom. From 0.4.0
+on, ``stage NAME SOURCE`` stages the content of ``SOURCE`` and prints the lease, and ``commit
+NAME@vN LEASE`` commits it with the tag ``stable``.
 """
 
 import hashlib
@@ -44,8 +46,33 @@ def copies(client, name):
     print(json.dumps([found.wanted, found.held, found.holders]))
 
 
+def stage(client, name, source):
+    file = client.lookup(source, deadline_s=60)
+    staged = client.stage(
+        name,
+        content=file.content,
+        size=file.size,
+        manifest_bytes=file.manifest_bytes,
+        piece_bytes=file.piece_bytes,
+        tags="stable",
+        lease_s=600,
+        deadline_s=60,
+    )
+    print(staged.push)
+
+
+def commit(client, versioned, lease):
+    from tracker_raft.client.calls.staging import Staged
+
+    file = client.copies(versioned, deadline_s=60).file
+    staged = Staged(file, int(lease), ("stable",), 600, is_retry=False, created=True)
+    assert client.commit_stage(staged, deadline_s=60) is not None, "copies are missing"
+
+
+ACTIONS = {action.__name__: action for action in (write, read, copies, stage, commit)}
+
 if __name__ == "__main__":
     directory, action, *arguments = sys.argv[1:]
     nodes = json.loads(Path(directory, "cluster.json").read_text())["nodes"]
     with tracker_raft.TrackerClient([node["endpoint"] for node in nodes]) as tracker:
-        {"write": write, "read": read, "copies": copies}[action](tracker, *arguments)
+        ACTIONS[action](tracker, *arguments)

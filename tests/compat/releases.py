@@ -14,13 +14,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from waiting import wait_until
+from waiting import succeeding, wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 LIMIT_S = 120
 INHERITED = "P2P_NODE_ELECTION_TIMEOUT", "P2P_PORTS"
 
-PROGRAMS_OF = ("b588d32f", "4a7ea541", "4ce05f42")
+PROGRAMS_OF = ("b588d32f", "4a7ea541", "4ce05f42", "00919029")
 """Programs that were written against these commits keep working."""
 DATA_OF = ("bdaa75d2", *PROGRAMS_OF)
 """What these commits stored opens whole."""
@@ -33,6 +33,8 @@ class Release:
     source: Path
     home: Path
     interpreter: Path = Path(sys.executable)
+    host: str = ""
+    """Another host than this machine, with an agent of its own."""
 
     @classmethod
     def of(cls, commit: str, home: Path) -> Release:
@@ -49,6 +51,9 @@ class Release:
     def _start(self, arguments, **streams) -> subprocess.Popen:
         own = {key: value for key, value in os.environ.items() if not key.startswith("P2P_")}
         own |= {key: os.environ[key] for key in INHERITED if key in os.environ}
+        if self.host:
+            own["P2P_HOST_NAME"] = self.host
+            own["P2P_AGENT"] = str(self.home / "run" / f"{self.host}.sock")
         for kind in ("DATA_HOME", "CONFIG_HOME", "CACHE_HOME", "STATE_HOME", "RUNTIME_DIR"):
             place = self.home / kind.lower()[:3]  # short: the path of a socket is limited
             place.mkdir(mode=0o700, exist_ok=True)
@@ -102,9 +107,17 @@ class Release:
         agents = json.loads(self.run("agents", "--json"))["agents"]
         return any((one["peer"], one["state"]) == (peer.split()[1], "live") for one in agents)
 
+    def wait_for_version(self, version: int) -> None:
+        """Until the cluster has this cluster version."""
+
+        def reached():
+            assert json.loads(self.run("status", "--json")).get("cluster_version", 1) == version
+
+        succeeding(reached)
+
     @contextmanager
-    def cluster(self, directory: str, *options) -> Iterator[None]:
-        self.run("up", 3, "--detach", "--data-dir", directory, *options)
+    def cluster(self, directory: str, *options, trackers: int = 3) -> Iterator[None]:
+        self.run("up", trackers, "--detach", "--data-dir", directory, *options)
         try:
             yield
         finally:

@@ -31,7 +31,7 @@ def test_nothing_that_was_released_is_gone(commit, tmp_path):
     assert {"peer.fetch(trackers=)", "p2p-cluster up --detach", "P2P_TRACKERS"} <= released
     if commit == PROGRAMS_OF[0]:
         released -= conflicts(released, surface(Release.of(PROGRAMS_OF[1], tmp_path)))
-    if commit == PROGRAMS_OF[-1]:
+    if commit == PROGRAMS_OF[2]:
         assert "export peer.fsspec.P2PFileSystem" in released
     # Cluster takes this one without listing it; tests/system/test_local_cluster.py calls it so.
     released -= set(filter(re.compile(r"tracker_raft\.Cluster\.\w+\(timeout_s=").match, released))

@@ -13,18 +13,11 @@ from tracker_raft.versions import NEWEST
 pytestmark = [pytest.mark.full, pytest.mark.seconds(20)]
 
 SCRIPT = Path(__file__).with_name("registry_script.py")
-CLUSTER_VERSIONS = dict(zip(DATA_OF, (1, 2, 3, 4), strict=True))
+CLUSTER_VERSIONS = dict(zip(DATA_OF, (1, 2, 3, 4, 5), strict=True))
 
 
 def registry(release, directory):
     return json.loads(release.python(SCRIPT, directory, "read"))
-
-
-def wait_for_version(release, version):
-    def reached():
-        assert json.loads(release.run("status", "--json")).get("cluster_version", 1) == version
-
-    succeeding(reached)
 
 
 def peer_id(log):
@@ -53,7 +46,7 @@ def model(tmp_path):
 def test_snapshot_log_backup_and_manifest_open_whole(commit, tmp_path, model):
     old, new = Release.of(commit, tmp_path), Release(ROOT, tmp_path)
     with old.cluster("data"):
-        wait_for_version(old, CLUSTER_VERSIONS[commit])
+        old.wait_for_version(CLUSTER_VERSIONS[commit])
         old.python(SCRIPT, "data", "write", "in-snapshot")
         old.run("snapshot")
         old.python(SCRIPT, "data", "write", "in-log")
@@ -64,7 +57,7 @@ def test_snapshot_log_backup_and_manifest_open_whole(commit, tmp_path, model):
 
     new.run("verify", "data")
     with new.cluster("data"):
-        wait_for_version(new, NEWEST)
+        new.wait_for_version(NEWEST)
         assert registry(new, "data") == written
         with new.serving("share", model, "--name", "model"):  # refused if the content id differed
             old.run("get", "model", "-o", "copy")
@@ -85,7 +78,7 @@ def test_store_placements_and_identity_open_whole(tmp_path, model):
         return [(one["content"], one["pinned"]) for one in listed["contents"]]
 
     with old.cluster("data"):
-        wait_for_version(old, 3)
+        old.wait_for_version(3)
         with old.serving("share", model, "--name", "model"), old.serving(*agent) as log:
             old.run("place", "model", "--on", "gpu=a")
             old.run("rollout", "model", "--wait", "--timeout", "60s")
@@ -141,7 +134,7 @@ def test_bindings_paths_pins_and_kept_copies_open_whole(tmp_path, model):
             assert newest.read_bytes() == second
 
     with old.cluster("data"):
-        wait_for_version(old, 4)
+        old.wait_for_version(4)
         with old.serving(*agent) as log:
             before = peer_id(log)
             old.run("push", model, "--name", "team/m", "--tag", "stable")
@@ -190,7 +183,7 @@ def test_lists_of_publishers_open_whole(tmp_path):
         return release.run("invite", "--as", role).split()[-1]
 
     with old.cluster("data"):
-        wait_for_version(old, 4)
+        old.wait_for_version(4)
         bob.run("join", join_line(old, "publisher"), "--name", "bob")
         old.run("namespace", "create", "team")
         old.run("namespace", "grant", "team", bob.run("namespace", "key").strip())
