@@ -10,6 +10,7 @@ In the order to read it:
 * :mod:`reconciler`: observes, carries the plan out, and hands over the reports
 * :mod:`switching`: the next step of a name that has a command or takes turns. Pure;
   :mod:`switches` starts those steps, and :mod:`switch_steps` carries them out
+* :mod:`running`: which version the host runs, and whether its server is down
 * :mod:`switch_commands`: the interface of the commands; :mod:`shell_commands` runs them, with
   :mod:`command_watcher` and :mod:`command_output`
 * :mod:`signers`: the label that says whether this host has admitted signers

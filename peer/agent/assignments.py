@@ -19,7 +19,7 @@ from peer.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from tracker_raft.client import Assignments
-from tracker_raft.client.results import Turn
+from tracker_raft.client.results import Assignment, Turn
 from tracker_raft.errors import NotFound, P2PError, Unavailable
 from tracker_raft.protocol.commands import FileRecord, ready_mark
 from tracker_raft.protocol.placed_repos import is_repo
@@ -49,6 +49,13 @@ class Assigned(NamedTuple):
     repos: Sequence[str]
     turns: Mapping[str, Turn]
     """The hints for the references that are paced, or have a row of this host."""
+    fetch_only: frozenset[str] = frozenset()
+    """The references that are only preheated here, and run no command."""
+
+    @property
+    def limited(self) -> frozenset[str]:
+        """The references with a path whose hosts take turns."""
+        return frozenset(one for one in self.placed if one in self.turns and self.turns[one].paced)
 
 
 class _Verdict(NamedTuple):
@@ -59,7 +66,8 @@ class _Verdict(NamedTuple):
 
 
 class AssignmentWatch:
-    """A loop of ``scope``. ``on_revision`` gets the revision of the copies with each answer."""
+    """A loop of ``scope``. ``on_revision`` gets the revision of the copies with each answer.
+    ``runs_none`` says whether this host runs no version of a reference."""
 
     def __init__(
         self,
@@ -70,7 +78,9 @@ class AssignmentWatch:
         heartbeat: Heartbeat,
         on_assigned: Callable[[Assigned], object],
         on_revision: Callable[[int], object],
+        runs_none: Callable[[str], bool],
     ) -> None:
+        self._runs_none = runs_none
         self._peer, self._trackers, self._transfers = peer, trackers, transfers
         self._heartbeat, self._on_assigned, self._on_revision = heartbeat, on_assigned, on_revision
         self._seen: str | None = None
@@ -128,36 +138,46 @@ class AssignmentWatch:
         return ()
 
     def _verified(self, found: Assignments, now_s: float) -> Assigned:
-        placed = {one.name: one.record for one in found.assignments if not is_repo(one.name)}
-        kept = {one.name: one.record for one in found.kept}
-        self._verdicts = {
-            (name, is_placed): self._verdict(name, record, is_placed, now_s)
-            for is_placed, records in ((True, placed), (False, kept))
-            for name, record in records.items()
-            if record is not None
-        }
+        placed = [one for one in found.assignments if not is_repo(one.name)]
+        verdicts = [self._placed_verdict(one, now_s) for one in placed if one.record is not None]
+        for kept in found.kept:
+            if kept.record is not None:
+                mark = ready_mark(kept.name, kept.record)
+                verdicts.append(self._verdict(Duty(kept.name, kept.record, False, mark), now_s))
+        self._verdicts = {(one.duty.reference, one.duty.is_placed): one for one in verdicts}
+        hinted = (one for one in (*placed, *found.held) if one.turn.state or not one.fetch_only)
         return Assigned(
-            [
+            duties=[
                 one.duty
-                for one in self._verdicts.values()
+                for one in verdicts
                 if one.unanswered_s is None or now_s - one.unanswered_s >= VERIFIED_S
             ],
-            frozenset(placed),
-            [name for name, record in placed.items() if record is None],
-            [one.name for one in found.assignments if is_repo(one.name)],
-            {one.name: one.turn for one in found.assignments if one.turn.paced or one.turn.state},
+            placed=frozenset(one.name for one in (*placed, *found.held) if _has_link(one)),
+            bound=[one.name for one in placed if one.record is None],
+            repos=[one.name for one in found.assignments if is_repo(one.name)],
+            turns={one.name: one.turn for one in hinted if one.turn != Turn()},
+            fetch_only=frozenset(one.name for one in placed if one.fetch_only),
         )
 
-    def _verdict(self, name: str, record: FileRecord, is_placed: bool, now_s: float) -> _Verdict:
-        before = self._verdicts.get((name, is_placed))
-        if before is not None and before.duty.record != record:
+    def _placed_verdict(self, one: Assignment, now_s: float) -> _Verdict:
+        """The trackers can lead only a host without a version to one that a tag named earlier."""
+        is_earlier = one.fallback is not None and self._runs_none(one.name)
+        record = one.fallback if is_earlier else one.record
+        assert record is not None
+        mark = ready_mark(one.name, record, fetch_only=one.fetch_only)
+        duty = Duty(one.name, record, True, mark, has_link=_has_link(one))
+        return self._verdict(duty, now_s, is_earlier=is_earlier)
+
+    def _verdict(self, duty: Duty, now_s: float, *, is_earlier: bool = False) -> _Verdict:
+        name, record = duty.reference, duty.record
+        before = self._verdicts.get((name, duty.is_placed))
+        if before is not None and before.duty._replace(refusal="") != duty:
             before = None
         accepted = None if before is None or before.duty.refusal else before
         if accepted is not None and now_s - accepted.at_s < VERIFIED_S:
             return accepted
-        duty = Duty(name, record, is_placed, ready_mark(name, record))
         try:
-            self._transfers.verify(record, name)
+            self._transfers.verify(record, name, earlier=is_earlier)
         except Unavailable as error:
             _log.info("%s cannot be verified yet: %s", name, error)
             since_s = now_s if before is None else before.unanswered_s
@@ -172,3 +192,7 @@ class AssignmentWatch:
                 self._staged.add(record.versioned)
                 self._commits.wake(STAGED_POLL_S)
         return _Verdict(duty, now_s)
+
+
+def _has_link(assignment: Assignment) -> bool:
+    return not (assignment.fetch_only and assignment.turn.paced)

@@ -90,7 +90,14 @@ class AgentCore:
         )
         reconciler = Reconciler(scope, parts, on_event)
         watch = AssignmentWatch(
-            scope, self._peer, trackers, transfers, heartbeat, reconciler.assign, copies.seen
+            scope,
+            self._peer,
+            trackers,
+            transfers,
+            heartbeat,
+            on_assigned=reconciler.assign,
+            on_revision=copies.seen,
+            runs_none=steps.running.runs_none,
         )
 
         def removed(content: bytes) -> None:

@@ -58,6 +58,8 @@ class Duty(NamedTuple):
     """Its :func:`~tracker_raft.protocol.copies.ready_mark`."""
     refusal: str = ""
     """Why it is not accepted."""
+    has_link: bool = True
+    """False: it is preheated beside a rollout with a limit, which no link may run ahead of."""
 
 
 class Action(Enum):
@@ -163,7 +165,7 @@ def task_for(duty: Duty, seen: Observed) -> Task | None:
         return Task(Action.FETCH, content)
     if duty.is_placed and duty.mark in seen.held:
         return None if duty.mark in seen.prepared else preparation(duty)
-    if duty.is_placed and duty.mark not in seen.switched:
+    if duty.is_placed and duty.has_link and duty.mark not in seen.switched:
         return Task(Action.SWITCH, content, duty.reference, duty.mark)
     return None if content in seen.durable else Task(Action.SYNC, content)
 

@@ -272,6 +272,8 @@ class Reconciler:
                 self._retained = retained
         if assigned is before:
             return
+        if before is None or assigned.limited != before.limited:
+            parts.paths.limit(assigned.limited)
         if before is None or assigned.placed != before.placed or _has_moved(before, assigned):
             self._retry_now()
         with self._trying("read names at their origins"):

@@ -7,6 +7,7 @@ Rules
 * The journal is durable before the link moves, so the command runs again after a crash.
 * Once a command has ended, neither a failing disk nor absent trackers hold up what follows.
 * A local fault is no verdict on a version: the host gives its turn back, and the step raises.
+* The way back needs no room on the disk: it goes on if the journal cannot be written.
 """
 
 from __future__ import annotations
@@ -15,15 +16,17 @@ import itertools
 import logging
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from peer.agent.heartbeat import CALL_S, Heartbeat
 from peer.agent.paths import PlacedPaths
 from peer.agent.reports import cut_message
-from peer.agent.switch_commands import Switch, SwitchCommands
-from peer.agent.switching import Name, Step, after_command, can_return, intent, is_same
+from peer.agent.running import RunningVersions
+from peer.agent.switch_commands import Interrupted, Switch, SwitchCommands
+from peer.agent.switching import Name, Step, after_command, can_return, goes_back, intent, is_same
 from peer.store.local.journal import Entry, Journal, Phase
-from peer.tasks import Scope
+from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
 from peer.trackers import Trackers
 from tracker_raft.client.results import Turn
@@ -66,20 +69,26 @@ class SwitchSteps:
         self._scope, self._peer, self._trackers = scope, peer, trackers
         self._heartbeat, self._paths, self._journal = heartbeat, paths, journal
         self._commands, self._on_event = commands, on_event
+        self.running = RunningVersions(paths, journal, commands)
         self._serials = itertools.count(1)
 
-    def run(self, step: Step, name: Name) -> None:
-        """Raises :class:`P2PError` for a local fault, and none for the trackers."""
+    def run(self, step: Step, name: Name, superseded: Cancel) -> None:
+        """``superseded`` ends the step's command, but not the return that follows it. The scope
+        sets it too. Raises :class:`P2PError` for a local fault, and none for the trackers."""
         reference, entry = name.reference, name.entry or Entry(name.reference)
         match step:
             case Step.TAKE:
-                self._take(name)
+                self._take(name, superseded)
             case Step.RESUME:
                 assert entry.target is not None
                 self._paths.switch(reference, entry.target)
-                self._finish(entry)
+                self._finish(entry, superseded)
             case Step.RETURN:
                 self._return(entry)
+            case Step.RECOVER:
+                self._recover(entry, superseded)
+            case Step.CORRECT:
+                self._correct(name)
             case Step.REPORT:
                 is_superseded = name.wanted is not None and not is_same(entry.target, name.wanted)
                 self._report(entry, is_superseded=is_superseded)
@@ -92,7 +101,7 @@ class SwitchSteps:
 
     # -- forward ----------------------------------------------------------------------------------
 
-    def _take(self, name: Name) -> None:
+    def _take(self, name: Name, superseded: Cancel) -> None:
         reference, wanted = name.reference, name.wanted
         assert wanted is not None
         until_s = self._heartbeat.registered_until_s  # a later one may be of another lease
@@ -103,13 +112,14 @@ class SwitchSteps:
         if not turn.granted:
             self._refused(name, turn)
             return
+        is_back = goes_back(name._replace(turn=turn))
         try:
-            entry = self._begin(name, wanted, until_s if turn.paced else None)
+            entry = self._begin(name, wanted, until_s if turn.paced else None, is_back=is_back)
         except P2PError:
             self._tell(reference, wanted, TurnStep.DONE)
             raise
         if entry is not None:
-            self._finish(entry)
+            self._finish(entry, superseded, before=name if turn.paced and not is_back else None)
 
     def _refused(self, name: Name, turn: Turn) -> None:
         entry = name.entry
@@ -119,12 +129,15 @@ class SwitchSteps:
         if turn.state in (SwitchState.SWITCHING, SwitchState.RETURNING):
             self._release(name.reference, turn)
 
-    def _begin(self, name: Name, wanted: FileRecord, until_s: float | None) -> Entry | None:
-        """Journal the switch. None: no command follows, or the turn may have ended."""
+    def _begin(
+        self, name: Name, wanted: FileRecord, until_s: float | None, *, is_back: bool
+    ) -> Entry | None:
+        """Journal the switch, and move the link. None: no command follows, or the turn may have
+        ended."""
         reference = name.reference
         if name.command is None:
             if self._is_leased(until_s):
-                self._paths.switch(reference, wanted)
+                self._paths.switch(reference, wanted, back=is_back)
                 self._tell(reference, wanted, TurnStep.DONE)
             return None
         before = name.entry
@@ -133,16 +146,25 @@ class SwitchSteps:
             before = Entry(reference, good=self._paths.record(reference) if is_other else None)
         entry = intent(before, wanted, is_paced=until_s is not None)
         try:
-            self._journal.put(reference, entry)
+            (self._note if is_back else self._journal.put)(reference, entry)
             if self._is_leased(until_s):
-                self._paths.switch(reference, wanted)
+                self._paths.switch(reference, wanted, back=is_back)
                 return entry
         except P2PError:
-            if self._paths.current(reference) == name.linked:
-                self._note(reference, name.entry)
+            if entry.is_paced or self._paths.current(reference) == name.linked:
+                self._undo(name, entry)
             raise
         self._note(reference, name.entry)
         return None
+
+    def _undo(self, before: Name, entry: Entry) -> None:
+        """No command has begun, so the link and the journal go back to what the server runs."""
+        reference, good = entry.reference, entry.good
+        if good is not None and good.content == before.linked != self._paths.current(reference):
+            with suppress(P2PError):
+                self._paths.switch(reference, good, back=True)
+        if before.linked in (None, self._paths.current(reference)):
+            self._note(reference, before.entry)
 
     def _is_leased(self, until_s: float | None) -> bool:
         if until_s is None:
@@ -150,13 +172,26 @@ class SwitchSteps:
         left_s = min(until_s, self._heartbeat.registered_until_s) - self._scope.now_s()
         return left_s >= LEASE_LEFT_S
 
-    def _finish(self, entry: Entry) -> None:
+    def _finish(self, entry: Entry, superseded: Cancel, before: Name | None = None) -> None:
+        """Run the command. ``before``: what to go back to if it cannot start."""
         reference, target = entry.reference, entry.target
         assert target is not None
         try:
-            failure = self._command(reference, target, entry.previous)
-        except P2PError:
-            self._tell(reference, target, TurnStep.DONE)
+            failure = self._command(reference, target, entry.previous, superseded)
+        except Closing:
+            if self._scope.cancel.is_set():  # the next agent goes on, and keeps the turn
+                raise
+            self._on_event(f"{reference}: a rollback has ended the command for v{target.version}")
+            if can_return(entry):
+                self._return(entry)
+            else:
+                self._tell(reference, target, TurnStep.DONE)
+            return
+        except P2PError as error:
+            has_begun = isinstance(error, Interrupted)
+            if before is not None and not has_begun:
+                self._undo(before, entry)
+            self._tell(reference, target, TurnStep.DONE, interrupted=has_begun)
             raise
         entry = after_command(entry, failure)
         self._note(reference, entry)
@@ -170,15 +205,18 @@ class SwitchSteps:
         else:
             self._report(entry)
 
-    def _command(self, reference: str, record: FileRecord, previous: bytes) -> str | None:
+    def _command(
+        self, reference: str, record: FileRecord, previous: bytes, cancel: Cancel
+    ) -> str | None:
         """Returns why it failed."""
         assert self._commands is not None
-        paths, cancel = self._paths, self._scope.cancel
+        paths = self._paths
         left = paths.path_of(previous) if previous else None
         switch = Switch(reference, record.version, paths.path_of(record.content), left)
+        self._on_event(f"{reference}: starting the command for v{record.version}")
         failure = self._commands.run(switch, cancel)
         if failure is not None and cancel.is_set():
-            raise Closing("the agent has stopped during the command")
+            raise Closing("the command was stopped")
         return failure
 
     # -- back -------------------------------------------------------------------------------------
@@ -193,8 +231,8 @@ class SwitchSteps:
         if entry.failure and is_first:
             self._tell(reference, target, TurnStep.RETURNING, entry, ALARM_S)
         try:
-            self._paths.switch(reference, good)
-            failure = self._command(reference, good, target.content)
+            self._paths.switch(reference, good, back=True)
+            failure = self._command(reference, good, target.content, self._scope.cancel)
         except P2PError as error:
             if is_first and not self._scope.cancel.is_set():
                 why = entry.failure and _both(entry.failure, good, str(error))
@@ -208,6 +246,22 @@ class SwitchSteps:
             if is_first:
                 entry = entry._replace(failure=_both(entry.failure, good, failure))
         self._end(entry)
+
+    def _recover(self, entry: Entry, superseded: Cancel) -> None:
+        """The trackers count this host as down already, so it needs no turn."""
+        reference, good = entry.reference, entry.good
+        assert good is not None
+        left = b"" if entry.target is None else entry.target.content
+        self._paths.switch(reference, good, back=True)
+        try:
+            failure = self._command(reference, good, left, superseded)
+        except Closing:
+            return
+        if failure is None:
+            self._note(reference, entry._replace(runs_good=True))
+            self._on_event(f"{reference}: returned to v{good.version}")
+        else:
+            self._on_event(f"{reference}: the return to v{good.version} failed again: {failure}")
 
     def _end(self, entry: Entry) -> None:
         """Free the place after a return."""
@@ -258,25 +312,51 @@ class SwitchSteps:
         step: TurnStep,
         failed: Entry | None = None,
         deadline_s: float = CALL_S,
+        *,
+        interrupted: bool = False,
     ) -> Turn | None:
         """None: the trackers have not answered. The journal or their hint has it repeated."""
-        switch = self._peer, self._heartbeat.run, reference, about.version, about.content
         good = failed.good if failed is not None and can_return(failed) else None
+        running = self.running.of(reference, about if isinstance(about, FileRecord) else None)
+        report = partial(
+            self._trackers.report_turn,
+            self._peer,
+            self._heartbeat.run,
+            reference,
+            about.version,
+            about.content,
+            step,
+            "" if failed is None else failed.failure,
+            previous=0 if good is None else good.version,
+            serial=next(self._serials),
+            deadline_s=deadline_s,
+        )
         try:
-            turn = self._trackers.report_turn(
-                *switch,
-                step,
-                "" if failed is None else failed.failure,
-                previous=0 if good is None else good.version,
-                serial=next(self._serials),
-                deadline_s=deadline_s,
-            )
+            try:
+                turn = report(runs=running.version, down=running.is_down, interrupted=interrupted)
+            except (Unsupported, UnknownOperation):  # the cluster is below version 6
+                turn = report()
         except P2PError as error:
             self.has_turns = not isinstance(error, (Unsupported, UnknownOperation))
             _log.info("cannot report the switch of %s to the trackers: %s", reference, error)
             return None
         self.has_turns = True
         return turn
+
+    def _correct(self, name: Name) -> None:
+        running = self.running.of(name.reference, name.wanted)
+        try:
+            self._trackers.report_running(
+                self._peer,
+                self._heartbeat.run,
+                name.reference,
+                running.version,
+                down=running.is_down,
+                serial=next(self._serials),
+                deadline_s=CALL_S,
+            )
+        except P2PError as error:  # their hint has it repeated
+            _log.info("cannot tell the trackers what runs of %s: %s", name.reference, error)
 
     def _note(self, reference: str, entry: Entry | None) -> None:
         with suppress(LocalError):  # a later step saves it, and says why it cannot

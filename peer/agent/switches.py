@@ -25,9 +25,17 @@ from peer.agent.plan import LOCAL_RETRY_S, WRITES_MAX, Duty, Failure, failure_af
 from peer.agent.reports import failure_report
 from peer.agent.switch_commands import SwitchCommands
 from peer.agent.switch_steps import SwitchSteps
-from peer.agent.switching import Name, Step, has_failed, is_same, needs_turn, steps_for
+from peer.agent.switching import (
+    Name,
+    Step,
+    has_failed,
+    is_same,
+    is_superseded,
+    needs_turn,
+    steps_for,
+)
 from peer.store.local.journal import Journal, Phase
-from peer.tasks import Scope
+from peer.tasks import Cancel, Scope
 from tracker_raft.client.results import Turn
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.agents import AgentReport
@@ -51,6 +59,7 @@ class _Attempt(NamedTuple):
     step: Step
     name: Name
     done: Future[None]
+    superseded: Cancel
 
     @property
     def command(self) -> str | None:
@@ -102,6 +111,9 @@ class Switches:
         self._commands, self._steps, self._on_event = commands, steps, on_event
         self._running: dict[str, _Attempt] = {}
         self._pauses: dict[str, dict[Step, _Pause]] = {}
+        self._recoveries: dict[str, Failure] = {}
+        """For each server that is down, when its return is repeated."""
+        self._fetch_only = frozenset[str]()
         self._alone_at_s = scope.now_s() + START_S
 
     def contents(self) -> set[bytes]:
@@ -122,10 +134,13 @@ class Switches:
     def collect(self, now_s: float) -> None:
         """Take note of the steps that have ended."""
         for reference in [name for name, one in self._running.items() if one.done.done()]:
-            step, name, done = self._running.pop(reference)
+            step, name, done, _ = self._running.pop(reference)
             self._ended(step, name, done.exception(), now_s)
 
     def _ended(self, step: Step, name: Name, error: BaseException | None, now_s: float) -> None:
+        if step is Step.RECOVER:
+            last = self._recoveries.get(name.reference)
+            self._recoveries[name.reference] = failure_after(last, "", now_s)
         pauses = self._pauses.setdefault(name.reference, {})
         if error is None or self._scope.cancel.is_set():
             is_futile = step is Step.FORGET or (step is Step.REPORT and not self._steps.has_turns)
@@ -140,10 +155,13 @@ class Switches:
 
     def step(self, assigned: Assigned | None, versions: Versions, now_s: float) -> None:
         """Start what is due, and renew :attr:`held`, :attr:`reports` and :attr:`is_idle`."""
-        duties = {o.reference: o for o in (assigned.duties if assigned else ()) if o.is_placed}
+        self._fetch_only = assigned.fetch_only if assigned else frozenset()
+        placed = (one for one in (assigned.duties if assigned else ()) if one.is_placed)
+        duties = {one.reference: one for one in placed if one.reference not in self._fetch_only}
         references = {*self._journal.entries(), *self._journal.unsaved(), *self._running}
         references.update(assigned.turns if assigned else (), filter(self._command, duties))
         self._pauses = {name: one for name, one in self._pauses.items() if name in references}
+        self._recoveries = {name: o for name, o in self._recoveries.items() if name in references}
         self.held, self.reports, self.is_idle = set(), [], not self._running
         may_act = assigned is not None or now_s >= self._alone_at_s
         # Names that share a command take turns: the one that has waited longest comes first.
@@ -154,13 +172,27 @@ class Switches:
             if duty is not None and (needs_turn(name) or (running and running.step.switches)):
                 self.held.add(duty.mark)
                 self.reports += self._failure(name, bytes(duty.record.content))
+            if running is not None and is_superseded(running.step, running.name, name):
+                running.superseded.set()
             steps = steps_for(name) if running is None else []
             self.is_idle &= not steps and not name.has_fault
-            if steps and may_act:
-                self._start(steps, name, now_s)
+            if running is None and may_act:
+                self._start(self._without_early_recovery(steps, reference, now_s), name, now_s)
+
+    def _without_early_recovery(
+        self, steps: list[Step], reference: str, now_s: float
+    ) -> list[Step]:
+        """A return that has failed is repeated after a growing pause."""
+        if Step.RECOVER not in steps:
+            self._recoveries.pop(reference, None)
+            return steps
+        pause = self._recoveries.setdefault(reference, failure_after(None, "", now_s))
+        return [one for one in steps if one is not Step.RECOVER or now_s >= pause.retry_at_s]
 
     def _command(self, reference: str) -> str | None:
-        return None if self._commands is None else self._commands.command_for(reference)
+        if self._commands is None or reference in self._fetch_only:
+            return None
+        return self._commands.command_for(reference)
 
     def _last_s(self, reference: str) -> float:
         pauses = self._pauses.get(reference, {}).values()
@@ -192,6 +224,8 @@ class Switches:
                 is_stored=duty.mark in versions.stored,
                 is_prepared=duty.mark in versions.prepared,
             )
+        if name.turn.paced or name.turn.runs is not None:
+            name = name._replace(running=self._steps.running.of(reference, name.wanted))
         fault = self._fault(name)
         return name._replace(has_fault=fault is not None and now_s < fault.retry_at_s)
 
@@ -218,11 +252,13 @@ class Switches:
             is_free = busy.count(command) < (WRITES_MAX if command is None else 1)
             if not is_free or _must_pause(step, name, pauses, now_s):
                 continue
+            superseded = Cancel(self._scope.cancel)
             try:
-                done = self._scope.spawn("agent-switch", partial(self._steps.run, step, name))
+                work = partial(self._steps.run, step, name, superseded)
+                done = self._scope.spawn("agent-switch", work)
             except P2PError as error:
                 self._ended(step, name, error, now_s)
             else:
-                self._running[name.reference] = _Attempt(step, name, done)
+                self._running[name.reference] = _Attempt(step, name, done, superseded)
                 done.add_done_callback(lambda _: self.on_change())
             return

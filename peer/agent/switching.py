@@ -4,8 +4,11 @@ Rules
 -----
 * A switch begins only with a turn that the trackers have granted. Their hint only says when to ask.
 * A return needs no turn. Nor does an interrupted switch that is not paced.
-* A failed version waits for the operator. The journal remembers the failure until the trackers do.
-* A host gives up a row that it cannot use now, because other hosts wait behind it.
+* The trackers say when a failed version is tried again. The journal remembers the failure until
+  they have recorded it.
+* A host gives up a row that it cannot use now, because other hosts wait behind it. But it keeps its
+  turn until its server is back, if it can.
+* Under a limit, a host whose return has failed repeats it, and a rollback ends a running command.
 """
 
 from __future__ import annotations
@@ -26,6 +29,10 @@ class Step(Enum):
     """Run an interrupted switch again, without a turn."""
     RETURN = auto()
     """Go back to the good version."""
+    RECOVER = auto()
+    """Run the command for the good version again, after a return has failed."""
+    CORRECT = auto()
+    """Tell the trackers what this host runs, because their hint shows something else."""
     REPORT = auto()
     """Tell the trackers of the failure in the journal."""
     RELEASE = auto()
@@ -38,7 +45,16 @@ class Step(Enum):
     @property
     def switches(self) -> bool:
         """Whether it may move the link and run the command."""
-        return self in (Step.TAKE, Step.RESUME, Step.RETURN)
+        return self in (Step.TAKE, Step.RESUME, Step.RETURN, Step.RECOVER)
+
+
+class Running(NamedTuple):
+    """The state of the server of one reference."""
+
+    version: int = 0
+    """The version that it runs, or ran before it went down; 0: none."""
+    is_down: bool = False
+    """Its last command has failed, or has not ended."""
 
 
 class Name(NamedTuple):
@@ -62,6 +78,7 @@ class Name(NamedTuple):
     has_fault: bool = False
     """A local fault has ended the last turn, and the pause after it lasts."""
     is_saved: bool = True
+    running: Running = Running()
 
     def __repr__(self) -> str:
         return f"<Name {self.reference} entry={self.entry} wanted={self.wanted}>"
@@ -111,9 +128,52 @@ def steps_for(name: Name) -> list[Step]:
         steps += () if entry.failure else _release(name)
     elif name.is_prepared and _may_ask(name, entry):
         steps.append(Step.TAKE)
+    if _is_misrecorded(name):
+        steps.append(Step.CORRECT)
     if entry.phase is Phase.STRANDED:
         steps.append(Step.RETURN)
+    elif _must_recover(name, entry):
+        steps.append(Step.RECOVER)
     return steps if name.is_saved else [*steps, Step.SAVE]
+
+
+def _has_turn(name: Name) -> bool:
+    return name.turn.state in (SwitchState.SWITCHING, SwitchState.RETURNING)
+
+
+def _is_misrecorded(name: Name) -> bool:
+    """During a turn the trackers keep what they knew before it."""
+    turn = name.turn
+    return turn.runs is not None and not _has_turn(name) and (turn.runs, turn.down) != name.running
+
+
+def _must_recover(name: Name, entry: Entry) -> bool:
+    """If the good version is also the wanted one, the trackers say when to try it."""
+    is_down = entry.phase is Phase.IDLE and entry.good is not None and not entry.runs_good
+    is_counted = name.turn.paced and name.turn.runs is not None
+    return is_down and is_counted and not is_same(entry.good, name.wanted)
+
+
+def goes_back(name: Name) -> bool:
+    """Whether the wanted version is a rollback under a limit."""
+    wanted, entry = name.wanted, name.entry or Entry(name.reference)
+    if wanted is None or not name.turn.paced:
+        return False
+    if name.turn.back or (entry.good is not None and entry.good.content == wanted.content):
+        return True
+    loading = entry.target.version if entry.target and entry.phase is Phase.SWITCHING else 0
+    return wanted.version < (loading or name.running.version)
+
+
+def is_superseded(step: Step, began: Name, name: Name) -> bool:
+    """Whether the command of a running step must be ended. ``began``: as the step found it."""
+    wanted, entry = name.wanted, name.entry
+    if wanted is None or entry is None or is_same(began.wanted, wanted):
+        return False
+    if step is Step.RECOVER:  # the server is down already, and the new version may mend it
+        return name.is_prepared and not is_same(entry.good, wanted)
+    loads_other = entry.target is not None and entry.target.content != wanted.content
+    return entry.phase is Phase.SWITCHING and loads_other and goes_back(name)
 
 
 def _is_obsolete(name: Name) -> bool:
@@ -131,8 +191,10 @@ def _after_interruption(name: Name, entry: Entry) -> Step | None:
     if name.is_placed is None:
         return None if entry.is_paced else Step.RESUME
     if not is_same(entry.target, name.wanted):
-        # The new version may never come, and may need the room of this one.
-        return Step.RETURN if can_return(entry) and not name.is_stored else None
+        # The new version may never come, and may need the room of this one. And to ask for it, the
+        # host would have to give up its turn while its server is down.
+        must_return = not name.is_stored or (name.turn.paced and _has_turn(name))
+        return Step.RETURN if can_return(entry) and must_return else None
     is_free = not name.turn.paced and name.turn.state in (None, SwitchState.SWITCHING)
     return Step.RESUME if is_free and name.is_prepared else None
 
