@@ -167,6 +167,15 @@ def a_push_waits_for_an_agent_that_it_needs(fleet):
 
 
 @story
+def a_push_of_an_existing_version_outlasts_a_stopped_agent(fleet):
+    _begin(fleet, "x1", "x2")
+    (without,) = fleet.hosts.keys() - fleet.counted(NAME)
+    fleet.hosts[without].stop(FOREVER_S)
+    push = fleet.start(GOOD, tags=(), copies=None, name=f"{NAME}@v1").finish()
+    assert _succeeds(push, Promise.CONVERGES).writes.count("keep") == 2
+
+
+@story
 def a_push_gives_up_on_an_agent_that_does_not_return(fleet):
     push = _push_as_an_agent_stops(fleet, "x1", "x2", down_s=FOREVER_S, copies=2)
     require(MORE_HOSTS in str(push.error), Promise.TRUE, f"{push} ended with: {push.error}")

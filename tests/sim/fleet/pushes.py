@@ -138,7 +138,7 @@ class _Push(run.Push):
 class Publisher:
     """One run of ``push``, and a source of its version."""
 
-    def __init__(self, fleet, number, tags=("stable",), copies=1, anew=False, on=None):
+    def __init__(self, fleet, number, tags=("stable",), copies=1, anew=False, on=None, name=NAME):
         self.fleet, self.number, self.peer_id = fleet, number, f"p{len(fleet.pushes)}"
         self.tags, self.copies, self.anew = tuple(tags), copies, anew
         self.version = fleet.contents[version(number).content] = version(number)
@@ -154,14 +154,14 @@ class Publisher:
         """Returns one of :data:`FAULTS` for a call."""
         self.client = _Connection(self)
         self.turns = Turns(fleet.now_s)
-        self.turns.once(self.peer_id, lambda: self._run(on))
+        self.turns.once(self.peer_id, lambda: self._run(name, on))
 
     def __repr__(self):
         return f"{self.peer_id} (files {self.number})"
 
-    def _run(self, on):
+    def _run(self, name, on):
         source = self.fleet.directory / "source"
-        request = PushRequest(source, NAME, self.tags, self.copies, on, anew=self.anew)
+        request = PushRequest(source, name, self.tags, self.copies, on, anew=self.anew)
         try:
             self.pushed = _Push(self, request).run()
         except P2PError as error:
