@@ -18,6 +18,7 @@ EVERY = {
     "release": {"ENOSPC": 1, "EROFS": 2, "cut-any": 1, "unanswered": 1, "EIO": 25},
     "repair": {"ENOSPC": 1, "cut-names": 1, "lasting-EROFS": 3, "unanswered": 1, "EIO": 49},
     "bound": {"ENOSPC": 2, "cut-any": 2, "unanswered": 1},
+    "repository": {"ENOSPC": 5, "cut-any": 5, "unanswered": 1},
 }
 """CI fails one in so many calls. Of the other faults it plays a sample."""
 

@@ -88,7 +88,7 @@ class Preheat:
         try:
             revision, files = self._list(repo_url(name))
             contents = self._fetch(name, revision, files, cancel, on_progress)
-            if not all(map(self._files.store_of(revision).find, contents)):
+            if not all(map(self._files.store_of(revision).make_durable, contents)):
                 raise LocalError(
                     "the store has no room for all of its files at once; raise the agent's --limit"
                 )

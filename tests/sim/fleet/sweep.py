@@ -94,6 +94,16 @@ def _bound(fleet, arm):
     return host, hit
 
 
+def _repository(fleet, arm):
+    """A repository of the Hub is placed: the host stores its files, and reports that it has all."""
+    (host,) = join(fleet, "x1")
+    hit = arm(host)
+    fleet.place_repo("org/model")
+    _go_on(fleet)
+    _recover(fleet)
+    return host, hit
+
+
 def _go_on(fleet):
     fleet.run(LASTS_S, lambda: not any(fleet.checks.lacking()))
 
@@ -103,7 +113,7 @@ def _recover(fleet):
     fleet.settle()
 
 
-SCENES = {"release": _release, "repair": _repair, "bound": _bound}
+SCENES = {"release": _release, "repair": _repair, "bound": _bound, "repository": _repository}
 
 
 def play(fleet, scene, fault, at):
