@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 from typing import Any
@@ -12,16 +13,17 @@ from peer.cli.checks import check_name_or_id, checked
 from peer.cli.origins import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import Placement, TrackerClient
+from tracker_raft.client import Placement, Rollout, TrackerClient
 from tracker_raft.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
-from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.output.hints import quoted_command
 from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import size
+from tracker_raft.output.units import first_few, size
 from tracker_raft.protocol.commands import (
     FileRecord,
     Level,
     PeerRecord,
+    RolloutState,
     parse_content_hex,
     split_version,
 )
@@ -190,17 +192,24 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
     placements. Peers that have the files can still serve them by content id. If NAME is only bound
     to an origin, the command removes that binding.
 
+    At a terminal, the command asks before it removes a version that hosts run, or the last good
+    version of a placement. Under '--at-once', hosts keep their link until another version or
+    'unplace' replaces it.
+
     \b
     Example:
       p2p-cluster rm models/a@v1
     """,
 )
 @click.argument("name", callback=checked(check_no_path, split_version))
+@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @trackers_option
 @json_option
-def rm(name: str, trackers: str | None, as_json: bool) -> None:
+def rm(name: str, yes: bool, trackers: str | None, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         placed = _placed(client, name.partition("@")[0])
+        if not yes and _is_at_terminal():
+            _confirm(name, uses(split_version(name)[1], [found for _, found in placed]))
         try:
             removed = client.remove(name)
         except NotFound:
@@ -220,33 +229,62 @@ def rm(name: str, trackers: str | None, as_json: bool) -> None:
         echo(f"removed {record.versioned}  {record.content.hex()}{also}")
 
 
-def _placed(client: TrackerClient, name: str) -> list[tuple[Placement, int]]:
-    """The placements of a name, each with the version that it means now; 0: none."""
+def _placed(client: TrackerClient, name: str) -> list[tuple[Placement, Rollout]]:
+    """The placements of a name, each with the rollout of its reference."""
     try:
         found = [one for one in client.placements(name) if one.name.partition("@")[0] == name]
-        files = [client.rollout(one.name).file for one in found]
+        return [(one, client.rollout(one.name)) for one in found]
     except P2PError:  # trackers of an earlier release; any other error comes again with the removal
         return []
-    return [(one, file.version if file else 0) for one, file in zip(found, files, strict=True)]
+
+
+def uses(version: int | None, rollouts: Sequence[Rollout]) -> list[str]:
+    """How these rollouts depend on a version; None: on any version. Pure."""
+    found = []
+    for one in {one.name: one for one in rollouts}.values():
+        live = [host for host in one.hosts if host.runs and host.state is not RolloutState.GONE]
+        for runs in sorted({host.runs for host in live if version in (None, host.runs)}):
+            hosts = first_few(sorted(host.host for host in live if host.runs == runs))
+            found.append(f"v{runs} runs as {one.name} on {hosts}")
+        if one.last_good and version in (None, one.last_good):
+            found.append(f"v{one.last_good} is the last good version of {one.name}")
+    return found
+
+
+def _is_at_terminal() -> bool:
+    return all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stderr))
+
+
+def _confirm(name: str, reasons: Sequence[str]) -> None:
+    if not reasons:
+        return
+    for reason in reasons:
+        echo(reason, err=True)
+    echo(f"Remove {name} anyway? [y/N]", err=True)
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+        raise LocalError("you did not answer 'y'; nothing was removed. --yes skips the question")
 
 
 def removal_warnings(
-    removed: Sequence[FileRecord], placed: Sequence[tuple[Placement, int]], *, is_whole: bool
+    removed: Sequence[FileRecord], placed: Sequence[tuple[Placement, Rollout]], *, is_whole: bool
 ) -> Iterator[str]:
     """What a removal has taken from those who use tags and placements. Pure."""
     for record in removed:
         for tag, _ in own_tags(record):
             yield f"the tag {record.name}@{tag} is gone; jobs that ask for it now fail"
     versions = {record.version for record in removed}
-    for placement, version in placed:
-        if is_whole or version in versions:
+    for placement, found in placed:
+        is_named = is_whole or (found.file is not None and found.file.version in versions)
+        linked = {one.runs for one in found.hosts if one.runs and found.at_once}
+        if is_named or linked & versions:
             name = placement.name
             unplace = quoted_command("unplace", name)
-            now = (
-                "its hosts now get the newest version that is left, if any"
-                if "@" not in name and not is_whole
-                else f"its hosts may now evict it. {unplace} ends that placement"
-            )
+            if is_named and "@" not in name and not is_whole:
+                now = "its hosts now get the newest version that is left, if any"
+            elif linked:
+                now = f"its hosts keep their link until another version or {unplace} replaces it"
+            else:
+                now = f"its hosts may now evict it. {unplace} ends that placement"
             yield f"{name} is placed on {placement.on or 'all hosts'}; {now}"
 
 

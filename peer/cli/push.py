@@ -23,7 +23,7 @@ from peer.pushing.decisions import described
 from peer.pushing.request import COPIES, COPIES_MAX
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.placements import on_option
-from tracker_raft.cli.rollout import headline, interrupted, rollout_json, warn_of_gone
+from tracker_raft.cli.rollout import headline, interrupted, rollout_json, warn_of_uncounted
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Rollout, RolloutHost
@@ -50,6 +50,7 @@ from tracker_raft.system.stopping import stopped_by_signals
     cluster replaces lost copies. Without other hosts, this machine's agent keeps the only copy.
 
     With '--wait', a failed rollout gives exit status 1, and the version stays published.
+    'rollout NAME@TAG --undo' then goes back to the last good version.
 
     \b
     Examples:
@@ -178,7 +179,7 @@ def _wait(job: Push, pushed: Pushed, as_json: bool) -> None:
         else:
             echo_lines(map(headline, pushed.rollouts))
         for one in pushed.rollouts:
-            warn_of_gone(one)
+            warn_of_uncounted(one)
 
 
 @contextmanager
@@ -199,7 +200,7 @@ def _rollout_display(pushed: Pushed, as_json: bool) -> Iterator[Callable[[Rollou
 
 def rollout_share(rollouts: Iterable[Rollout]) -> tuple[int, int, str]:
     """The work done, all work, and a note. A host's switch counts as much as its fetch."""
-    hosts = [host for one in rollouts for host in one.hosts if host.state is not RolloutState.GONE]
+    hosts = [host for one in rollouts for host in one.awaited]
     done = sum(host.state is RolloutState.HAS for host in hosts)
     fetched = sum(host.percent for host in hosts if host.state is not RolloutState.HAS)
     return 200 * done + fetched, 200 * len(hosts), f"{done} of {len(hosts)} hosts done"

@@ -110,8 +110,8 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
         run("preheat", "m", "--copies", "2", "--for", "2h")
         rows = [line.split() for line in run("placements").stdout.splitlines()]
         assert rows[1:] == [
-            ["m", "all", "hosts", "2", "1", "1h"],
-            ["m@stable", "gpu=h200,zone=a", "all", "1", "-"],
+            ["m", "all", "hosts", "2", "1", "1h", "preheat"],
+            ["m@stable", "gpu=h200,zone=a", "all", "1", "-", "placement"],
         ]
         assert run("unplace", "m@stable").stdout == "m@stable is not placed any more\n"
         assert [one.name for one in client.assignments(peer).assignments] == ["m"]

@@ -19,7 +19,7 @@ from tracker_raft.client import AgentRecord, Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.client.colon_names import reference_meant
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
-from tracker_raft.output.hints import command_line
+from tracker_raft.output.hints import command_line, quoted_command
 from tracker_raft.output.printing import echo, print_table
 from tracker_raft.output.units import duration, first_few, size
 from tracker_raft.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
@@ -37,6 +37,7 @@ from tracker_raft.protocol.turns import parse_at_once
 from tracker_raft.settings import Settings
 from tracker_raft.system.streams import as_text
 from tracker_raft.values import labels_of
+from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 ALL = "all"
 NAMED_MAX = 20
@@ -96,13 +97,8 @@ def _at_once(value: object) -> int | str:
     return hosts or f"{percent}%"
 
 
-at_once_option = click.option(
-    "--at-once",
-    type=Parsed("hosts", _at_once),
-    metavar="N|P%",
-    help="Switch at most this many hosts to a new version at a time, and halt the rollout at the "
-    "first failure. All hosts still fetch at once. Default: no limit.",
-)
+def at_once_option(help: str) -> Callable[[_Function], _Function]:
+    return click.option("--at-once", type=Parsed("hosts", _at_once), metavar="N|P%", help=help)
 
 
 def on_option(help: str) -> Callable[[_Function], _Function]:
@@ -133,7 +129,11 @@ def on_option(help: str) -> Callable[[_Function], _Function]:
 @reference_argument
 @on_option("Only hosts with all these labels. Repeatable. Default: all hosts.")
 @copies_option
-@at_once_option
+@at_once_option(
+    "Take at most this many hosts out of service for a new version, and halt the rollout at the "
+    "first failure. All hosts still fetch at once. The strictest limit among the placements of a "
+    "reference applies to all its hosts. Default: no limit."
+)
 @trackers_option
 @json_option
 def place(
@@ -150,8 +150,9 @@ def place(
 @click.command(
     short_help="Make hosts fetch a name ahead of time.",
     help="""\
-    Make hosts fetch NAME now, so that jobs find the files there later. This creates a placement
-    that expires. After that, each host keeps the files until it needs the space.
+    Make hosts fetch NAME now, so that jobs or a later release find the files there. The hosts only
+    fetch: they run no switch command. The preheat is a placement that expires. After that, each
+    host keeps the files until it needs the space.
 
     \b
     Example:
@@ -161,7 +162,7 @@ def place(
 @reference_argument
 @on_option("Only hosts with all these labels. Repeatable. Default: all hosts.")
 @copies_option
-@at_once_option
+@at_once_option("Has no effect, because no host switches.")
 @click.option(
     "--for",
     "ttl_s",
@@ -202,20 +203,14 @@ def _place(
     with TrackerClient(settings=settings) as client:
         if is_repo(name):
             client.bind_origin(name, BOUND_TO)
-        before = [one for one in client.placements(name.partition("@")[0]) if one.name == name]
+        before = _placements_of(client, name)
         count = copies if isinstance(copies, int) else None
-        ask = partial(client.place, name, on, count, ttl_s, at_once=at_once)
-        try:
-            done = ask()
-        except NotFound as missing:
-            try:
-                done = replace(ask(ahead=True), is_pending=True)
-            except Unsupported as early:
-                raise NotFound(f"{missing.message}; {early.message}") from None
-            echo(f"warning: {_not_yet(settings, done, missing)}", err=True)
+        ask = partial(_place_now_or_ahead, settings, partial(client.place, name, on, count, ttl_s))
+        done = ask(at_once=at_once) if ttl_s is None else _preheat(ask, name, at_once)
         has_labels = done.at_once and client.identity is not None
         older = older_hosts(client.agents(), done.on) if has_labels else []
-    for warning in _pacing_warnings(before, done, older):
+        after = _placements_of(client, name) if any(one.at_once for one in before) else []
+    for warning in _limit_warnings(before, after, done, at_once, older):
         echo(f"warning: {warning}", err=True)
     if as_json:
         emit_json(asdict(done))
@@ -223,10 +218,11 @@ def _place(
     name, where = repo_url(name), f" with {done.on}" if done.on else ""
     end = f" for {duration(done.left_s)}" if done.left_s else ""
     end += f", {done.at_once} at a time" if done.at_once else ""
+    placed = "preheated" if done.fetch_only else "placed"
     if not done.hosts:
         echo(
-            f"{name} is placed{end}, but no host{where} has an agent now; agents that start later "
-            f"fetch it"
+            f"{name} is {placed}{end}, but no host{where} has an agent now; agents that start "
+            f"later fetch it"
         )
         echo(f"to list the hosts and their labels, run: {command_line('agents')}", err=True)
         if done.on:
@@ -234,8 +230,42 @@ def _place(
             echo(f"if a label is mistyped, remove this placement: {undo}", err=True)
         return
     few = f", {done.copies} are wanted" if done.copies and done.copies > done.hosts else ""
-    echo(f"{name} is placed on {_hosts(done.hosts)}{where}{end}{few}")
+    echo(f"{name} is {placed} on {_hosts(done.hosts)}{where}{end}{few}")
     echo(f"to see their progress, run: {command_line('rollout', name)}", err=True)
+
+
+def _placements_of(client: TrackerClient, reference: str) -> list[Placement]:
+    return [one for one in client.placements(reference.partition("@")[0]) if one.name == reference]
+
+
+def _place_now_or_ahead(settings: Settings, ask: Callable[..., Placement], **how: Any) -> Placement:
+    try:
+        return ask(**how)
+    except NotFound as missing:
+        try:
+            done = replace(ask(ahead=True, **how), is_pending=True)
+        except Unsupported as early:
+            raise NotFound(f"{missing.message}; {early.message}") from None
+        echo(f"warning: {_not_yet(settings, done, missing)}", err=True)
+        return done
+
+
+def _preheat(ask: Callable[..., Placement], name: str, at_once: int | str | None) -> Placement:
+    """An older cluster has only ordinary placements."""
+    try:
+        done = ask(fetch_only=True)
+    except Unsupported:
+        done = ask(at_once=at_once)
+        if not is_repo(name):
+            echo(
+                f"warning: hosts also run their switch commands for {name}. A preheat only fetches "
+                f"once all trackers run release {SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later",
+                err=True,
+            )
+        return done
+    if at_once is not None:
+        echo("warning: --at-once has no effect, because a preheat only fetches", err=True)
+    return done
 
 
 def older_hosts(agents: Iterable[AgentRecord], on: str) -> list[str]:
@@ -252,21 +282,32 @@ def older_hosts(agents: Iterable[AgentRecord], on: str) -> list[str]:
     )
 
 
-def _pacing_warnings(
-    before: Iterable[Placement], done: Placement, older: list[str]
+def _limit_warnings(
+    before: Iterable[Placement],
+    after: Iterable[Placement],
+    done: Placement,
+    asked: int | str | None,
+    older: list[str],
 ) -> Iterator[str]:
-    """``before``: the placements of the same name until now."""
+    """``before`` and ``after``: the placements of the same reference. ``asked``: the limit that the
+    user gave."""
     if older:
         yield (
             f"agents before release 0.4.0 take no turn and switch at once. Upgrade these hosts, "
             f"which seem to run one: {first_few(older, NAMED_MAX)}"
         )
-    for one in before:
-        if one.on == done.on and one.at_once and not done.at_once:
-            yield (
-                f"{done.name} was placed with --at-once {one.at_once}, and now all hosts switch at "
-                f"once. To keep the limit, place it again with --at-once {one.at_once}"
-            )
+    if done.at_once and done.at_once != asked:
+        yield (
+            f"another placement of {done.name} has the limit --at-once {done.at_once}, which "
+            f"applies to all its hosts. To change it, place each of them again; "
+            f"{quoted_command('placements', done.name.partition('@')[0])} lists them"
+        )
+    unlimited = {one.on for one in after if not (one.at_once or one.fetch_only)}
+    if lost := next((one.at_once for one in before if one.at_once and one.on in unlimited), None):
+        yield (
+            f"{done.name} was placed with --at-once {lost}, and now all hosts switch at once. To "
+            f"keep the limit, place it again with --at-once {lost}"
+        )
 
 
 def _not_yet(settings: Settings, done: Placement, missing: NotFound) -> str:
@@ -290,7 +331,7 @@ def _hosts(count: int) -> str:
     short_help="End a placement.",
     help="""\
     End the placements of NAME, or with '--on' only the one with these labels. Hosts keep the files
-    until they need the space.
+    until they need the space. The placements that remain keep the '--at-once' limit, and a halt.
 
     \b
     Example:
@@ -306,13 +347,17 @@ def unplace(name: str, on: str, trackers: str | None) -> None:
         if is_repo(name) and all(one.name != name for one in client.placements(name)):
             with suppress(NotFound):
                 client.unbind_origin(name)
+        left = _placements_of(client, name) if on else []
     echo(f"{repo_url(name)} is not placed{f' on {on}' if on else ''} any more")
+    if limit := next((one.at_once for one in left if one.at_once), None):
+        echo(f"it stays placed elsewhere, with --at-once {limit}", err=True)
 
 
 @click.command(
     short_help="List the placements.",
     help="""\
-    List the placements of names that start with PREFIX.
+    List the placements and preheats of names that start with PREFIX. 'at once' is the limit in
+    force, which all placements of a reference share.
 
     \b
     Example:
@@ -331,19 +376,26 @@ def placements(prefix: str, trackers: str | None, as_json: bool) -> None:
     if as_json:
         emit_json({"placements": [*map(asdict, found)]})
         return
-    columns = "name", "on", "copies", "hosts", "ends in", "at once"
-    shown = len(columns) if paced else -1
-    print_table(columns[:shown], (_row(one)[:shown] for one in found))
+    columns = ["name", "on", "copies", "hosts", "ends in"]
+    columns += ["at once"] if paced else []
+    columns += ["kind"] if any(one.fetch_only for one in found) else []
+    print_table(columns, ([row[column] for column in columns] for row in map(_row, found)))
     if halted:
         echo(f"halted: {first_few(halted, NAMED_MAX)}; '{APP} rollout NAME' says why", err=True)
     if pending := [*dict.fromkeys(one.name for one in found if one.is_pending)]:
         echo(f"not published, so hosts wait for a push: {first_few(pending, NAMED_MAX)}", err=True)
 
 
-def _row(one: Placement) -> tuple[object, ...]:
-    left = duration(one.left_s) if one.left_s else "-"
-    name, on = repo_url(one.name), one.on or "all hosts"
-    return name, on, one.copies or ALL, one.hosts, left, one.at_once or ALL
+def _row(one: Placement) -> dict[str, object]:
+    return {
+        "name": repo_url(one.name),
+        "on": one.on or "all hosts",
+        "copies": one.copies or ALL,
+        "hosts": one.hosts,
+        "ends in": duration(one.left_s) if one.left_s else "-",
+        "at once": "-" if one.fetch_only else one.at_once or ALL,
+        "kind": "preheat" if one.fetch_only else "placement",
+    }
 
 
 @click.command(

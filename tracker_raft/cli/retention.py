@@ -23,7 +23,8 @@ AFTER = Duration(1, UNSEEDED_MAX_MS // 1000, or_zero=True)
     Show the retention policy of the cluster. With options, change it first.
 
     The trackers drop old versions of a name when a new version is published. They always keep
-    tagged versions.
+    tagged versions. Of a reference that is placed with '--at-once', they also keep the versions
+    that hosts run, and the last good one.
 
     \b
     Examples:
@@ -36,7 +37,7 @@ AFTER = Duration(1, UNSEEDED_MAX_MS // 1000, or_zero=True)
     "--versions",
     type=click.IntRange(1, VERSIONS_KEPT_MAX),
     metavar="N",
-    help="Keep the newest N versions of each name, and all tagged ones.",
+    help="Keep the newest N versions of each name, besides those that always stay.",
 )
 @click.option(
     "--no-versions", is_flag=True, help=f"Keep {VERSIONS_KEPT_MAX} versions, the maximum."
@@ -53,7 +54,8 @@ AFTER = Duration(1, UNSEEDED_MAX_MS // 1000, or_zero=True)
     "remove_unseeded_after_s",
     type=AFTER,
     metavar="TIME",
-    help="Remove untagged versions that no peer has served for this time; 0: never.",
+    help="Remove versions that no peer has served for this time, except those that always stay; "
+    "0: never.",
 )
 @click.option("--unsourced-after", type=AFTER, hidden=True)
 @click.option("--remove-unsourced-after", type=AFTER, hidden=True)

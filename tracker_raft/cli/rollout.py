@@ -1,4 +1,4 @@
-"""The command ``rollout``: how far the hosts are that should have a name."""
+"""The command ``rollout``: shows a rollout, waits for it, and steers it."""
 
 from __future__ import annotations
 
@@ -21,21 +21,22 @@ from tracker_raft.client.calls.waiting import Waiter
 from tracker_raft.client.rollout_wait import (
     RolloutFailed,
     Wait,
-    failed_switches,
-    hosts_in,
-    next_steps,
+    needs_operator,
+    not_counted,
     state_of,
 )
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.client.undo import check_movable, described
+from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.output.hints import quoted_command
 from tracker_raft.output.printing import aligned, echo, echo_lines
 from tracker_raft.output.screen import Line, screen
-from tracker_raft.output.units import size
-from tracker_raft.protocol.commands import RolloutState
+from tracker_raft.output.units import duration, size
+from tracker_raft.protocol.commands import RolloutState, SkipHost
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.system.streams import as_text
 
 PRINTED = 100, 60
 """Columns and rows where the output is no terminal."""
@@ -47,22 +48,28 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
 
 
 @click.command(
-    short_help="Show or wait for the progress of a rollout.",
+    short_help="Show, wait for or undo a rollout.",
     help="""\
-    Show which hosts of a placement have the current version of NAME, and the progress of the
-    others. On a terminal, the screen updates until all hosts are ready, or until Ctrl-C.
+    Show which version of NAME each host runs, how far it is with the current one, and the last good
+    version: the latest one whose rollout completed. On a terminal, the screen updates until all
+    hosts are ready, or until Ctrl-C.
 
     With '--wait', the command exits with status 0 once all hosts have the version and their switch
-    commands have succeeded. It exits with status 1 if a switch command fails, another version
-    replaces this one, or all remaining hosts fail. It also fails if no host matches or the name is
-    not published. A host that failed to fetch before the wait gets another attempt. Hosts that are
-    gone are listed, but do not count.
+    commands have succeeded. It exits with status 1 as soon as waiting cannot help, and prints the
+    cause and the cure. A host that failed to fetch before the wait gets another attempt. Hosts that
+    are gone or skipped are listed, but do not count.
+
+    '--undo' moves the tag to the last good version, and waits. If the tag names that version
+    already, as after a push that published nothing, it goes to the good version before it. For a
+    name without a tag, it publishes the files of the good version again.
 
     \b
     Examples:
       p2p-cluster rollout models/a@stable
       p2p-cluster tag models/a@v7 stable && p2p-cluster rollout models/a@stable --wait
       p2p-cluster rollout models/a@stable --retry --wait
+      p2p-cluster rollout models/a@stable --skip gpu3 --wait
+      p2p-cluster rollout models/a@stable --undo --timeout 30m
     """,
 )
 @reference_argument
@@ -70,28 +77,55 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
 @click.option(
     "--retry", is_flag=True, help="Make hosts repeat failed switches, and resume a halted rollout."
 )
-@time_option("--timeout", "With --wait: fail after 90s, 15m, 2h or 7d.")
+@click.option(
+    "--skip",
+    "skipped",
+    multiple=True,
+    metavar="HOST",
+    help="Let rollouts go past this host until it works again. Repeatable.",
+)
+@click.option("--undo", is_flag=True, help="Go back to the last good version, and wait.")
+@time_option("--timeout", "With --wait or --undo: fail after 90s, 15m, 2h or 7d.")
 @trackers_option
 @json_option
 def rollout(
     name: str,
     waits: bool,
     retry: bool,
+    skipped: tuple[str, ...],
+    undo: bool,
     timeout_s: float | None,
     trackers: str | None,
     as_json: bool,
 ) -> None:
+    waits, hosts = waits or undo, [*dict.fromkeys(map(as_text, skipped))]
     if timeout_s is not None and not waits:
-        raise click.UsageError("--timeout needs --wait")
+        raise click.UsageError("--timeout needs --wait or --undo")
+    _check_steering(name, hosts, retry=retry, undo=undo)
     limit, is_live = Deadline(timeout_s) if timeout_s else None, sys.stdout.isatty() and not as_json
-    failure, more = None, {}
+    failure, version, more = None, None, dict[str, Any]()
+
+    def say(text: str) -> None:
+        if not as_json:
+            echo(f"{repo_url(name)}: {text}", err=True)
+
     with TrackerClient(settings=cluster_meant(trackers)) as client, _placed_instead(client, name):
+        for host in hosts:
+            count = client.skip_host(name, host)
+            more.setdefault("skipped", []).extend([host] if count else [])
+            say(_skipped(host, count))
         if retry:
             more["retried"] = client.retry_rollout(name)
-            if not as_json:
-                echo(f"{repo_url(name)}: {_retried(more['retried'])}", err=True)
+            say(_retried(more["retried"]))
+        if undo:
+            done = client.undo_rollout(name)
+            version, more["undone"] = done.file.version, asdict(done)
+            echo(described(done), err=True)
+            if done.warning:
+                echo(f"warning: {done.warning}", err=True)
         if waits:
-            wait, failure = _wait(Waiter(client, [name], limit), name, is_live)
+            waiter = Waiter(client, [name], limit, version=version, has_answered=bool(more))
+            wait, failure = _wait(waiter, name, is_live)
         else:
             wait = _watch(client, name, is_live)
     if as_json:
@@ -99,12 +133,27 @@ def rollout(
     else:
         echo_lines(line.text for line in frame(wait.found, *PRINTED))
     if waits:
-        warn_of_gone(wait.found)
-    elif not as_json and failed_switches(wait.found):
-        echo(f"{failed_switches(wait.found)}. {next_steps(wait.found)}", err=True)
+        warn_of_uncounted(wait.found)
+    elif not as_json and (advice := needs_operator(wait.found)):
+        echo(advice, err=True)
     if failure is not None:
         echo(f"error: {failure}", err=True)
         click.get_current_context().exit(EXIT_FAILED)
+
+
+def _check_steering(name: str, hosts: Sequence[str], *, retry: bool, undo: bool) -> None:
+    if undo and (retry or hosts):
+        raise click.UsageError(
+            f"--undo gives up the current version, and {'--retry' if retry else '--skip'} goes on "
+            f"with it; give only one of them"
+        )
+    try:
+        if undo:
+            check_movable(name)
+        for host in hosts:
+            SkipHost(name, host)
+    except BadRequest as error:
+        raise click.UsageError(str(error)) from None
 
 
 @contextmanager
@@ -123,6 +172,12 @@ def _placed_instead(client: TrackerClient, name: str) -> Iterator[None]:
             f"{repo_url(name)} is not placed, but {repo_url(others[0])} is: run "
             f"{quoted_command('rollout', repo_url(others[0]))}"
         ) from None
+
+
+def _skipped(host: str, count: int) -> str:
+    if not count:
+        return f"{host} runs the current version, so there is nothing to skip"
+    return f"rollouts go past {host} until it works again"
 
 
 def _retried(count: int) -> str:
@@ -175,9 +230,9 @@ def interrupted(names: Sequence[str]) -> str:
     return f"interrupted; the rollout goes on. To wait again, run {again}"
 
 
-def warn_of_gone(found: Rollout) -> None:
-    if gone := hosts_in(found, RolloutState.GONE):
-        echo(f"warning: {repo_url(found.name)}: gone, and not counted: {gone}", err=True)
+def warn_of_uncounted(found: Rollout) -> None:
+    for text in not_counted(found):
+        echo(f"warning: {repo_url(found.name)}: {text}", err=True)
 
 
 def rollout_json(wait: Wait) -> dict[str, Any]:
@@ -192,7 +247,8 @@ def headline(found: Rollout) -> str:
 
 def frame(found: Rollout, columns: int, rows: int) -> list[Line]:
     """The lines for a screen of this size. Pure."""
-    head = [Line(headline(found), "bold")]
+    good = f"; last good: v{found.last_good}" if found.last_good else ""
+    head = [Line(headline(found) + good, "bold")]
     if not found.hosts:
         return head
     hosts = sorted(found.hosts, key=lambda one: (ORDER.index(state_of(one)), one.host, one.peer))
@@ -201,8 +257,10 @@ def frame(found: Rollout, columns: int, rows: int) -> list[Line]:
     agents = Counter(one.host for one in hosts)
     # Two users can have agents on one host. The id of a peer begins with its host.
     names = [one.host if agents[one.host] == 1 else one.peer for one in cut]
-    table = [(name, *_row(one)) for name, one in zip(names, cut, strict=True)]
-    lines, _ = aligned(("host", "state", "done", "rate", "why"), table, columns)
+    table = [{"host": name, **_row(one)} for name, one in zip(names, cut, strict=True)]
+    is_known = any(one.runs or one.down or one.skipped for one in hosts)
+    heads = [head for head in table[0] if head != "runs" or is_known]
+    lines, _ = aligned(heads, ([row[head] for head in heads] for row in table), columns)
     styles = ["dim", *(STYLES.get(one.state, "") for one in cut)]
     more = [Line(f"and {len(hosts) - room} more", "dim")] if len(hosts) > room else []
     return [*head, *map(Line, lines, styles), *more]
@@ -216,11 +274,31 @@ def summary(found: Rollout) -> str:
         return found.obstacle
     have = f"{found.count(RolloutState.HAS)} of {len(found.hosts)} hosts have it"
     few = [f"copies without an agent: {found.unassigned}"] if found.unassigned else []
-    pace = f"; {found.at_once} at a time" if found.at_once else ""
-    return ", ".join([have, *others, *few]) + ("; halted" if found.halted else pace)
+    skipped = sum(one.skipped for one in found.hosts)
+    counted = ", ".join([have, *others, *few]) + (f" ({skipped} skipped)" if skipped else "")
+    if found.halted or found.blocked:
+        return f"{counted}; {'halted' if found.halted else 'blocked'}"
+    return f"{counted}; {found.at_once} at a time" if found.at_once else counted
 
 
-def _row(one: RolloutHost) -> tuple[str, ...]:
+def _row(one: RolloutHost) -> dict[str, str]:
     is_moving = one.state is RolloutState.FETCHING
     rate = f"{size(one.rate_bytes_s)}/s" if is_moving and one.rate_bytes_s else "-"
-    return state_of(one), f"{one.percent} %", rate, one.message or "-"
+    notes = [
+        "" if one.switching_s is None else f"for {duration(one.switching_s)}",
+        one.message,
+        "retries by itself" if one.retries else "",
+    ]
+    return {
+        "state": state_of(one),
+        "done": f"{one.percent} %",
+        "rate": rate,
+        "runs": _runs(one) + (", skipped" if one.skipped else ""),
+        "why": "; ".join(filter(None, notes)) or "-",
+    }
+
+
+def _runs(one: RolloutHost) -> str:
+    if one.down:
+        return f"down (was v{one.runs})" if one.runs else "down"
+    return f"v{one.runs}" if one.runs else "-"

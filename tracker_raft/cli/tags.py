@@ -79,7 +79,8 @@ def tag(
 @click.command(
     short_help="Remove a tag.",
     help="""\
-    Remove a tag. The version that it points at stays.
+    Remove a tag. The version that it points at stays. If the tag is placed with '--at-once',
+    hosts keep their link until the tag is set again, or until 'unplace'.
 
     \b
     Example:

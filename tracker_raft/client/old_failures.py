@@ -1,7 +1,8 @@
 """Tells failures of hosts that predate a wait from those that happen during it. Pure.
 
 An agent reports a failure until its next attempt, although the cause may have gone. A caller that
-begins to wait must not give up on that report. A failed switch is never old: no agent repeats it.
+begins to wait must not give up on that report. A failed switch is never old: its next attempt is
+far off, if there is one.
 """
 
 from __future__ import annotations
@@ -10,31 +11,52 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from tracker_raft.client.results import RolloutHost
+from tracker_raft.client.results import Rollout, RolloutHost
 from tracker_raft.protocol.placements import RolloutState
 
 RETRIED_S: Final = 65.0
 """An agent has retried and reported by then, even if its report reads the same."""
+ADMITTED_S: Final = 5.0
+"""An agent whose user has just admitted a signer has withdrawn its refusal by then."""
 
 
 class OldFailures:
-    """The failures among ``hosts`` at the start of a wait. Times are monotonic."""
+    """The failures among ``hosts`` at the start of a wait. Times are monotonic.
 
-    def __init__(self, hosts: Iterable[RolloutHost], now_s: float) -> None:
-        self._old = _failures(hosts)
-        self._until_s = now_s + RETRIED_S
+    ``refusal_s``: how long an old refusal of the signer is excused.
+    """
+
+    def __init__(
+        self, hosts: Iterable[RolloutHost], now_s: float, refusal_s: float = RETRIED_S
+    ) -> None:
+        self._until_s = {
+            (one.peer, one.message): now_s + (refusal_s if one.refuses_signer else RETRIED_S)
+            for one in hosts
+            if _has_failed_to_fetch(one)
+        }
 
     def as_waiting(self, hosts: tuple[RolloutHost, ...], now_s: float) -> tuple[RolloutHost, ...]:
         """``hosts``, with those as waiting that have not retried yet. Call it with each answer."""
-        self._old &= _failures(hosts) if now_s < self._until_s else set()
+        present = {(one.peer, one.message) for one in hosts if _has_failed_to_fetch(one)}
+        self._until_s = {
+            failure: until_s
+            for failure, until_s in self._until_s.items()
+            if failure in present and now_s < until_s
+        }
         return tuple(
             replace(one, state=RolloutState.WAITING)
-            if (one.peer, one.message) in self._old
+            if (one.peer, one.message) in self._until_s
             else one
             for one in hosts
         )
 
+    def excused(self, found: Rollout, now_s: float) -> Rollout:
+        """As :meth:`as_waiting`. A host that is down blocks nothing until it has retried."""
+        hosts = self.as_waiting(found.hosts, now_s)
+        old = {peer for peer, _ in self._until_s}
+        may_unblock = any(one.down and one.peer in old for one in found.awaited)
+        return replace(found, hosts=hosts, blocked=None if may_unblock else found.blocked)
 
-def _failures(hosts: Iterable[RolloutHost]) -> set[tuple[str, str]]:
-    failed = (one for one in hosts if one.state is RolloutState.FAILED)
-    return {(one.peer, one.message) for one in failed if one.switch is None}
+
+def _has_failed_to_fetch(host: RolloutHost) -> bool:
+    return host.state is RolloutState.FAILED and host.switch is None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tracker_raft import deprecated
+from tracker_raft.client.trust.decision import is_refusal
 from tracker_raft.protocol.commands import (
     AccessRole,
     AgentState,
@@ -218,6 +219,12 @@ class RolloutHost:
     switching_s: float | None = None
     """How long it has had its turn; None: it has none."""
 
+    @property
+    def refuses_signer(self) -> bool:
+        """Whether it has failed because it does not trust the signer. No retry changes that."""
+        is_fetch_failure = self.state is RolloutState.FAILED and self.switch is None
+        return is_fetch_failure and is_refusal(self.message)
+
 
 @dataclass(frozen=True, slots=True)
 class Rollout:
@@ -247,29 +254,58 @@ class Rollout:
         return sum(host.state is state for host in self.hosts)
 
     @property
+    def awaited(self) -> tuple[RolloutHost, ...]:
+        """The hosts that count: they are neither gone nor skipped."""
+        return tuple(
+            one for one in self.hosts if one.state is not RolloutState.GONE and not one.skipped
+        )
+
+    @property
     def is_complete(self) -> bool:
-        """Whether all agents have it that are there, and one is there for each copy."""
-        has, gone = self.count(RolloutState.HAS), self.count(RolloutState.GONE)
-        return has > 0 and has + gone == len(self.hosts) and not self.obstacle
+        """Whether all hosts that count have it, and an agent is there for each copy."""
+        return all(one.state is RolloutState.HAS for one in self.awaited) and not self.obstacle
 
     @property
     def obstacle(self) -> str:
         """Why it will not be complete if nothing changes; empty: it is, or it will."""
-        gone, failed = self.count(RolloutState.GONE), self.count(RolloutState.FAILED)
         if self.file is None and not self.is_bound:
             return f"{self.name!r} is not published; hosts fetch it once it is pushed"
         if self.halted is not None:
             return f"the rollout has halted: {_failed_to_switch(self.halted)}"
-        if gone == len(self.hosts):
-            return "all hosts are gone" if gone else "no agent matches"
+        if self.count(RolloutState.GONE) == len(self.hosts):
+            return "all hosts are gone" if self.hosts else "no agent matches"
+        if not self.awaited:
+            return "all hosts are skipped or gone"
+        lacking = [one for one in self.awaited if one.state is not RolloutState.HAS]
+        if self.blocked is not None and lacking:
+            return f"the rollout is blocked: {self.blocked.host} is down ({self.blocked.message})"
         if self.unassigned:
             return f"copies without an agent: {self.unassigned}"
-        if failed and failed + gone + self.count(RolloutState.HAS) == len(self.hosts):
+        failed = [one for one in lacking if one.state is RolloutState.FAILED]
+        if failed and (failed == lacking or any(one.refuses_signer for one in failed)):
             ended = SwitchState.RETURNING, SwitchState.FAILED
-            first = next((one for one in self.hosts if one.switch in ended), None)
+            first = next((one for one in failed if one.switch in ended), None)
             why = "" if first is None else f": {_failed_to_switch(first)}"
-            return f"{failed} of {len(self.hosts)} hosts failed{why}"
+            return f"{len(failed)} of {len(self.hosts)} hosts failed{why}"
         return ""
+
+
+@dataclass(frozen=True, slots=True)
+class Undone:
+    """The result of undoing a rollout."""
+
+    name: str
+    """As it was placed."""
+    file: FileRecord
+    """The version that the reference names now."""
+    before: int
+    """The version that it named until now; 0: none."""
+    restored: int
+    """The good version. For a name without a tag, ``file`` is a new version with its files."""
+    was_good: bool
+    """The reference named the last good version already, so it went to the one before."""
+    warning: str = ""
+    """For example, why hosts may refuse the signature."""
 
 
 def _failed_to_switch(one: SwitchFailure | RolloutHost) -> str:

@@ -67,6 +67,7 @@ from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.publishing import PublishingCalls
 from tracker_raft.client.calls.retention import RetentionCalls
 from tracker_raft.client.calls.staging import PushSigner, StagingCalls
+from tracker_raft.client.calls.steering import SteeringCalls
 from tracker_raft.client.calls.turns import TurnCalls
 from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.waiting import WaitingCalls
@@ -111,6 +112,7 @@ class TrackerClient(
     TurnCalls,
     CopyCalls,
     StagingCalls,
+    SteeringCalls,
 ):
     """A client of a tracker cluster. It fails over to any live tracker.
 

@@ -32,13 +32,14 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import ClientConfig
-from tracker_raft.errors import BadRequest, UnknownOperation
+from tracker_raft.errors import BadRequest, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import check_labels, join_labels, parse_labels
 from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
 from tracker_raft.protocol.turns import SwitchState, parse_at_once, turns_too_early
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.values import labels_of
+from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 PAGE = 500
 SILENCE_S = 5.0
@@ -66,6 +67,7 @@ class PlacementCalls:
         *,
         ahead: bool = False,
         at_once: int | str | None = None,
+        fetch_only: bool = False,
         deadline_s: Duration | None = None,
     ) -> Placement:
         """Tell agents to keep a reference, and to fetch each version that it points at later.
@@ -80,18 +82,20 @@ class PlacementCalls:
             ttl_s: End the placement after this time. None keeps it.
             ahead: Accept a reference that does not exist yet. Agents fetch it once it is pushed.
             at_once: How many hosts switch to a version at a time: a number, or a share such as
-                ``"25%"``. The first failure halts the rollout.
+                ``"25%"``. The first failure halts the rollout. The strictest limit among the
+                placements of a reference applies to all its hosts.
+            fetch_only: Preheat: the hosts fetch the files, and run no switch command.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
 
         Returns:
-            The :class:`Placement`, with the number of its ``hosts``.
+            The :class:`Placement`, with the number of its ``hosts`` and the limit in force.
 
         Raises:
             NotFound: The reference does not exist, and ``ahead`` is not set.
             Conflict: The call would give a permanent placement an end, or remove the ``at_once``
                 limit of a halted rollout.
-            Unsupported: ``ahead`` and ``at_once`` need cluster version 5.
+            Unsupported: ``ahead`` and ``at_once`` need cluster version 5, and ``fetch_only`` 6.
             BadRequest: An argument is invalid.
             Unavailable: No tracker answered, or the cluster has no leader.
             OutcomeUnknown: The reply was lost, so the change may have happened.
@@ -107,11 +111,20 @@ class PlacementCalls:
             on = OMITTED
         selector = ordered_selector(narrowing("on", on, "for all agents"))
         pace = (0, 0) if at_once is None else parse_at_once(at_once)
-        operation = commands.AddPlacement(name, selector, copies or 0, ttl_ms, ahead, *pace)
+        make = commands.Preheat if fetch_only else commands.AddPlacement
+        operation = make(name, selector, copies or 0, ttl_ms, ahead, *pace)
         if operation.is_paced:
             self._require_turns(deadline_s)
-        with explaining_older_trackers(operation):
-            reply = self.call(operation, deadline_s=deadline_s)
+        try:
+            with explaining_older_trackers(operation):
+                reply = self.call(operation, deadline_s=deadline_s)
+        except UnknownOperation:
+            if not fetch_only:
+                raise
+            raise Unsupported(
+                f"a tracker runs an older release, and fetch_only needs release "
+                f"{SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later on all trackers. Nothing was done"
+            ) from None
         return read_reply(
             operation,
             reply,
@@ -129,6 +142,8 @@ class PlacementCalls:
         self, name: str, on: Selector = OMITTED, *, deadline_s: Duration | None = None
     ) -> None:
         """End placements of a reference. Agents may then evict its version when they need room.
+
+        If other placements of the reference remain, they keep its ``at_once`` limit.
 
         Args:
             name: The reference, exactly as it was placed.

@@ -41,8 +41,9 @@ class WaitingCalls(PlacementCalls):
     ) -> Rollout:
         """Wait until all live hosts of a placed reference run its version.
 
-        A host runs the version once it has the files and its switch command has succeeded. The wait
-        survives a change of leader.
+        A host runs the version once it has the files and its switch command has succeeded. Skipped
+        hosts do not count. The wait survives a change of leader, and fails as soon as the rollout
+        needs an operator.
 
         Args:
             name: The reference, exactly as it was placed.

@@ -117,6 +117,22 @@ def test_no_host_is_no_success() -> None:
         assert not Wait(found, 0).is_complete and Wait(found, 0).obstacle
 
 
+def test_it_shows_what_each_host_runs_and_how_long_it_has_been_switching() -> None:
+    sick = RolloutHost("r", "c", FAILED, 100, 0, "bad", SwitchState.FAILED, runs=5, down=True)
+    hosts = (
+        RolloutHost("p", "a", HAS, 100, runs=7),
+        RolloutHost("q", "b", FETCHING, 100, switch=SwitchState.SWITCHING, runs=6, switching_s=130),
+        replace(sick, skipped=True, retries=True),
+    )
+    assert [line.text for line in frame(Rollout("m", FILE, hosts, last_good=6), 100, 9)] == [
+        "m v7, 12.4 GB: 1 of 3 hosts have it, 1 switching, 1 failed (1 skipped); last good: v6",
+        "host  state      done   rate  runs                    why",
+        "c     failed     100 %  -     down (was v5), skipped  bad; retries by itself",
+        "b     switching  100 %  -     v6                      for 2m",
+        "a     has        100 %  -     v7                      -",
+    ]
+
+
 def test_turns_and_a_halt_are_shown() -> None:
     hosts = (
         RolloutHost("p", "a", WAITING, 100, switch=SwitchState.QUEUED),

@@ -10,6 +10,7 @@ import pytest
 from tracker_raft import BadRequest, ClientConfig, NoLeader, NoTracker, RolloutFailed
 from tracker_raft.client import Rollout, RolloutHost
 from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, WaitingCalls
+from tracker_raft.client.old_failures import ADMITTED_S, RETRIED_S
 from tracker_raft.client.results import SwitchFailure
 from tracker_raft.protocol.commands import FileRecord, RolloutState
 from tracker_raft.protocol.turns import SwitchState
@@ -104,6 +105,64 @@ def test_any_failed_switch_ends_it_at_once(found):
 def test_the_way_back_fits_the_placement(name, previous, advice):
     client = Scripted(**{name: [rollout(replace(BROKEN, previous=previous), name=name)]})
     assert advice in str(failure(client, name))
+
+
+def test_a_halt_names_all_three_ways_on():
+    found = rollout(HAS, BROKEN, halted=HALT, at_once=1, last_good=5, undo=5)
+    assert str(failure(Scripted(found))).partition("halted. ")[2] == (
+        "To roll back, run 'p2p-cluster rollout m@stable --undo'. To try again, run 'p2p-cluster "
+        "rollout m@stable --retry --wait'. If the host is at fault and not the version, run "
+        "'p2p-cluster rollout m@stable --skip c --wait'"
+    )
+
+
+def test_a_host_that_retries_ends_the_wait_only_when_the_others_are_done():
+    sick, done = replace(BROKEN, retries=True, down=True), replace(HAS, peer="q", host="b")
+    client = Scripted(rollout(HAS, SWITCHING, sick), rollout(HAS, done, sick))
+    error = failure(client)
+    assert error.rollout.hosts == (HAS, done, sick)
+    for part in "v7 runs on 2 of 3 hosts", "c (bad", "retries by itself", "--skip c":
+        assert part in str(error)
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        replace(BROKEN, skipped=True),
+        replace(SWITCHING, skipped=True),
+        replace(BROKEN, state=RolloutState.GONE, retries=True),
+    ],
+)
+def test_a_skipped_or_gone_host_does_not_count(other):
+    assert Scripted(rollout(HAS, other)).wait_for_rollout("m@stable", deadline_s=9).is_complete
+    assert "all hosts are" in str(failure(Scripted(rollout(other))))
+
+
+@pytest.mark.parametrize(
+    ("state", "ends_s"), [(RolloutState.GONE, 0), (RolloutState.FAILED, RETRIED_S)]
+)
+def test_a_blocked_rollout_ends_it_once_the_host_has_had_its_attempt(state, ends_s):
+    down = RolloutHost("r", "c", state, message="no room", down=True)
+    queued = RolloutHost("q", "b", RolloutState.WAITING, 100, switch=SwitchState.QUEUED)
+    client = Scripted(rollout(queued, down, blocked=SwitchFailure("r", "c", "no room")))
+    error = str(failure(client, deadline_s=900))
+    assert "blocked: c is down (no room)" in error and "--skip c" in error
+    assert client.now_s == pytest.approx(ends_s, abs=0.5)
+
+
+def test_a_refused_signer_ends_it_while_others_move_unless_it_was_just_admitted():
+    refusing = RolloutHost("r", "c", RolloutState.FAILED, message="Untrusted signer: admit it")
+    client = Scripted(rollout(SWITCHING, refusing))
+    assert "c (Untrusted signer: admit it)" in str(failure(client, deadline_s=900))
+    assert client.now_s == pytest.approx(ADMITTED_S, abs=0.5)
+    assert Scripted(rollout(refusing), rollout(HAS)).wait_for_rollout("m@stable").is_complete
+
+
+def test_the_error_quotes_the_message_of_each_failed_host():
+    messages = {"a": "no room", "b": "no peer", "c": "no room"}
+    hosts = [RolloutHost(one, one, RolloutState.FAILED, message=messages[one]) for one in messages]
+    error = failure(Scripted(rollout(SWITCHING), rollout(*hosts)))
+    assert "3 of 3 hosts failed (failed: a, c (no room); b (no peer))" in str(error)
 
 
 def test_another_version_is_no_success():

@@ -1,0 +1,224 @@
+"""The commands that steer a rollout, on a state machine whose agents the test plays."""
+
+from __future__ import annotations
+
+import json
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+from machine_driver import Driver, content, publish
+
+from peer.cli import group, names
+from tracker_raft import Conflict, TrackerClient, TurnStep, errors
+from tracker_raft.cli import placements, rollout
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.copies import ready_mark
+
+
+class Fleet(TrackerClient):
+    """A client of hosts a and b. ``before_write`` runs once, before the next write."""
+
+    def __init__(self, version=6):
+        super().__init__(["127.0.0.1:1"], identity="none")
+        self.driver, self.version, self.before_write = Driver(), version, None
+        self.driver.raw(0, 0, 0, {"op": "raise_version", "version": version})
+        for peer in "ab":
+            self.report_agent(peer, host=peer, run=1)
+
+    def call(self, operation, *, level=None, deadline_s=None):
+        if isinstance(operation, commands.Status):
+            body = {"cluster_version": self.version}
+        elif type(operation) in commands.READS:
+            body = self.driver.query(operation)
+        elif early := commands.too_early(operation.op, self.version):
+            raise early
+        else:
+            interlude, self.before_write = self.before_write, None
+            if interlude:
+                interlude()
+            reply = self.driver.run(operation.to_wire())
+            if "error" in reply:
+                raise errors.from_wire(reply)
+            body = reply["ok"]
+        return SimpleNamespace(body=body, endpoint="here", index=0, position=0)
+
+    def release(self, letter):
+        version = self.driver.ok(publish("m", letter, replace=True))["file"]["version"]
+        self.tag("m", "stable", version)
+
+    def switch(self, peer, name, failure=""):
+        file = self.lookup(name)
+        about = peer, 1, name, file.version, file.content
+        assert self.report_turn(*about, TurnStep.ASK).granted
+        if failure:
+            self.report_turn(*about, TurnStep.FAILED, failure)
+            return
+        self.report_turn(*about, TurnStep.DONE, runs=file.version)
+        self.driver.ok(commands.Join(peer, "127.0.0.1:1", file.content, complete=True).to_wire())
+        revision = self.held_copies(peer).revision
+        self.report_copies(peer, revision, [file.content], [], 10**9, ready_mark(name, file))
+
+    def roll_out(self, letter, name="m@stable"):
+        self.release(letter)
+        self.place(name, at_once=1)
+        for peer in "ab":
+            self.switch(peer, name)
+
+
+@pytest.fixture
+def start(monkeypatch):
+    """Makes a fleet, to which all commands then talk."""
+    fleets = []
+
+    def start(version=6):
+        fleets.append(Fleet(version))
+        for module in names, placements, rollout:
+            monkeypatch.setattr(module, "TrackerClient", lambda **_: nullcontext(fleets[-1]))
+        return fleets[-1]
+
+    yield start
+    for one in fleets:
+        one.close()
+
+
+def run(*arguments, typed=None):
+    return CliRunner().invoke(group.main, [*arguments, "--trackers", "127.0.0.1:1"], input=typed)
+
+
+def test_undo_ends_a_halt_and_says_where_it_goes(start):
+    fleet = start()
+    fleet.roll_out("1")
+    fleet.release("2")
+    fleet.switch("a", "m@stable", "bad")
+    fleet.report_running("a", 1, "m@stable", 1)
+    done = run("rollout", "m@stable", "--undo", "--timeout", "1m", "--json")
+    assert "did not complete. It goes back to the last good version, v1" in done.stderr
+    result = json.loads(done.stdout)
+    assert (done.exit_code, result["complete"], result["undone"]["before"]) == (0, True, 2)
+
+
+def test_undo_of_a_good_version_goes_one_further_and_says_so(start):
+    fleet = start()
+    fleet.roll_out("1")
+    assert "no earlier good version" in run("rollout", "m@stable", "--undo").stderr
+    fleet.roll_out("2")
+    done = run("rollout", "m@stable", "--undo", "--timeout", "0.001s")
+    assert "already the last good version. It goes ONE RELEASE FURTHER BACK, to v1" in done.stderr
+    assert (done.exit_code, fleet.lookup("m@stable").version) == (1, 1)
+
+
+def test_undo_does_not_take_the_tag_from_a_push_that_was_faster(start):
+    fleet = start()
+    fleet.roll_out("1")
+    fleet.release("2")
+    fleet.before_write = lambda: fleet.release("3")
+    with pytest.raises(Conflict, match="nothing was undone"):
+        fleet.undo_rollout("m@stable")
+    assert fleet.lookup("m@stable").version == 3
+
+
+def test_undo_restores_a_tag_that_was_removed_with_its_version(start):
+    fleet = start()
+    fleet.roll_out("1")
+    fleet.release("2")
+    fleet.remove("m@v2")
+    done = fleet.undo_rollout("m@stable")
+    assert (done.before, done.was_good, fleet.lookup("m@stable").version) == (0, False, 1)
+
+
+def test_undo_of_a_bare_name_publishes_the_good_files_with_copies(start):
+    fleet = start()
+    fleet.roll_out("1", "m")
+    fleet.release("2")
+    done = fleet.undo_rollout("m")
+    assert (done.restored, done.file.version, done.warning) == (1, 3, "")
+    assert fleet.lookup("m").content == content("1")
+    assert fleet.copies("m@v3").is_complete
+
+
+def test_skip_lets_the_others_go_on_and_the_wait_mentions_the_host(start):
+    fleet = start()
+    fleet.roll_out("1")
+    assert "nothing to skip" in run("rollout", "m@stable", "--skip", "a").stderr
+    fleet.release("2")
+    fleet.switch("a", "m@stable", "bad")
+    assert "--skip a --wait" in run("rollout", "m@stable", "--wait").stderr
+    assert "These have failed: a" in run("rollout", "m@stable", "--skip", "x").stderr
+    assert json.loads(run("rollout", "m@stable", "--skip", "a", "--json").stdout)["skipped"] == [
+        "a"
+    ]
+    fleet.switch("b", "m@stable")
+    done = run("rollout", "m@stable", "--wait", "--timeout", "1m")
+    assert (done.exit_code, done.stderr) == (0, "warning: m@stable: skipped, and not counted: a\n")
+
+
+@pytest.mark.parametrize(
+    ("version", "arguments", "status", "cure"),
+    [
+        (6, "m@v1 --undo", 2, "unplace m@v1"),
+        (6, "hf://org/model --undo", 2, "Place the revision"),
+        (6, "m@stable --undo --retry", 2, "only one of them"),
+        (6, "m@stable --undo --skip a", 2, "only one of them"),
+        (6, "m@stable --skip=", 2, "it is empty"),
+        (6, "m@stable --skip a --timeout 1m", 2, "needs --wait"),
+        (6, "m@stable --undo", 1, "tag m@vN stable"),
+        (6, "m --undo", 1, "but m@stable is"),
+        (6, "m@stable --skip a", 1, "without --at-once"),
+        (5, "m@stable --undo", 1, "release 0.5.0"),
+        (5, "m@stable --skip a", 1, "release 0.5.0"),
+    ],
+)
+def test_a_wrong_request_names_the_cure(start, version, arguments, status, cure):
+    fleet = start(version)
+    fleet.release("1")
+    fleet.place("m@stable")
+    done = run("rollout", *arguments.split())
+    assert done.exit_code == status and cure in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("version", "warning", "at_once"), [(6, "has no effect", None), (5, "switch commands", 1)]
+)
+def test_preheat_only_fetches_where_the_cluster_can(start, version, warning, at_once):
+    fleet = start(version)
+    fleet.release("1")
+    assert warning in run("preheat", "m", "--at-once", "1").stderr
+    (placed,) = fleet.placements()
+    assert (placed.fetch_only, placed.at_once) == (version == 6, at_once)
+    assert ("preheat" in run("placements").stdout) == placed.fetch_only
+
+
+def test_place_and_unplace_report_the_limit_in_force(start):
+    start().release("1")
+    assert "warning" not in run("place", "m", "--on", "host=a", "--at-once", "1").stderr
+    for wider in (), ("--at-once", "2"):
+        done = run("place", "m", "--on", "host=b", *wider)
+        assert "1 at a time" in done.stdout and "has the limit --at-once 1" in done.stderr
+    assert "with --at-once 2" in run("unplace", "m", "--on", "host=a").stderr
+    assert "now all hosts switch at once" in run("place", "m", "--on", "host=b").stderr
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "arguments", "typed", "asks", "removes"),
+    [
+        (True, "m@v1", "n\n", True, False),
+        (True, "m", "", True, False),
+        (True, "m@v1", "y\n", True, True),
+        (True, "m@v1 --yes", "", False, True),
+        (True, "m@v2", "", False, True),
+        (False, "m@v1", "", False, True),
+    ],
+)
+def test_rm_of_a_running_version_asks_at_a_terminal(
+    start, monkeypatch, is_terminal, arguments, typed, asks, removes
+):
+    fleet = start()
+    fleet.roll_out("1")
+    fleet.release("2")
+    monkeypatch.setattr(names, "_is_at_terminal", lambda: is_terminal)
+    done = run("rm", *arguments.split(), typed=typed)
+    assert ("v1 runs as m@stable on a, b" in done.stderr) == asks
+    assert (len(fleet.versions("m")), done.exit_code) == ((1, 0) if removes else (2, 1))
+    assert ("keep their link" in done.stderr) == removes

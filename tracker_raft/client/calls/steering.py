@@ -1,0 +1,154 @@
+"""What an operator does about a rollout that has stopped: skip a host, or go back."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from tracker_raft.arguments import Duration
+from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.client.calls.decode import count_of, read_reply
+from tracker_raft.client.results import PeerPage, Published, Rollout, Tagged, Undone
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.undo import check_movable, no_way_back
+from tracker_raft.errors import Conflict, P2PError, UnknownOperation, Unsupported
+from tracker_raft.output.hints import quoted_command
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.versions import OLDEST, ROLLOUTS_SINCE, SOFTWARE_SINCE
+
+COPIES: Final = 2
+"""For a version that is published again, if nobody has asked for a number of its copies."""
+
+
+class SteeringCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` that skip a host and undo a
+    rollout. They need cluster version 6."""
+
+    call: Callable[..., Reply]
+    copies: Callable[..., VersionCopies]
+    keep: Callable[..., VersionCopies]
+    lookup: Callable[..., FileRecord]
+    peers: Callable[..., PeerPage]
+    publish: Callable[..., Published]
+    rollout: Callable[..., Rollout]
+    signer_refusal: Callable[..., str | None]
+    status: Callable[..., dict[str, Any]]
+    tag: Callable[..., Tagged]
+    tag_warning: Callable[..., str]
+
+    def skip_host(self, name: str, host: str, *, deadline_s: Duration | None = None) -> int:
+        """Let the rollouts of a reference go past a host, until that host works again.
+
+        The host no longer counts against the limit, and its failures halt nothing. If it had halted
+        the rollout, the other hosts go on.
+
+        Args:
+            name: The reference, exactly as it was placed.
+            host: A host name or a peer id.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The number of its agents that are skipped. It is 0 if the host runs the version.
+
+        Raises:
+            NotFound: The reference is not placed, or has no such host.
+            Conflict: The reference has no ``at_once`` limit.
+            Unsupported: The cluster is below version 6.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> agents = client.skip_host("models/a@stable", "gpu3")
+        """
+        operation = commands.SkipHost(name, host)
+        try:
+            reply = self.call(operation, deadline_s=deadline_s)
+        except (UnknownOperation, Unsupported):
+            raise Unsupported(
+                f"a host can be skipped only from cluster version {ROLLOUTS_SINCE} on. Upgrade all "
+                f"trackers to release {SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later. Nothing was done"
+            ) from None
+        return read_reply(operation, reply, lambda body: count_of(body, "skipped"))
+
+    def undo_rollout(self, name: str, *, deadline_s: Duration | None = None) -> Undone:
+        """Point a placed reference at its last good version again.
+
+        If the reference names that version already, it goes to the good version before it. A tag is
+        moved. For a name without a tag, the files of the good version become the newest version.
+        The call does not wait for the hosts; :meth:`wait_for_rollout` does.
+
+        Args:
+            name: ``NAME@TAG`` or ``NAME``, exactly as it was placed.
+            deadline_s: The time for each request. None uses the default of the client.
+
+        Returns:
+            An :class:`Undone`, with the ``file`` that the reference names now.
+
+        Raises:
+            NotFound: The reference is not placed.
+            Conflict: No good version is known, or somebody has moved the reference meanwhile.
+            Unsupported: The cluster is below version 6.
+            BadRequest: An argument is invalid, such as ``NAME@vN``.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> undone = client.undo_rollout("models/a@stable")
+        """
+        check_movable(name)
+        found = self.rollout(name, deadline_s=deadline_s)
+        if not found.undo:
+            status = self.status(deadline_s=deadline_s)
+            raise no_way_back(found, status.get("cluster_version", OLDEST))
+        bare, tag = split_reference(name)
+        before = 0 if found.file is None else found.file.version
+        if isinstance(tag, str):
+            warning = self.tag_warning(bare, tag, found.undo, deadline_s=deadline_s)
+            try:
+                file = self.tag(bare, tag, found.undo, expected=before, deadline_s=deadline_s).file
+            except Conflict as error:
+                raise _moved_meanwhile(name) from error
+        else:
+            file, warning = self._publish_again(name, found.undo, before, deadline_s)
+        return Undone(name, file, before, found.undo, found.undo != found.last_good, warning)
+
+    def _publish_again(
+        self, name: str, version: int, newest: int, deadline_s: Duration | None
+    ) -> tuple[FileRecord, str]:
+        """Returns the new version, and a warning or an empty text."""
+        kept = self.copies(f"{name}@v{version}", deadline_s=deadline_s)
+        good = kept.file
+        if not kept.holders and not self.peers(good.content, deadline_s=deadline_s).total:
+            raise Conflict(
+                f"no host has the files of {good.versioned}, so nothing was done. Start an agent "
+                f"that has them, or run {quoted_command('push', 'PATH', '--name', name)}"
+            )
+        refusal = self.signer_refusal(name, deadline_s=deadline_s)
+        warnings = [f"some hosts may refuse this version: {refusal}"] if refusal else []
+        if self.lookup(name, deadline_s=deadline_s).version != newest:
+            raise _moved_meanwhile(name)
+        file = self.publish(
+            name,
+            content=good.content,
+            size=good.size,
+            manifest_bytes=good.manifest_bytes,
+            piece_bytes=good.piece_bytes,
+            replace=True,
+            deadline_s=deadline_s,
+        ).file
+        try:  # the copies of the good version end when retention drops it
+            self.keep(file.versioned, kept.wanted or COPIES, or_fewer=True, deadline_s=deadline_s)
+        except P2PError as error:
+            restore = quoted_command("push", "PATH", "--name", file.versioned)
+            warnings.append(f"{file.versioned} has no copies of its own ({error}); run {restore}")
+        return file, ". ".join(warnings)
+
+
+def _moved_meanwhile(name: str) -> Conflict:
+    return Conflict(
+        f"somebody has just moved {name} to another version, so nothing was undone. Look at it "
+        f"with {quoted_command('rollout', name)}"
+    )
