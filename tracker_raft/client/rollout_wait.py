@@ -165,11 +165,13 @@ def needs_operator(found: Rollout) -> str:
         )
     if lacking and all(one.retries for one in lacking):
         has = found.count(RolloutState.HAS)
-        elsewhere = f"runs on {has} of {len(found.hosts)} hosts" if has else "has worked before"
+        failures = f"the switch failed on {_explained(lacking)}. Such a host retries by itself"
+        if not has:  # skipping them would leave no host
+            again = quoted_command("rollout", found.name, "--retry", "--wait")
+            return f"no host runs v{found.file.version}: {failures}. To retry now, run {again}"
         return (
-            f"v{found.file.version} {elsewhere}, but the switch failed on {_explained(lacking)}. "
-            f"Such a host retries by itself. To stop waiting for it, run "
-            f"{_skip_command(found, lacking)}"
+            f"v{found.file.version} runs on {has} of {len(found.hosts)} hosts, but {failures}. To "
+            f"stop waiting for it, run {_skip_command(found, lacking)}"
         )
     return ""
 

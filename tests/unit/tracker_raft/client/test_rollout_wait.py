@@ -123,6 +123,7 @@ def test_a_host_that_retries_ends_the_wait_only_when_the_others_are_done():
     assert error.rollout.hosts == (HAS, done, sick)
     for part in "v7 runs on 2 of 3 hosts", "c (bad", "retries by itself", "--skip c":
         assert part in str(error)
+    assert str(failure(Scripted(rollout(sick)))).endswith("m@stable --retry --wait'")
 
 
 @pytest.mark.parametrize(
