@@ -55,6 +55,10 @@ class Unit:
     def values(self, key: str) -> list[str]:
         return [value for name, value in self._lines if name == key]
 
+    def user(self) -> str:
+        (user,) = ["nobody"] if self.values("DynamicUser") == ["yes"] else self.values("User")
+        return user
+
     def environment(self) -> dict[str, str]:
         words = [word for value in self.values("Environment") for word in shlex.split(value)]
         for path in self.values("EnvironmentFile"):
@@ -62,7 +66,7 @@ class Unit:
             if file.exists() or not path.startswith("-"):
                 words += file.read_text(encoding="utf-8").split("\n")
         pairs = (word.partition("=") for word in words if word and word[0] != "#")
-        home = pwd.getpwnam(*self.values("User")).pw_dir
+        home = pwd.getpwnam(self.user()).pw_dir
         own = {key: value for key, _, value in pairs}
         return {"PATH": os.environ["PATH"], "HOME": home, **PATIENT, **own}
 
@@ -78,7 +82,7 @@ class Unit:
     def start(self) -> None:
         if self._pid.exists():
             return
-        (user,) = self.values("User")
+        user = self.user()
         owner = pwd.getpwnam(user)
         for name in " ".join(self.values("StateDirectory")).split():
             directory = Path("/var/lib") / name

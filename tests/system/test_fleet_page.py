@@ -1,8 +1,12 @@
-"""docs/fleet.md on nine machines, typed line by line. No line is repeated or waited for."""
+"""docs/fleet.md and its next chapter, docs/serving.md, on nine machines, typed line by line.
+
+No line is repeated or waited for.
+"""
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -22,6 +26,8 @@ ADDRESSES = {
 }
 STABLE = "models/a@stable"
 PATH = f"/var/lib/p2p-peer/paths/{STABLE}"
+SERVERS = ("gpu1", "gpu3")
+CHECKED_RELOAD = "POST:200 GET:200 GET:200 GET:200"
 DEBUG = "export P2P_WIRE_DEBUG=1 P2P_NODE_LOG_LEVEL=debug"
 PATIENT_STATUS = f"""
 cd /opt/p2p-cluster/lib/*/site-packages
@@ -54,6 +60,7 @@ class Effects:
         self._machines = machines
         self._reader = reader
         self._pids = ""
+        self._log_ends = dict.fromkeys(SERVERS, 0)
 
     def _ask(self, command: str, who: str = "ops") -> Any:
         line = f"runuser -u {who} -- p2p-cluster {command} --json"
@@ -138,6 +145,49 @@ class Effects:
             log = self._machines[name].run("cat /var/log/p2p-*")
             assert [line for line in self._reader.join_lines if secret_of(line) in log] == []
             assert "Traceback" not in log
+
+    def _new_requests(self) -> list[str]:
+        """What each example server has answered since the last call, in alphabetical order."""
+        found = []
+        for name in SERVERS:
+            log = self._machines[name].run("journalctl -u p2p-example")
+            requests = re.findall(r'"(\w+) / HTTP/1.1" (\d+)', log[self._log_ends[name] :])
+            found.append(" ".join(f"{method}:{status}" for method, status in requests))
+            self._log_ends[name] = len(log)
+        return sorted(found)
+
+    def _servers_answer(self, text: str) -> None:
+        for name in SERVERS:
+            assert self._reader.type(name, "curl -sS 127.0.0.1:8000") == f"{text}\n"
+        self._new_requests()
+
+    def start_the_servers(self) -> None:
+        self._rolled_out(3, set(SERVERS))
+        # A restarted agent need not run its command, so nothing has waited for the first server.
+        succeeding(lambda: self._servers_answer("three"))
+
+    def release(self) -> None:
+        self._rolled_out(4, set(SERVERS))
+        for requests in self._new_requests():
+            assert requests.endswith(f"{CHECKED_RELOAD} GET:200")
+
+    def a_broken_version(self) -> None:
+        """The next section checks the servers, because the first host may still be returning."""
+        assert self._ask(f"rollout {STABLE}")["file"]["version"] == 5
+
+    def the_way_back(self) -> None:
+        self._rolled_out(4, set(SERVERS))
+        returned = f"POST:200 GET:500 {CHECKED_RELOAD} GET:200"
+        assert self._new_requests() == ["GET:200", returned]
+
+    def release_from_a_script(self) -> None:
+        self._servers_answer("six")
+        release = sections("serving.md")["Release from a script"][-1].command
+        for spoil in ("mv weights aside", "mv aside weights && echo nan > weights/model.bin"):
+            self._reader.type("ann", f"{spoil} && ! {{ {release}; }}")
+            self._rolled_out(6, set(SERVERS))
+            self._servers_answer("six")
+        self._reader.type("ann", "echo one > weights/model.bin")
         self._other_units()
 
     def _other_units(self) -> None:
@@ -154,7 +204,7 @@ class Effects:
         host.run("systemctl enable --now p2p-peer@models-b")
         self._reader.type("ann", "p2p-cluster push weights/model.bin --name models/b")
         files = "cd /var/lib/p2p-peer/files && cat models-a/model.bin models-b"
-        wait_until(lambda: host.run(files, may_fail=True) == "three\none\n", "both followed names")
+        wait_until(lambda: host.run(files, may_fail=True) == "nan\none\n", "both followed names")
         assert "is in use, so this peer listens on" in host.run("cat /var/log/p2p-peer@*")
         host.run("systemctl disable --now p2p-peer@models-a p2p-peer@models-b p2p-agent@carol")
         host.run("runuser -u carol -- p2p-cluster uninstall --yes")
@@ -175,12 +225,14 @@ def secret_of(join_line: str) -> str:
 
 @pytest.mark.full
 @needs_machines
-@pytest.mark.seconds(100)
+@pytest.mark.seconds(130)
 @pytest.mark.timeout(1200)
 def test_the_guide_as_written(installed: Path, tmp_path: Path) -> None:
     """Broken: a line of the guide fails, races with the one before, prints something else, or does
     not have its effect."""
     guide = sections("fleet.md")
+    uninstall = guide.pop("Uninstall")
+    guide |= sections("serving.md") | {"Uninstall": uninstall}
     # The fixture has typed these.
     guide["Install"] = [step for step in guide["Install"] if step.prompt != "all"]
     with machines_of(tuple(ADDRESSES), tmp_path, installed) as machines:
@@ -190,7 +242,6 @@ def test_the_guide_as_written(installed: Path, tmp_path: Path) -> None:
         for heading, steps in guide.items():
             reader.follow(steps)
             getattr(effects, heading.lower().replace(" ", "_"))()
-    assert heading == "Uninstall"
 
 
 @pytest.mark.full

@@ -42,6 +42,7 @@ def test_systemd_takes_the_units(tmp_path: Path) -> None:
     program = Path(sys.executable).parent / "p2p-cluster"
     for unit in UNITS:
         text = unit.read_text().replace("/opt/p2p-cluster/bin/p2p-cluster", str(program))
+        text = text.replace("/opt/p2p-cluster/switch", str(ROOT / "deploy" / "switch"))
         (tmp_path / unit.name).write_text(text)
     done = analyze("verify", *tmp_path.iterdir())
     # What it ignores it only warns of; units of the machine itself are not ours.

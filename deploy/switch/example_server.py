@@ -1,0 +1,38 @@
+#!/usr/bin/env python3
+"""The model server of docs/serving.md. POST reloads the file that the argument names, and GET
+answers with its text. The text "nan" stands for weights that load but do not work."""
+
+from __future__ import annotations
+
+import sys
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+
+FILE = Path(sys.argv[1])
+
+
+class Handler(BaseHTTPRequestHandler):
+    model = FILE.read_bytes() if FILE.exists() else None
+
+    def do_GET(self) -> None:
+        if Handler.model in (None, b"nan\n"):
+            self.reply(HTTPStatus.INTERNAL_SERVER_ERROR, b"no working model\n")
+        else:
+            self.reply(HTTPStatus.OK, Handler.model or b"")
+
+    def do_POST(self) -> None:
+        try:
+            Handler.model = FILE.read_bytes()
+        except OSError as error:
+            self.reply(HTTPStatus.BAD_REQUEST, f"{error}\n".encode())
+        else:
+            self.reply(HTTPStatus.OK, b"loaded\n")
+
+    def reply(self, status: HTTPStatus, text: bytes) -> None:
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(text)
+
+
+HTTPServer(("127.0.0.1", 8000), Handler).serve_forever()
