@@ -299,7 +299,7 @@ class Tracker:
             await links.start()
             own.start()
             monitoring.start()
-            control.stats = monitoring.stats.get
+            control.stats = monitoring.stats_for
             self._serves(writer, loop)
             report_when_ready(replica, protection, loop)
             await self._stop.wait()

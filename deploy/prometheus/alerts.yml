@@ -202,6 +202,21 @@ groups:
         annotations:
           summary: "Rollouts that a failed switch has halted: {{ $value }}"
 
+      - alert: P2PRolloutBlocked
+        expr: max by (job) (p2p_tracker_rollouts{job="p2p-tracker", state="blocked"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Rollouts that wait for a host that is down: {{ $value }}"
+
+      # A host that retries is down between its attempts, too.
+      - alert: P2PHostDown
+        expr: max by (job) (p2p_tracker_agents_down{job="p2p-tracker"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Hosts that are out of service after a failed switch: {{ $value }}"
+
       # Without --at-once a failure halts nothing, and no host retries it.
       - alert: P2PSwitchFailed
         expr: |

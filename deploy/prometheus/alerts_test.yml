@@ -261,6 +261,30 @@ tests:
           - exp_labels: {job: p2p-tracker, severity: warning}
             exp_annotations: {summary: "Failed switch commands: 3"}
 
+  - name: a host goes down and then blocks a rollout, while another one is retired
+    interval: 1m
+    input_series:
+      - {series: 'p2p_tracker_agents_down{job="p2p-tracker", instance="n1"}', values: '0+0x4 1+0x24 0+0x9'}
+      - {series: 'p2p_tracker_switches{job="p2p-tracker", instance="n1", state="retrying"}', values: '0+0x4 1+0x24 0+0x9'}
+      - {series: 'p2p_tracker_rollouts{job="p2p-tracker", instance="n1", state="blocked"}', values: '0+0x19 1+0x9 0+0x9'}
+      - {series: 'p2p_tracker_agents{job="p2p-tracker", instance="n1", state="left"}', values: '1+0x39'}
+    alert_rule_test:
+      - {alertname: P2PHostDown, eval_time: 10m, exp_alerts: []}
+      - {alertname: P2PSwitchFailed, eval_time: 18m, exp_alerts: []}
+      - {alertname: P2PRolloutBlocked, eval_time: 18m, exp_alerts: []}
+      - alertname: P2PHostDown
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: p2p-tracker, severity: warning}
+            exp_annotations: {summary: "Hosts that are out of service after a failed switch: 1"}
+      - alertname: P2PRolloutBlocked
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {job: p2p-tracker, severity: warning}
+            exp_annotations: {summary: "Rollouts that wait for a host that is down: 1"}
+      - {alertname: P2PHostDown, eval_time: 32m, exp_alerts: []}
+      - {alertname: P2PAgentGone, eval_time: 32m, exp_alerts: []}
+
   - name: a release hangs, and a host is lost
     interval: 1m
     input_series:

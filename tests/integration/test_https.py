@@ -12,6 +12,7 @@ from contextlib import closing
 from http.client import HTTPConnection
 from itertools import islice
 from pathlib import Path
+from types import SimpleNamespace
 
 import http_client
 import pytest
@@ -53,15 +54,14 @@ def test_the_certificate_has_the_address_and_any_host_header_is_served(tracker: 
         http_client.get(tracker.http, "/livez", context, name=NAME)
 
 
-def test_only_an_operators_certificate_gets_a_link(tracker: Tracker, tmp_path: Path) -> None:
-    """Broken: a reader sees all names, or a leaked link prolongs itself for ever."""
-    reader = user(tracker, AccessRole.READER, tmp_path).client(Trust.TRACKERS)
+def test_only_a_certificate_gets_a_link(tracker: Tracker) -> None:
+    """Broken: a stranger sees all names, or a leaked link prolongs itself for ever."""
     anybody = verifying(tracker)
 
     def status(path: str, context: ssl.SSLContext | None = anybody) -> int:
         return http_client.get(tracker.http, path, context, name="127.0.0.1")[0]
 
-    assert [status("/link", context) for context in (reader, anybody, None)] == [403] * 3
+    assert [status("/link", context) for context in (anybody, None)] == [403] * 2
     own = tracker.identity.client(Trust.TRACKERS)
     link = json.loads(http_client.get(tracker.http, "/link", own)[1])
     paths = [link["path"] + rest for rest in ("", "page.js", "stats", "link")]
@@ -114,6 +114,16 @@ def test_links_end_in_time_and_are_bounded() -> None:
     for _ in range(page_links.LINKS_MAX):
         links.make(maker, 0)
     assert links.maker_of(secret, 0) is None
+
+
+def test_the_links_of_one_key_do_not_displace_those_of_another() -> None:
+    """Broken: a reader ends the page of an operator by asking for many links."""
+    links = page_links.PageLinks()
+    ann, bob = (page_links.Caller(SimpleNamespace(key=key), 1e9, None) for key in "ab")
+    secret = links.make(ann, 0).split("/")[2]
+    for _ in range(page_links.LINKS_MAX):
+        links.make(bob, 0)
+    assert links.maker_of(secret, 0) == ann
 
 
 def test_the_operators_certificate_leaves_prometheus_its_own(tmp_path: Path) -> None:

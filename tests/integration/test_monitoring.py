@@ -291,11 +291,13 @@ def test_certificates_decide_who_sees_what(alone: Cluster, tmp_path: Path) -> No
     paths = ("/livez", "/readyz", "/metrics", "/stats", "/")
     roles = {
         AccessRole.OPERATOR: [200, 200, 200, 200, 200],
-        AccessRole.READER: [200, 200, 200, 403, 403],
+        AccessRole.READER: [200, 200, 200, 200, 200],
     }
     for role, allowed in roles.items():
         context = authorities.credentials(role, "ann").client(Trust.TRACKERS)
         assert [http_client.get(address, path, context)[0] for path in paths] == allowed
+        stats = http_client.get(address, "/stats", context)[1]
+        assert ("fleet_only" in stats) == (role is AccessRole.READER)
     context = ssl.create_default_context(cadata=authorities.trackers.certificate.decode())
     statuses = [http_client.get(address, path, context, name=SERVER_NAME)[0] for path in paths]
     assert statuses == [200, 200, 403, 403, 403]

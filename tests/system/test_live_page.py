@@ -198,7 +198,7 @@ def test_a_rollout_on_the_page(browser: webdriver.Chrome, tmp_path: Path) -> Non
         page.wait_for("the rollout", ".placements .who", "1 of 2 hosts ready, 1 failed".__eq__)
         page.run("for (const one of document.querySelectorAll('.hosts details')) one.open = true")
         first, second = page.text(".placements .peers").split("\n")
-        assert (first, second) == (f"✕ lacks cannot fetch it: {why}", "● has is ready")
+        assert (first, second) == (f"✕ lacks cannot fetch it: {why}", "● has is ready (runs v1)")
         assert page.text(".agents tbody tr").startswith("lacks\tgpu=h200")
         client.report_agent("lacks", host="lacks", labels={"gpu": "h200"})
         client.join("lacks", "127.0.0.1:7001", content, complete=True)
@@ -220,11 +220,12 @@ def test_a_halted_rollout_is_the_headline(browser: webdriver.Chrome, tmp_path: P
         for host in ("a", "b"):
             client.report_agent(host, host=host, run=1, lease_s=600)
             client.report_turn(host, 1, "m", 1, content, TurnStep.ASK)
-        page.wait_for("the switch", "#summary", lambda text: "a is switching" in text)
+        page.wait_for("the switch", "#summary", lambda text: "a has been switching for" in text)
         client.report_turn("a", 1, "m", 1, content, TurnStep.FAILED, why)
         page.wait_for("the halt", "h1", "Rollout of m v1 is halted".__eq__)
         assert page.text(".warnings .problem") == f"a failed to switch to m v1: {why}"
-        assert page.text(".placements .peers .failed") == f"✕ a failed to switch: {why}"
+        assert page.text(".placements .peers .failed") == f"✕ a failed to switch: {why} (down)"
+        page.wait_for("the event", ".events .halted", lambda text: text.endswith(f"m v1: {why}"))
         assert page.run("return document.images.length") == 0
         halted = 'p2p_tracker_rollouts{state="halted"} 1'
         wait_until(lambda: halted in http_client.get(address, "/metrics")[1], "the metric")

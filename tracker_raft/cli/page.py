@@ -19,7 +19,7 @@ from tracker_raft.cli.selection import (
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.status import NodeReport, ask_trackers
 from tracker_raft.config import Address, is_loopback
-from tracker_raft.errors import Unavailable
+from tracker_raft.errors import Forbidden, Unavailable
 from tracker_raft.identity.credentials import DIRECTORY, Credentials, Trust
 from tracker_raft.identity.principal import SERVER_NAME
 from tracker_raft.output.printing import echo
@@ -32,11 +32,12 @@ REPLY_BYTES_MAX = 4096
 @click.command(
     short_help="Print a link to the live page.",
     help="""\
-    Print a link that shows the live page in a browser on any host. You need the operator role, and
-    the trackers must run with --http 0.0.0.0:7080 or another address that the browser reaches.
+    Print a link that shows the live page in a browser on any host. The trackers must run with
+    --http 0.0.0.0:7080 or another address that the browser reaches. Readers and publishers see
+    only rollouts and hosts.
 
-    Keep the link secret: it gives read-only access to all that an operator sees. It expires after
-    12 hours, when its tracker restarts, or when your certificate expires or is revoked.
+    Keep the link secret: it gives read-only access to all that you see. It expires after 12 hours,
+    when its tracker restarts, or when your certificate expires or is revoked.
 
     Without 'node --http-cert' the browser warns of an unknown certificate. Compare its SHA-256
     fingerprint with the printed one before you continue.
@@ -51,16 +52,8 @@ REPLY_BYTES_MAX = 4096
 @json_option
 def page(trackers: str | None, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
-        client.status()  # the client also learns all addresses
+        ports = _ports(client, own=node_in(data_dir_meant(trackers)))
         identity = client.identity
-        reports, _ = ask_trackers(client.endpoints, identity)
-        if not reports:  # one has just answered, so it is only busy
-            reports, _ = ask_trackers(client.endpoints, identity, client.config.deadline_s)
-    is_here = all(is_loopback(Address.parse(str(one)).host) for one in client.endpoints)
-    ports = [
-        port
-        for _, port in http_ports(reports, is_here=is_here, own=node_in(data_dir_meant(trackers)))
-    ]
     problems = []
     for port in sorted(ports, key=lambda one: is_loopback(one.host)):
         try:
@@ -78,6 +71,23 @@ def page(trackers: str | None, as_json: bool) -> None:
         return
     why = "; ".join(problems) or "none has an HTTP port that other hosts reach"
     raise Unavailable(f"no tracker serves the page ({why}); 'node --http 0.0.0.0:7080' opens one")
+
+
+def _ports(client: TrackerClient, own: str) -> list[Address]:
+    """The HTTP ports that this machine reaches. ``own``: as for :func:`http_ports`."""
+    try:
+        client.status()  # the client also learns all addresses
+    except Forbidden:  # readers and publishers find the addresses in their own document
+        ports = map(Address.parse, client.stats()["pages"])
+        return [port for port in ports if _is_here(client) or not is_loopback(port.host)]
+    reports, _ = ask_trackers(client.endpoints, client.identity)
+    if not reports:  # one has just answered, so it is only busy
+        reports, _ = ask_trackers(client.endpoints, client.identity, client.config.deadline_s)
+    return [port for _, port in http_ports(reports, is_here=_is_here(client), own=own)]
+
+
+def _is_here(client: TrackerClient) -> bool:
+    return all(is_loopback(Address.parse(str(one)).host) for one in client.endpoints)
 
 
 def node_in(data_dir: Path | None) -> str:

@@ -15,7 +15,7 @@ from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import Unavailable
-from tracker_raft.monitoring.fleet import failure_text, title
+from tracker_raft.monitoring.fleet import failure_text, is_missed, is_switching, title
 from tracker_raft.monitoring.words import counted
 from tracker_raft.output.escape import shown
 from tracker_raft.output.printing import aligned, echo_lines, with_typed_options
@@ -28,6 +28,8 @@ STYLES = {"ok": "bold green", "warning": "bold yellow", "problem": "bold red"}
 STATUS_STYLES = {"halted": "red", "failed": "red", "blocked": "yellow"}
 NAME_CHARS_MIN = 20
 FILES_ROWS_MIN = 2
+ADVICE_ROWS_MAX = 4
+HOSTS_NAMED_MAX = 4
 WARNING_ROWS_MAX = 5
 """Enough for a name and the whole message of a host, on 80 columns."""
 PRINTED = 80, 60
@@ -39,7 +41,8 @@ Stats = Mapping[str, Any]
     short_help="Watch rollouts, hosts and trackers on one screen.",
     help="""\
     Show a headline, then rollouts and hosts, the trackers, and the busiest files. The screen
-    updates every second until Ctrl-C, and uses another tracker if one fails.
+    updates every second until Ctrl-C, and uses another tracker if one fails. Readers and publishers
+    see only rollouts and hosts.
 
     ready: hosts that have the version and have switched to it. lag: log entries behind the leader.
     seeders: peers with all of the newest version. outdated: peers with only an older one.
@@ -78,7 +81,7 @@ def _follow(client: TrackerClient) -> None:
             except Unavailable as error:
                 show(partial(_lost, str(error)))
             else:
-                if last is not None:
+                if last is not None and not stats.get("fleet_only"):
                     rate = max(0, stats["commit"] - last[0]) / (now_s - last[1])
                 last = stats["commit"], now_s
                 show(partial(frame, stats, rate))
@@ -97,6 +100,8 @@ def frame(stats: Stats, rate: float | None, columns: int, rows: int) -> list[Lin
     now = "" if rate is None else f", {rate:,.0f} log entries/s"
     source = Line(f"{stats['cluster']}, as seen by {stats['node']}{now}", "dim")
     head = [source, *_summary(stats, columns, rows), Line("")]
+    if stats.get("fleet_only"):
+        return [*head, *_fleet(stats, columns, rows - len(head))][:-1]
     trackers = [*_members(stats, columns), Line("")]
     tail = []
     if unseeded := stats["unseeded"]["count"]:
@@ -122,7 +127,7 @@ def _summary(stats: Stats, columns: int, rows: int) -> list[Line]:
         warnings += lines
     return [
         *_wrapped(verdict["text"], STYLES.get(verdict["severity"], "bold"), columns, 2),
-        *_wrapped(with_typed_options(verdict["advice"]), "", columns, 2),
+        *_wrapped(with_typed_options(verdict["advice"]), "", columns, ADVICE_ROWS_MAX),
         *warnings,
     ]
 
@@ -187,7 +192,7 @@ def _placements(placements: Sequence[Stats], columns: int) -> list[Line]:
     statuses = [one.get("status") or "-" for one in placements]
     lines = _named(
         ("placement", "status", "fetched", "ready", "other hosts"),
-        [title(one) + (f" on {one['on']}" if one["on"] else "") for one in placements],
+        map(_label, placements),
         [
             (status, f"{one['percent']} %", *_hosts(one))
             for status, one in zip(statuses, placements, strict=True)
@@ -196,6 +201,11 @@ def _placements(placements: Sequence[Stats], columns: int) -> list[Line]:
     )
     styles = ["dim", *(STATUS_STYLES.get(status, "") for status in statuses)]
     return [*map(Line, (_ended(line, columns) for line in lines), styles)]
+
+
+def _label(placement: Stats) -> str:
+    on = f" on {placement['on']}" if placement["on"] else ""
+    return f"{title(placement)}{on}{' (preheat)' if placement.get('fetch_only') else ''}"
 
 
 def _hosts(placement: Stats) -> tuple[str, str]:
@@ -215,17 +225,48 @@ def _hosts(placement: Stats) -> tuple[str, str]:
 
 
 def _notes(stats: Stats) -> Iterator[Line]:
-    """The hosts that have failed, switch or are gone."""
+    """The hosts that have failed or switch, what the hosts run, and those that are gone."""
     for one in stats["placements"]:
         for host in one["hosts"]:
             if host["state"] == "failed":
                 yield Line(failure_text(one, host), "yellow")
             elif (host["state"], host.get("switch")) == ("fetching", "switching"):
-                yield Line(f"{host['host']} is switching to {title(one)}")
+                if "switching_ms" in host:
+                    yield Line(f"{host['host']} {is_switching(host)} to {title(one)}")
+                else:
+                    yield Line(f"{host['host']} is switching to {title(one)}")
+        if running := _running(one):
+            yield Line(f"{one['label']}: {running}", "yellow" if one["down"] else "")
     for agent in stats["agents"]:
-        if agent["state"] == "gone":
+        if is_missed(agent):
             since = duration(agent["seen_ms"] / 1000)
             yield Line(f"{agent['host']} has been gone for {since}", "yellow")
+
+
+def _running(placement: Stats) -> str:
+    """``last good v2; down: a; v2 on b, c``. Empty if all hosts run the placement's version."""
+    is_plain = placement.get("complete") and not placement.get("skipped")
+    if is_plain or placement.get("last_good") is None or placement.get("fetch_only"):
+        return ""
+    hosts = placement["hosts"]
+    parts = [f"last good v{placement['last_good']}"] if placement["last_good"] else []
+    parts += [
+        f"{state}: {_names([one for one in hosts if one.get(state)], placement[state])}"
+        for state in ("down", "skipped")
+        if placement[state]
+    ]
+    serving = [one for one in hosts if not one.get("down") and one["state"] != "gone"]
+    for runs in placement["runs"]:
+        found = [one for one in serving if one.get("runs") == runs["version"]]
+        parts.append(f"v{runs['version']} on {_names(found, runs['hosts'])}")
+    return "; ".join(parts)
+
+
+def _names(hosts: Sequence[Stats], count: int) -> str:
+    """The names of ``count`` hosts if they are few and all among ``hosts``; else their number."""
+    if len(hosts) == count <= HOSTS_NAMED_MAX:
+        return ", ".join(sorted(one["host"] for one in hosts))
+    return counted(count, "host")
 
 
 def _swarms(stats: Stats, columns: int, rows: int) -> list[Line]:

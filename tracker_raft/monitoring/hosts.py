@@ -9,16 +9,25 @@ from __future__ import annotations
 
 import json
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import field
-from itertools import accumulate
-from typing import Any, Final
+from itertools import accumulate, groupby
+from operator import itemgetter
+from typing import Any, Final, NamedTuple
 
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.placement.agents.rendezvous import PlacementKey
 from tracker_raft.machine.placement.rollouts.progress import DueVersion
-from tracker_raft.monitoring.fleet import PlacementStatus, has_failed_switch
+from tracker_raft.monitoring.fleet import (
+    PlacementStatus,
+    has_failed_switch,
+    is_held_up,
+    is_missed,
+    needs_person,
+)
+from tracker_raft.protocol.namespaces import namespace_of
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.placements import RolloutState, has_files
 from tracker_raft.protocol.turns import SwitchState
@@ -47,9 +56,16 @@ ORDER: Final = (
     RolloutState.HAS,
 )
 """What needs attention comes first."""
-STATUSES: Final = tuple(PlacementStatus)
-ROLLOUTS: Final = (PlacementStatus.HALTED, PlacementStatus.FAILED, PlacementStatus.RUNNING)
-SWITCHES: Final = ("queued", "switching", "failed")
+ROLLOUTS: Final = (
+    PlacementStatus.HALTED,
+    PlacementStatus.BLOCKED,
+    PlacementStatus.FAILED,
+    PlacementStatus.RUNNING,
+)
+"""The most urgent comes first. Only a host that is down makes a rollout count as blocked."""
+SWITCHES: Final = ("queued", "switching", "failed", "retrying")
+VERSIONS_SHOWN: Final = 5
+"""Of those that the hosts of one placement run."""
 
 Row = dict[str, Any]
 
@@ -60,6 +76,12 @@ class HostCounts:
 
     live: int = 0
     gone: int = 0
+    left: int = 0
+    """Agents that are gone for good, because they were drained or revoked. They are not among
+    ``gone``."""
+    down: int = 0
+    """Agents with a server that is out of service after a failure, unless they are skipped."""
+    skipped: int = 0
     failing: int = 0
     """Live agents that cannot get something."""
     complete: int = 0
@@ -71,6 +93,82 @@ class HostCounts:
     """Placed references, each by the most urgent status of its placements."""
     switches: dict[str, int] = field(default_factory=lambda: dict.fromkeys(SWITCHES, 0))
     """Pairs of a host and a reference. A host that returns is both switching and failed."""
+
+
+class Seen(NamedTuple):
+    """What somebody sees of a pass."""
+
+    counts: HostCounts | None
+    """None: the first pass goes on."""
+    placements: list[Row]
+    """The first ones, the most urgent status first."""
+    agents: list[Row]
+    """The first ones, those that are gone or fail before the others."""
+
+
+@dataclass(slots=True)
+class _Troubled:
+    """The agents that have trouble with the names of one namespace."""
+
+    failing: set[str] = field(default_factory=set)
+    down: set[str] = field(default_factory=set)
+    skipped: set[str] = field(default_factory=set)
+
+    def add(self, host: Row) -> None:
+        if host.get("skipped"):
+            self.skipped.add(host["peer"])
+            return
+        if host["state"] == RolloutState.FAILED:
+            self.failing.add(host["peer"])
+        if host.get("down"):
+            self.down.add(host["peer"])
+
+    def update(self, other: _Troubled) -> None:
+        self.failing |= other.failing
+        self.down |= other.down
+        self.skipped |= other.skipped
+
+
+@dataclass(slots=True)
+class _Pass:
+    """What a pass has found. It is kept by name, so that closed namespaces can be left out."""
+
+    rows: list[Row] = field(default_factory=list)
+    """All placements, the most urgent first."""
+    incomplete_ms: dict[PlacementKey, int] = field(default_factory=dict)
+    switches: dict[str, Counter[str]] = field(default_factory=dict)
+    """By reference."""
+    troubled: defaultdict[str, _Troubled] = field(default_factory=lambda: defaultdict(_Troubled))
+    """By namespace."""
+    agents: list[Row] = field(default_factory=list)
+    states: Counter[str] = field(default_factory=Counter)
+    """Of all agents."""
+
+    def seen_by(self, sees: View | None) -> Seen:
+        rows = [row for row in self.rows if sees is None or sees(row["name"])]
+        troubled, switches = _Troubled(), Counter[str]()
+        for namespace in {namespace_of(row["name"]) for row in rows}:
+            troubled.update(self.troubled[namespace])
+        most_urgent = {row["name"]: row for row in reversed(rows)}
+        for name in most_urgent:
+            switches.update(self.switches.get(name, ()))
+        rollouts = Counter(row["status"] for row in most_urgent.values() if _is_rollout(row))
+        times_ms = [self.incomplete_ms[r["name"], r["on"]] for r in rows if not r["complete"]]
+        counts = HostCounts(
+            live=self.states["live"],
+            gone=self.states["gone"],
+            left=self.states["left"],
+            down=len(troubled.down),
+            skipped=len(troubled.skipped),
+            failing=len(troubled.failing),
+            complete=len(rows) - len(times_ms),
+            incomplete=len(times_ms),
+            incomplete_ms=max(times_ms, default=0),
+            rollouts={status.value: rollouts[status] for status in ROLLOUTS},
+            switches={state: switches[state] for state in SWITCHES},
+        )
+        agents = sorted(self.agents, key=lambda one: _agent_order(one, troubled.failing))
+        return Seen(counts, rows[:PLACEMENTS_SHOWN], agents)
 
 
 class PlacedHosts:
@@ -95,6 +193,7 @@ class PlacedHosts:
         self._is_busy = is_busy
         self._clock = clock
         self._pass: Generator[None] | None = None
+        self._found: _Pass | None = None
         self._since_s: dict[PlacementKey, float] = {}
         """When each placement that is not complete was first seen so."""
 
@@ -108,6 +207,12 @@ class PlacedHosts:
                 break
             await slices.pause()
 
+    def seen_by(self, sees: View | None) -> Seen:
+        """The last complete pass, without the names that ``sees`` hides."""
+        if sees is None or self._found is None:
+            return Seen(self.counts, self.placements, self.agents)
+        return self._found.seen_by(sees)
+
     def look(self) -> bool:
         """Go on with an unfinished pass, ten times a second; returns whether none is left."""
         if self._pass is not None and next(self._pass, self) is self:
@@ -117,45 +222,44 @@ class PlacedHosts:
     # -- a pass: each step is a slice -------------------------------------------------------------
 
     def _examine(self) -> Generator[None]:
-        failing: set[str] = set()
-        shown, since_s, complete = list[Row](), dict[PlacementKey, float](), 0
-        statuses: dict[str, PlacementStatus] = {}
-        for key in [row[:2] for row in self._machine().placements.rows()]:
-            row = yield from self._rollout(key, failing)
-            if row is None:
-                continue
-            if row["complete"]:
-                complete += 1
-            else:
-                since_s[key] = self._since_s.get(key, self._clock())
-            status: PlacementStatus = row["status"]
-            statuses[key[0]] = min(statuses.get(key[0], status), status, key=STATUSES.index)
-            shown = sorted([*shown, row], key=_placement_order)[:PLACEMENTS_SHOWN]
-            yield
-        agents, states = yield from self._agents(failing)
-        live, gone = states["live"], states["gone"]
+        found, since_s = _Pass(), dict[PlacementKey, float]()
+        keys = [row[:2] for row in self._machine().placements.rows()]
+        for name, of_name in groupby(keys, key=itemgetter(0)):
+            failed: dict[str, str] = {}
+            for key in of_name:
+                row = yield from self._rollout(key, found.troubled[namespace_of(name)], failed)
+                if row is None:
+                    continue
+                if not row["complete"]:
+                    since_s[key] = self._since_s.get(key, self._clock())
+                found.rows.append(row)
+                yield
+            turns = self._machine().placements.rollouts.replies.summary(name, self._now_ms())
+            if turns is not None:
+                found.switches[name] = _switches(turns, failed)
+        failing = set[str]().union(*(one.failing for one in found.troubled.values()))
+        found.agents, found.states = yield from self._agents(failing)
         now_s = self._clock()
-        longest_ms = round((now_s - min(since_s.values(), default=now_s)) * 1000)
-        by_status, turns = (
-            Counter(statuses.values()),
-            [*self._machine().placements.rollouts.summaries(self._now_ms())],
-        )
-        self.counts = HostCounts(
-            *(live, gone, len(failing), complete, len(since_s), longest_ms),
-            rollouts={status.value: by_status[status] for status in ROLLOUTS},
-            switches={state: sum(one[state] for one in turns) for state in SWITCHES},
-        )
-        self.placements, self.agents, self._since_s = shown, agents, since_s
+        found.incomplete_ms = {key: round((now_s - at_s) * 1000) for key, at_s in since_s.items()}
+        found.rows.sort(key=_placement_order)
+        self.counts, self.placements, self.agents = found.seen_by(None)
+        self._found, self._since_s = found, since_s
 
-    def _rollout(self, key: PlacementKey, failing: set[str]) -> Generator[None, None, Row | None]:
-        """The row of a placement; None: it has ended. Adds to ``failing``."""
-        placements = self._machine().placements
+    def _rollout(
+        self, key: PlacementKey, troubled: _Troubled, failed: dict[str, str]
+    ) -> Generator[None, None, Row | None]:
+        """The row of a placement; None: it has ended. Adds to ``troubled``, and to ``failed`` the
+        agents whose switch has ``failed`` or is ``retrying``."""
+        placements, now_ms = self._machine().placements, self._now_ms()
         if key not in placements:
             return None
-        row, due = placements.row(key, self._now_ms()), placements.due(key)
-        halt = _halt(row, placements.rollouts.replies.summary(row["name"], self._now_ms()))
+        row, due = placements.row(key, now_ms), placements.due(key, now_ms)
+        whole = placements.rollouts.replies.of_rollout(row["name"], now_ms)
+        unknown = 0 if placements.rollouts.knows_hosts else None
+        stop, stopper = _stop(row, whole)
         states, switches = Counter[str](), Counter[tuple[str, str | None]]()
-        percent = rate_bytes_s = stored = 0
+        skipped, runs = Counter[str](), Counter[int]()
+        percent = rate_bytes_s = stored = down = 0
         shown, peers = list[Row](), list(due.peers)
         for start in range(0, len(peers), SLICE):
             if start:
@@ -163,6 +267,16 @@ class PlacedHosts:
             progress = self._machine().placements.progress
             has, lacks = progress.divide(peers[start : start + SLICE], due)
             lacking = [progress.row(peer, due) for peer in lacks]
+            for one in lacking:
+                troubled.add(one)
+                if one.get("skipped"):
+                    skipped[one["state"]] += 1
+                elif has_failed_switch(one):
+                    failed[one["peer"]] = "retrying" if one.get("retries") else "failed"
+                if one.get("down"):
+                    down += 1
+                elif one.get("runs") and one["state"] != RolloutState.GONE:
+                    runs[one["runs"]] += 1
             states.update(one["state"] for one in lacking)
             switches.update((one["state"], one.get("switch")) for one in lacking)
             states[RolloutState.HAS] += len(has)
@@ -170,71 +284,118 @@ class PlacedHosts:
             stored += sum(has_files(o["state"], o.get("switch"), o["percent"]) for o in lacking)
             percent += sum(one["percent"] for one in lacking)
             rate_bytes_s += sum(one["rate_bytes_s"] for one in lacking)
-            failing.update(one["peer"] for one in lacking if one["state"] == RolloutState.FAILED)
             shown = sorted([*shown, *lacking], key=_host_order)[:HOSTS_SHOWN]
             shown += [progress.row(peer, due) for peer in has[: HOSTS_SHOWN - len(shown)]]
         copies = states.total() - states[RolloutState.GONE] + due.unassigned
+        if due.file is not None and states[RolloutState.HAS]:
+            runs[due.file["version"]] += states[RolloutState.HAS]
+        versions = [] if row.get("fetch_only") else sorted(runs.most_common(VERSIONS_SHOWN))
+        status = stop or _status(states - skipped, due)
         return {
             **row,
             "label": repo_url(row["name"]),
             **_version(due),
-            **_judged(states, due, is_halted=halt is not None),
+            "status": status,
+            "complete": status is PlacementStatus.COMPLETE,
+            **{state.value: states[state] for state in RolloutState},
+            "unassigned": due.unassigned,
             "queued": switches[RolloutState.WAITING, SwitchState.QUEUED],
             "switching": switches[RolloutState.FETCHING, SwitchState.SWITCHING],
+            "down": down,
+            "skipped": skipped.total(),
+            "runs": [{"version": version, "hosts": hosts} for version, hosts in versions],
+            "last_good": whole.get("last_good", unknown),
+            "undo": whole.get("undo", unknown),
             "stored": stored,
-            "failure": halt or _first_failure(shown),
+            "failure": stopper or _first_failure(shown),
             "percent": (percent + 100 * states[RolloutState.HAS]) // max(copies, 1),
             "rate_bytes_s": rate_bytes_s,
             "hosts": _fitting(shown, HOSTS_CHARS_MAX),
         }
 
     def _agents(self, failing: set[str]) -> Generator[None, None, tuple[list[Row], Counter[str]]]:
-        """The first agents, and how many there are in each state."""
-
-        def order(one: Row) -> tuple[bool, bool, str, str]:
-            return one["state"] == "live", one["peer"] not in failing, one["host"], one["peer"]
-
+        """The first agents, and how many are ``live``, ``gone`` or have ``left``."""
         shown, states, after, more = list[Row](), Counter[str](), "", True
+        missed = set[str]()
         while more:
-            page = self._machine().placements.agents_after(after, SLICE, self._now_ms())
+            placements = self._machine().placements
+            page = placements.agents_after(after, SLICE, self._now_ms())
             found, more = page["agents"], page["more"]
-            states.update(one["state"] for one in found)
-            shown = sorted([*shown, *found], key=order)[:AGENTS_SHOWN]
+            gone = [one for one in found if one["state"] == "gone"]
+            if any(one["peer"] not in missed for one in gone):
+                missed = set(placements.progress.gone_from(""))
+            for one in gone:
+                if one["peer"] not in missed:
+                    one["left"] = True
+            states.update("left" if one.get("left") else one["state"] for one in found)
+            shown = sorted([*shown, *found], key=lambda one: _agent_order(one, failing))
+            del shown[AGENTS_SHOWN:]
             after = found[-1]["peer"] if found else ""
             yield
         return _fitting(shown, AGENTS_CHARS_MAX), states
 
 
-def _placement_order(row: Row) -> tuple[int, bool, str, str]:
-    needs_person = has_failed_switch(row["failure"] or {})
-    return STATUSES.index(row["status"]), not needs_person, row["name"], row["on"]
+def _agent_order(row: Row, failing: set[str]) -> tuple[bool, bool, bool, str, str]:
+    return "left" in row, not is_missed(row), row["peer"] not in failing, row["host"], row["peer"]
 
 
-def _host_order(row: Row) -> tuple[bool, bool, int, str, str]:
-    """Hosts that have failed or switch are few among many that wait, and come first."""
-    has_failed = row["state"] == RolloutState.FAILED
-    needs_person = has_failed and has_failed_switch(row)
-    is_urgent = has_failed or row.get("switch") == SwitchState.SWITCHING
-    return not needs_person, not is_urgent, ORDER.index(row["state"]), row["host"], row["peer"]
+def _is_rollout(row: Row) -> bool:
+    """Whether a placement is on its way to a version, or has stopped on that way."""
+    return is_held_up(row) or row["status"] not in (
+        PlacementStatus.BLOCKED,
+        PlacementStatus.COMPLETE,
+    )
 
 
-def _halt(placement: Row, turns: Row | None) -> Row | None:
-    """The failure that halts a placement, even if its host is gone or in another placement."""
-    is_paced = placement.get("at_once") or placement.get("at_once_percent")
-    if turns is None or not turns["halted"] or not is_paced:
-        return None
-    return _failure(turns["failure"], SwitchState.FAILED)
+def _placement_order(row: Row) -> tuple[int, bool, bool, str, str]:
+    urgency = ROLLOUTS.index(row["status"]) if _is_rollout(row) else len(ROLLOUTS)
+    return urgency, row["complete"], not needs_person(row["failure"] or {}), row["name"], row["on"]
+
+
+def _host_order(row: Row) -> tuple[bool, bool, bool, int, str, str]:
+    """Hosts that have failed, are down or switch are few among many that wait, and come first."""
+    has_failed = row["state"] == RolloutState.FAILED and not row.get("skipped")
+    is_special = row.get("down") or row.get("skipped") or row.get("switch") == SwitchState.SWITCHING
+    is_stuck = has_failed and needs_person(row)
+    return (
+        not is_stuck,
+        not has_failed,
+        not is_special,
+        ORDER.index(row["state"]),
+        row["host"],
+        row["peer"],
+    )
+
+
+def _switches(turns: Row, failed: dict[str, str]) -> Counter[str]:
+    """The switches of a reference. The failure of a host that has left counts only in a halt."""
+    found = Counter(failed.values())
+    found["queued"], found["switching"] = turns["queued"], turns["switching"]
+    if turns["halted"]:
+        found["failed"] = max(found["failed"], 1)
+    return found
+
+
+def _stop(placement: Row, rollout: Row) -> tuple[PlacementStatus | None, Row | None]:
+    """Whether a placement is halted or blocked, and by which host. That host may be gone, or in
+    another placement. ``rollout``: as in the reply to ``rollout``."""
+    if placement.get("at_once") or placement.get("at_once_percent"):
+        for status in (PlacementStatus.HALTED, PlacementStatus.BLOCKED):
+            if (host := rollout.get(status)) is not None:
+                return status, _failure(host, SwitchState.FAILED)
+    return None, None
 
 
 def _first_failure(hosts: Sequence[Row]) -> Row | None:
     for one in hosts:
-        if one["state"] == RolloutState.FAILED:
+        if one["state"] == RolloutState.FAILED and not one.get("skipped"):
             return _failure(one, one["switch"] if has_failed_switch(one) else None)
     return None
 
 
 def _failure(host: Row, switch: str | None) -> Row:
-    return {**{key: host[key] for key in ("peer", "host", "message")}, "switch": switch}
+    keys = "peer", "host", "message", "retries"
+    return {**{key: host[key] for key in keys if key in host}, "switch": switch}
 
 
 def _version(due: DueVersion) -> Row:
@@ -243,26 +404,17 @@ def _version(due: DueVersion) -> Row:
     return {"version": file.get("version"), "bytes": file.get("size"), "bound": due.is_bound}
 
 
-def _judged(states: Counter[str], due: DueVersion, *, is_halted: bool) -> Row:
-    """How many hosts are in each state, and what that means for the placement."""
+def _status(states: Counter[str], due: DueVersion) -> PlacementStatus:
+    """Of a placement that no host has stopped. ``states``: of the hosts that are not skipped."""
     has_version = due.file is not None or due.is_bound
     lacking = states[RolloutState.FETCHING] + states[RolloutState.WAITING]
-    if is_halted:
-        status = PlacementStatus.HALTED
-    elif states[RolloutState.FAILED]:
-        status = PlacementStatus.FAILED
-    elif lacking and has_version:
-        status = PlacementStatus.RUNNING
-    elif lacking or due.unassigned or not states[RolloutState.HAS]:
-        status = PlacementStatus.BLOCKED
-    else:
-        status = PlacementStatus.COMPLETE
-    return {
-        "status": status,
-        "complete": status is PlacementStatus.COMPLETE,
-        **{state.value: states[state] for state in RolloutState},
-        "unassigned": due.unassigned,
-    }
+    if states[RolloutState.FAILED]:
+        return PlacementStatus.FAILED
+    if lacking and has_version:
+        return PlacementStatus.RUNNING
+    if lacking or due.unassigned or not states[RolloutState.HAS]:
+        return PlacementStatus.BLOCKED
+    return PlacementStatus.COMPLETE
 
 
 def _fitting(rows: Sequence[Row], chars_max: int) -> list[Row]:

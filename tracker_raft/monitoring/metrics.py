@@ -249,14 +249,19 @@ METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
     # -- hosts
     Metric(
         "p2p_tracker_agents",
-        "`live`, or `gone` within the last hour",
-        _hosts(lambda found: {"live": found.live, "gone": found.gone}),
+        "`live`, `gone` within the last hour, or `left` (drained or revoked)",
+        _hosts(lambda found: {"live": found.live, "gone": found.gone, "left": found.left}),
         "state",
     ),
     Metric(
         "p2p_tracker_agents_failing",
         "live agents that failed to fetch or switch",
         _hosts(lambda found: found.failing),
+    ),
+    Metric(
+        "p2p_tracker_agents_down",
+        "out of service after a failed switch, unless skipped",
+        _hosts(lambda found: found.down),
     ),
     Metric(
         "p2p_tracker_placements",
@@ -271,13 +276,13 @@ METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
     ),
     Metric(
         "p2p_tracker_rollouts",
-        "`running`, `halted`, or `failed` on some hosts",
+        "`running`, `halted`, `blocked`, or `failed` on some hosts",
         _hosts(lambda found: found.rollouts),
         "state",
     ),
     Metric(
         "p2p_tracker_switches",
-        "switches on hosts: `queued`, `switching`, `failed`",
+        "switches on hosts: `queued`, `switching`, `failed`, `retrying`",
         _hosts(lambda found: found.switches),
         "state",
     ),

@@ -18,12 +18,14 @@ from tracker_raft.config import Address, HttpConfig
 from tracker_raft.errors import LocalError
 from tracker_raft.histogram import Histogram
 from tracker_raft.http.documents import Document
+from tracker_raft.monitoring.fleet_stats import FleetStats
 from tracker_raft.monitoring.hosts import PlacedHosts
 from tracker_raft.monitoring.https import load_given
 from tracker_raft.monitoring.members import MemberReports
 from tracker_raft.monitoring.source import Source
 from tracker_raft.monitoring.stats import Measured, Stats
 from tracker_raft.net import sockets
+from tracker_raft.protocol.access import Actor
 from tracker_raft.system import tasks
 from tracker_raft.wire import Message
 
@@ -82,6 +84,7 @@ class Monitor:
         )
         self.measured = Measured(self.reports, self.loop_delays, hosts)
         self.stats = Document(Stats(source, self.measured).make)
+        self._fleet = FleetStats(source, self.measured)
         source.links.pings = self._report_to
         source.links.on_ping = self._received
         self._listening: list[socket.socket] = []
@@ -96,6 +99,12 @@ class Monitor:
         self._listening = await listen(config.http)
         self.source.http = address_of(self._listening, config.client_advertised.host)
         return self.source.http
+
+    async def stats_for(self, actor: Actor | None) -> bytes:
+        """The document of ``stats``, as far as ``actor`` may see it."""
+        if actor is None or actor.is_operator:
+            return await self.stats.get()
+        return await self._fleet.get(actor)
 
     def start(self) -> None:
         """Watch from now on, and serve HTTP soon."""
@@ -129,7 +138,7 @@ class Monitor:
         if self._listening and self._site is None:
             name = "tracker_raft.monitoring.site"
             module = await asyncio.to_thread(importlib.import_module, name)
-            site: Site = module.Site(self.source, self.measured, self.stats)
+            site: Site = module.Site(self.source, self.measured, self.stats, self._fleet)
             await site.https.refresh()
             self._site = site
             site.port.serve(self._listening)
@@ -139,6 +148,7 @@ class Monitor:
         while True:
             view = self.source.view()
             happened |= self.source.events.look(view, round(time.time() * 1000))
+            self.measured.note_events(self.source)
             self.reports.keep(set(view.members))
             is_watched = self.measured.is_watched()
             if not self.source.is_electing():

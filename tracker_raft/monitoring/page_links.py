@@ -1,6 +1,6 @@
 """Secret links to the live page.
 
-A browser cannot show an operator's Ed25519 certificate. So the operator asks for a link with that
+A browser cannot show a user's Ed25519 certificate. So the user asks for a link with that
 certificate, and the link counts as it for some hours. The secret is in the path and not in a
 cookie, which a browser would also send to other ports of the host. A restart ends all links.
 """
@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import secrets
 import ssl
+from collections import Counter
 from typing import Final
 
 from tracker_raft.identity.principal import Principal
@@ -19,7 +20,7 @@ TOP: Final = "link"
 """``/link`` makes one, and ``/link/SECRET/PATH`` shows ``/PATH``."""
 VALID_S: Final = 12 * 3600
 LINKS_MAX: Final = 256
-"""Above it the oldest one ends."""
+"""Above it, the key with the most links loses its oldest one. So nobody displaces another's."""
 
 
 @dataclass(slots=True)
@@ -29,6 +30,10 @@ class Caller:
     principal: Principal | None
     certificate_ends_s: float
     tls_context: ssl.SSLContext | None
+
+    @property
+    def key(self) -> str:
+        return "" if self.principal is None else self.principal.key
 
 
 class PageLinks:
@@ -43,7 +48,9 @@ class PageLinks:
         secret = secrets.token_urlsafe(24)
         self._makers[_hash(secret)] = maker, now_s + VALID_S
         if len(self._makers) > LINKS_MAX:
-            del self._makers[next(iter(self._makers))]
+            keys = {link: one.key for link, (one, _) in self._makers.items()}
+            ((most, _),) = Counter(keys.values()).most_common(1)
+            del self._makers[next(link for link, key in keys.items() if key == most)]
         return f"/{TOP}/{secret}/"
 
     def maker_of(self, secret: str, now_s: float) -> Caller | None:

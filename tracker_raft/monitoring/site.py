@@ -6,11 +6,12 @@ path                   shows                                                to
 ``/livez``             whether the event loop runs                          everybody
 ``/readyz[/CHECK]``    whether it can serve clients                         everybody
 ``/metrics``           numbers for Prometheus                               every principal
-``/stats, /events``    names of files, addresses of peers                   operators
-``/``                  the live page, which shows ``/events``               operators
-``/link``              a new secret link to these, for a browser            operators by TLS
+``/stats, /events``    names of files, addresses of peers                   certificates
+``/``                  the live page, which shows ``/events``               certificates
+``/link``              a new secret link to these, for a browser            certificates
 =====================  ===================================================  ================
 
+Readers and publishers get only the rollouts and hosts that they may see (:mod:`fleet_stats`).
 Without a certificate, a connection from this machine counts as an operator's if it belongs to the
 user who runs the tracker, or to root. In a cluster without identity, everybody counts as one.
 """
@@ -25,7 +26,7 @@ from dataclasses import replace
 from enum import IntEnum
 from importlib import resources
 from typing import Final
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import Forbidden, P2PError
@@ -45,17 +46,21 @@ from tracker_raft.http.port import HttpPort
 from tracker_raft.http.streams import EventStream, event
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.monitoring import health, metrics, page_links
+from tracker_raft.monitoring.fleet_stats import FleetStats
 from tracker_raft.monitoring.https import Https
 from tracker_raft.monitoring.page_links import Caller, PageLinks
 from tracker_raft.monitoring.source import Source
 from tracker_raft.monitoring.stats import Measured
 from tracker_raft.net.local_users import is_own_user
+from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import Level
 
 PUSH_S: Final = 1.0
 """Time between two documents on ``/events``, unless something happens."""
 FOLLOWERS_MAX: Final = 24
 """Open pages. Each holds a connection, and others are for health checks and metrics."""
+USER_FOLLOWERS_MAX: Final = 16
+"""Those of readers and publishers among them. The rest is left to operators."""
 READ_S: Final = 1.0
 """For the read that shows whether clients can be served."""
 PAGE: Final = {
@@ -65,21 +70,26 @@ PAGE: Final = {
     ".svg": "image/svg+xml",
 }
 """The files of the live page: their types."""
-ENDED: Final = "this link has ended; an operator gets another one from 'p2p-cluster page'"
+ENDED: Final = "this link has ended; get another one from 'p2p-cluster page'"
 
 
 class Audience(IntEnum):
     """Who asks, by what they may see."""
 
     STRANGER = 0
-    PRINCIPAL = 1
-    OPERATOR = 2
+    LOCAL = 1
+    """Another user of this machine, without a certificate."""
+    USER = 2
+    """A reader or a publisher."""
+    OPERATOR = 3
 
 
 class Site:
     """All paths of one tracker."""
 
-    def __init__(self, source: Source, measured: Measured, stats: Document[bytes]) -> None:
+    def __init__(
+        self, source: Source, measured: Measured, stats: Document[bytes], fleet: FleetStats
+    ) -> None:
         self._source = source
         self._loop = asyncio.get_running_loop()
         config = source.config
@@ -93,6 +103,9 @@ class Site:
         self._metrics = Document(self._make_metrics)
         self._ready = Document(self._check)
         self._stream = EventStream()
+        self._fleet = fleet
+        self._user_streams = WeakValueDictionary[Actor, EventStream]()
+        """Each reader and publisher has a document of its own. Its connections hold the stream."""
         self._pushed_s = 0.0
         self._page = _page()
         self.https = Https(config.http, source.identity.protection, self._hosts)
@@ -117,23 +130,29 @@ class Site:
         """Called several times a second. ``happened``: there is a new leader, or another event."""
         await self.https.refresh()
         now_s = self._loop.time()
-        if self._stream.listeners and (happened or now_s >= self._pushed_s + PUSH_S):
-            self._pushed_s = now_s
+        is_followed = self._stream.listeners or self._user_streams
+        if not is_followed or not (happened or now_s >= self._pushed_s + PUSH_S):
+            return
+        self._pushed_s = now_s
+        if self._stream.listeners:
             document = await (self._stats.make() if happened else self._stats.get())
-            self._close_forbidden()
-            self._stream.push(event(document))
+            self._push(self._stream, document, Audience.OPERATOR)
+        for actor, stream in [*self._user_streams.items()]:
+            if stream.listeners:
+                self._push(stream, await self._fleet.get(actor), Audience.USER)
 
-    def _close_forbidden(self) -> None:
-        """Close the streams of those who may not see them any more: a key was revoked, a
+    def _push(self, stream: EventStream, document: bytes, least: Audience) -> None:
+        """First close the streams of those who may not see them any more: a key was revoked, a
         certificate has ended, or the cluster now requires one."""
-        for connection in [one for one in self.port.connections if one in self._stream.listeners]:
+        for connection in [one for one in self.port.connections if one in stream.listeners]:
             try:
                 audience = self._audience(connection)
             except P2PError:
                 audience = Audience.STRANGER
-            if audience < Audience.OPERATOR:
-                self._stream.leave(connection)
+            if audience < least:
+                stream.leave(connection)
                 connection.abort()
+        stream.push(event(document))
 
     # -- requests ----------------------------------------------------------------------------------
 
@@ -153,23 +172,42 @@ class Site:
             return await self._readyz(request, rest, reasons=audience > Audience.STRANGER)
         if request.path == "/metrics" and audience > Audience.STRANGER:
             return Response(200, await self._metrics.get(), exposition.CONTENT_TYPE)
-        if audience < Audience.OPERATOR:
+        if audience < Audience.USER:
             return said(403, self._refusal(connection))
         if request.path == f"/{page_links.TOP}":
             return self._new_link(connection)
         others = self._others()
         allowed = (("Access-Control-Allow-Origin", request.origin), ("Vary", "Origin"))
         headers = allowed if request.origin in others else ()
-        if request.path == "/stats":
-            return Response(200, await self._stats.get(), JSON, headers)
-        if request.path == "/events":
-            first = event(await self._stats.get())
-            if len(self._stream.listeners) >= FOLLOWERS_MAX:
-                return said(503, f"{FOLLOWERS_MAX} pages follow this tracker already; close one")
-            return Response(200, first, EVENTS, headers, stream=self._stream)
+        user = self._user(connection) if audience is Audience.USER else None
+        if request.path in ("/stats", "/events"):
+            document = await (self._stats.get() if user is None else self._fleet.get(user))
+            if request.path == "/stats":
+                return Response(200, document, JSON, headers)
+            if refusal := self._lacks_room(user):
+                return said(503, refusal)
+            stream = self._stream
+            if user is not None:
+                stream = self._user_streams.setdefault(user, EventStream())
+            return Response(200, event(document), EVENTS, headers, stream=stream)
         if (page := self._page.get(request.path)) is not None:
             return replace(page, connects=others)
         return said(404, "nothing is here; try /, /metrics, /stats, /events, /livez or /readyz")
+
+    def _user(self, connection: HttpConnection) -> Actor:
+        """The reader or publisher who asks, or who has made the link."""
+        principal = self._caller(connection).principal
+        assert principal is not None  # it is no stranger
+        return Actor(str(principal.role), principal.name, principal.key, host="")
+
+    def _lacks_room(self, user: Actor | None) -> str:
+        """Why no further page may follow this tracker; empty: one may."""
+        users = sum(len(stream.listeners) for stream in self._user_streams.values())
+        if users + len(self._stream.listeners) >= FOLLOWERS_MAX:
+            return f"{FOLLOWERS_MAX} pages follow this tracker already; close one"
+        if user is not None and users >= USER_FOLLOWERS_MAX:
+            return f"{users} pages of readers and publishers follow this tracker already; close one"
+        return ""
 
     def _without_link(self, request: Request, connection: HttpConnection) -> Request:
         """The request for the path behind a link, whose secret is noted for :meth:`_audience`."""
@@ -182,7 +220,7 @@ class Site:
 
     def _new_link(self, connection: HttpConnection) -> Response:
         if connection.principal is None or connection in self._linked:
-            return said(403, "a link needs the certificate of an operator; run 'p2p-cluster page'")
+            return said(403, "a link needs a certificate of the cluster; run 'p2p-cluster page'")
         path = self._links.make(self._caller(connection), self._loop.time())
         found = {"path": path, "valid_s": page_links.VALID_S, "fingerprint": self.https.fingerprint}
         return Response(200, json.dumps(found).encode(), JSON)
@@ -217,23 +255,23 @@ class Site:
         if connection.tls_context is None:
             is_free = self._source.identity.protection.accepts_clear
             is_own = is_own_user(connection.place.source)
-            return Audience.OPERATOR if is_free or is_own else Audience.PRINCIPAL
+            return Audience.OPERATOR if is_free or is_own else Audience.LOCAL
         caller = self._caller(connection)
         self._source.server.require_valid(caller)
         if caller.principal is None:
             return Audience.STRANGER
         is_operator = caller.principal.role in (AccessRole.OPERATOR, AccessRole.TRACKER)
-        return Audience.OPERATOR if is_operator else Audience.PRINCIPAL
+        return Audience.OPERATOR if is_operator else Audience.USER
 
     def _refusal(self, connection: HttpConnection) -> str:
         if connection.tls_context is not None:
             return (
-                "this needs the certificate of an operator of the cluster; for a browser, an "
-                "operator gets a link from 'p2p-cluster page'"
+                "this needs a certificate of the cluster; for a browser, get a link from "
+                "'p2p-cluster page'"
             )
         return (
             "this shows names of files, so it needs the user who runs the tracker, or root; "
-            "operators can use 'p2p-cluster page' or 'status' from anywhere"
+            "with a certificate, 'p2p-cluster page' and 'top' work from anywhere"
         )
 
     async def _make_metrics(self) -> bytes:

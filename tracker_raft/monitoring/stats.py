@@ -14,11 +14,13 @@ from typing import Any, Final
 
 from tracker_raft.histogram import Histogram
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.names.history import unpack
 from tracker_raft.monitoring import fleet, warnings
-from tracker_raft.monitoring.actions import sentence
+from tracker_raft.monitoring.actions import described
 from tracker_raft.monitoring.hosts import PlacedHosts
 from tracker_raft.monitoring.members import MemberReport, MemberReports
+from tracker_raft.monitoring.rollout_events import RolloutEvents
 from tracker_raft.monitoring.source import Source
 from tracker_raft.monitoring.swarms import SLICE_S, BusySwarms
 from tracker_raft.monitoring.unseeded import UnseededNames
@@ -49,11 +51,20 @@ class Measured:
     """How late the event loop was, in seconds."""
     hosts: PlacedHosts
     unseeded: UnseededNames = field(default_factory=UnseededNames)
+    rollouts: RolloutEvents = field(default_factory=RolloutEvents)
     read_s: float = -math.inf
     """When a document was last made, because somebody reads it."""
 
     def is_watched(self) -> bool:
         return time.monotonic() < self.read_s + WATCHED_S
+
+    def note_events(self, source: Source) -> None:
+        self.rollouts.look(source.replica.machine.placements.rollouts.current.events)
+
+    def events(self, source: Source, sees: View | None = None) -> list[dict[str, Any]]:
+        """The latest switches and halts."""
+        self.note_events(source)
+        return self.rollouts.rows(source.replica.time_ms(), sees)
 
 
 class Stats:
@@ -96,12 +107,9 @@ class Stats:
         status, machine = replica.status(), replica.machine
         elections = status.elections
         return {
-            "format": FORMAT,
-            "node": source.config.node,
-            "cluster": source.config.cluster,
+            **origin(source),
             "software": SOFTWARE,
             "cluster_version": machine.version,
-            "time_ms": round(time.time() * 1000),
             "uptime_ms": source.uptime_ms(),
             "role": status.role,
             "leader": status.leader,
@@ -120,10 +128,8 @@ class Stats:
             "copies": _copies(machine),
             "events": [asdict(event) for event in source.events.kept],
             "changes": _changes(machine),
-            "actions": [
-                {**row, "text": sentence(row)}
-                for row in machine.newest_actions(CHANGES_SHOWN, replica.time_ms())
-            ],
+            "actions": described(machine.newest_actions(CHANGES_SHOWN, replica.time_ms())),
+            "rollout_events": self._measured.events(source),
         }
 
     def _members(self, status: ReplicaStatus) -> list[dict[str, Any]]:
@@ -153,6 +159,16 @@ class Stats:
                 }
             )
         return found
+
+
+def origin(source: Source) -> dict[str, Any]:
+    """The fields that say which tracker has made a document, and when."""
+    return {
+        "format": FORMAT,
+        "node": source.config.node,
+        "cluster": source.config.cluster,
+        "time_ms": round(time.time() * 1000),
+    }
 
 
 def _json(value: dict[str, Any]) -> str:

@@ -1,8 +1,8 @@
 """Chooses the headline of the page and of ``top``. Pure.
 
-The order is: a lost majority; a rollout that is halted, has failed or runs; a tracker that does not
-answer; warnings; the hosts. What is wrong and does not get the headline becomes a warning, and the
-headline takes the worst severity of all.
+The order is: a lost majority; a rollout that is halted, is blocked, has failed or runs; a tracker
+that does not answer; warnings; the hosts. What is wrong and does not get the headline becomes a
+warning, and the headline takes the worst severity of all.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ NO_LEADER: Final = Headline(
     "The trackers have no leader",
     "Publishing and rollouts stop until a majority of trackers is connected. Transfers continue.",
 )
+NO_HOSTS: Final = Headline(Severity.OK, "No host is online", "To add one, run: p2p-cluster agent")
 
 
 def judge(
@@ -50,9 +51,25 @@ def judge(
         headline = trackers
     else:
         headline = hosts._replace(advice=hosts.advice or f"{trackers.text}. {trackers.advice}")
+    return _ranked(headline, (trackers, hosts), fleet, warnings)
+
+
+def judge_fleet(fleet: Fleet, *, has_leader: bool) -> tuple[Headline, list[ClusterWarning]]:
+    """As :func:`judge`, for readers and publishers, who do not see the trackers."""
+    if not has_leader:
+        return NO_LEADER, [*fleet.failures]
+    return _ranked(fleet.rollout or fleet.hosts or NO_HOSTS, (fleet.hosts,), fleet, ())
+
+
+def _ranked(
+    headline: Headline,
+    others: Sequence[Headline | None],
+    fleet: Fleet,
+    warnings: Sequence[ClusterWarning],
+) -> tuple[Headline, list[ClusterWarning]]:
     outranked = [
         ClusterWarning(one.severity, "", f"{one.text}. {one.advice}")
-        for one in (trackers, hosts)
+        for one in others
         if one is not None and one.severity is not Severity.OK and one.text != headline.text
     ]
     found = [*fleet.failures, *outranked, *warnings]

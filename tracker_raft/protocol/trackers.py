@@ -23,10 +23,11 @@ class Status(Operation):
     """The status of this tracker. Reply: see ``docs/protocol.md``."""
 
 
-@control("stats", role=OPERATOR, phrase=None)
+@control("stats", role=READER, phrase=None)
 class ReadStats(Operation):
     """The cluster as this tracker sees it. Reply: ``{"json": text}`` with the document that
-    ``docs/metrics.md`` describes."""
+    ``docs/metrics.md`` describes. Readers and publishers get only what ``rollout`` and ``agents``
+    show them."""
 
 
 @control("ping", role=READER, phrase=None, anonymous=True)

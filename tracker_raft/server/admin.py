@@ -16,6 +16,7 @@ from typing import Any
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import P2PError, Unavailable, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
+from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.audit import NOTE_ID_BYTES
 from tracker_raft.protocol.commands import Operation
 from tracker_raft.protocol.entries import pack_operation
@@ -69,8 +70,8 @@ class Admin:
         self._started_s = time.monotonic()
         self.http = ""
         """The address of the HTTP port; empty: there is none."""
-        self.stats: Callable[[], Awaitable[bytes]] | None = None
-        """Makes the document of ``stats``; None until the tracker serves."""
+        self.stats: Callable[[Actor | None], Awaitable[bytes]] | None = None
+        """Makes the document of ``stats`` for a caller; None until the tracker serves."""
 
     def request(
         self,
@@ -91,7 +92,7 @@ class Admin:
                 hosts = asker.clear_hosts() if self._identity.protection.offered else ()
                 answer({"ok": {**self.status(), "clear_clients": hosts}}, NOWHERE)
             case commands.ReadStats():
-                self._answer_stats(answer)
+                self._answer_stats(asker.actor, answer)
             case commands.TakeSnapshot():
                 self._backups.take(operation, deadline_s, answer, asker)
             case commands.SnapshotPart():
@@ -131,7 +132,7 @@ class Admin:
             case _:
                 raise UnknownOperation(f"operation {operation.op!r} is not known here")
 
-    def _answer_stats(self, answer: ReplyCallback) -> None:
+    def _answer_stats(self, actor: Actor | None, answer: ReplyCallback) -> None:
         if self.stats is None:
             raise Unavailable("this tracker has just started; nothing was done")
 
@@ -143,7 +144,7 @@ class Admin:
             except Exception as error:  # noqa: BLE001 the boundary: the event loop calls this
                 answer(self._replica.boundary.met("stats", error).to_wire(), NOWHERE)
 
-        asyncio.ensure_future(self.stats()).add_done_callback(made)
+        asyncio.ensure_future(self.stats(actor)).add_done_callback(made)
 
     def _noted(
         self,

@@ -2,10 +2,10 @@
 
 import { fill, part, repeat, shown } from "./dom.js";
 import { Live } from "./live.js";
-import { count, duration, holders, mark, progress, rollout, size, terms } from "./words.js";
+import { count, duration, holders, mark, progress, rollout, running, size, terms, versions } from "./words.js";
 
 const SECONDS = 120; // drawn
-const EVENTS = 50;
+const EVENTS = 50; // of the trackers and the audit trail; those of rollouts come on top
 const body = document.body;
 const history = []; // {rate, changed} a second, the oldest first
 let last = null;
@@ -13,12 +13,14 @@ let last = null;
 new Live({
   stats(stats) {
     drawSummary(stats);
+    drawHosts(stats);
+    drawEvents(stats);
+    body.classList.toggle("fleet-only", Boolean(stats.fleet_only));
+    if (stats.fleet_only) return; // readers and publishers see no more
     repeat(part(body, "members"), "member", stats.members, (one) => one.node, (card, one) =>
       drawMember(card, one, stats));
     drawRate(stats);
-    drawHosts(stats);
     drawFiles(stats);
-    drawEvents(stats);
   },
   lost() {
     fill(body, { source: "connection lost, trying the next tracker" });
@@ -33,7 +35,7 @@ function drawSummary({ cluster, node, software, verdict, warnings }) {
     source: `as seen by ${node}`,
     verdict: verdict.text,
     advice: verdict.advice,
-    software: `p2p-cluster ${software}`,
+    software: `p2p-cluster ${software ?? ""}`,
   });
   repeat(part(body, "warnings"), "line", warnings, (one) => one.text, (line, one) => {
     line.className = one.severity;
@@ -83,7 +85,7 @@ function drawRate({ commit, leader }) {
 function drawHosts({ hosts, placements, agents }) {
   part(body, "hosts-part").hidden = !placements.length && !agents.length;
   if (!hosts) return; // a tracker that has just started has not seen all of them
-  const { live, gone, complete, incomplete } = hosts;
+  const { live, gone, left = 0, complete, incomplete } = hosts;
   const all = complete + incomplete;
   const number = (some) => some.toLocaleString("en");
   let note = all > placements.length ? `${number(all)} placements, ${number(incomplete)} incomplete.` : "";
@@ -91,18 +93,18 @@ function drawHosts({ hosts, placements, agents }) {
   fill(body, {
     "placements-note": note,
     "agents-title": `${count(live, "host")} online` + (gone ? `, ${number(gone)} gone` : ""),
-    "agents-more": agents.length < live + gone ? "To list all hosts, run: p2p-cluster agents" : "",
+    "agents-more": agents.length < live + gone + left ? "To list all hosts, run: p2p-cluster agents" : "",
   });
   const key = (one) => `${one.name} ${one.on}`;
   repeat(part(body, "placements"), "placement", placements, key, drawPlacement);
   repeat(part(body, "agents"), "agent", agents, (one) => one.peer, (row, one) => {
     const seen = `${duration(one.seen_ms / 1000)} ago`;
-    row.className = one.state;
+    row.className = one.left ? "left" : one.state;
     fill(row, {
       host: one.host,
       labels: one.labels.replaceAll(",", ", "),
       store: size(one.store_bytes) + (one.store_limit_bytes ? ` of ${size(one.store_limit_bytes)}` : ""),
-      seen: one.state === "gone" ? `gone, ${seen}` : seen,
+      seen: one.state === "gone" ? `${one.left ? "retired" : "gone"}, ${seen}` : seen,
     });
   });
 }
@@ -113,19 +115,20 @@ function drawPlacement(row, placement) {
   const selector = placement.on.replaceAll(",", ", ");
   const all = has + fetching + waiting + failed + gone;
   // Open it once when it needs attention. After that, the reader decides.
-  const isTroubled = status === "halted" || status === "failed";
-  if (isTroubled && row.className !== status) row.querySelector("details").open = true;
-  row.className = status;
+  const isTroubled = Boolean(placement.failure);
+  if (isTroubled && row.dataset.status !== status) row.querySelector("details").open = true;
+  row.dataset.status = status;
+  row.className = status === "blocked" && isTroubled ? "blocked halted" : status;
   // Hosts that switch have fetched everything, so then the bar counts those that are ready.
   const switches = placement.queued || placement.switching || placement.failure?.switch;
   part(row, "done").value = switches ? (100 * has) / Math.max(all - gone, 1) : placement.percent;
   fill(row, {
     name: placement.label ?? name,
     status,
-    version: label + (selector && ` on ${selector}`),
+    version: label + (selector && ` on ${selector}`) + (placement.fetch_only ? ", preheat" : ""),
     size: bytes === null ? "" : size(bytes),
     who: rollout(placement),
-    where: terms(placement, all),
+    where: [versions(placement), terms(placement, all)].filter(Boolean).join(", "),
     more: hosts.length < all ? "To list all hosts, run: p2p-cluster rollout NAME" : "",
   });
   repeat(part(row, "hosts"), "peer", hosts, (one) => one.peer, (line, one) => {
@@ -133,7 +136,8 @@ function drawPlacement(row, placement) {
     fill(line, {
       mark: mark(one),
       host: one.host,
-      has: progress(one, status),
+      has: progress(one, placement),
+      address: running(one),
     });
   });
 }
@@ -187,15 +191,19 @@ function hostOf(peer) {
   return peer.replace(/\.[0-9a-f]{16}$/, "").replace(/-\d+-[0-9a-f]{8}$/, "");
 }
 
-function drawEvents({ events, actions, time_ms: now }) {
-  const both = [
+function drawEvents({ events = [], actions = [], rollout_events: switches = [], time_ms: now }) {
+  const newestFirst = (one, other) => other.at - one.at;
+  const others = [
     ...events.map((one) => ({ at: one.time_ms, text: one.text, kind: one.kind })),
-    ...actions.map((one) => ({ at: now - one.ago_ms, text: one.text, kind: "action" })),
+    ...actions.filter((one) => !one.repeated).map((one) => ({ at: now - one.ago_ms, text: one.text, kind: "action" })),
   ];
-  both.sort((one, other) => other.at - one.at);
+  const both = [
+    ...switches.map((one) => ({ at: now - one.ago_ms, text: one.text, kind: one.kind })),
+    ...others.sort(newestFirst).slice(0, EVENTS),
+  ].sort(newestFirst);
   part(body, "events-note").hidden = both.length > 0;
   const key = (one) => `${one.kind} ${one.text}`;
-  repeat(part(body, "events"), "event", both.slice(0, EVENTS), key, (line, one) => {
+  repeat(part(body, "events"), "event", both, key, (line, one) => {
     const at = new Date(one.at);
     line.className = one.kind;
     part(line, "time").dateTime = at.toISOString();

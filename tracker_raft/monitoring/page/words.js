@@ -47,22 +47,45 @@ export function terms({ copies, unassigned, at_once: atOnce, at_once_percent: pe
   ].filter(Boolean).join(", ");
 }
 
+/** What the hosts of a placement run: "3 hosts run v2, 1 host is down, the last good version is v2". */
+export function versions({ runs = [], down, skipped, last_good: good }) {
+  return [
+    ...runs.map(({ version, hosts }) => `${count(hosts, "host runs", "hosts run")} v${version}`),
+    down && `${count(down, "host is", "hosts are")} down`,
+    skipped && `${count(skipped, "host is", "hosts are")} skipped`,
+    good && `the last good version is v${good}`,
+  ].filter(Boolean).join(", ");
+}
+
+/** What a host runs: "(runs v2)", or "(down, ran v2, retries by itself)". */
+export function running({ state, runs, down, skipped, retries }) {
+  const text = [
+    down && "down",
+    runs && `${down || state === "gone" ? "ran" : "runs"} v${runs}`,
+    skipped && "skipped",
+    retries && "retries by itself",
+  ].filter(Boolean).join(", ");
+  return text && `(${text})`;
+}
+
 export function mark({ state }) {
   return { has: "●", fetching: "◐", waiting: "○", failed: "✕", gone: "✕" }[state];
 }
 
-/** The rest of a sentence that begins with the name of a host. `status` is that of its placement. */
-export function progress({ state, switch: step, percent, rate_bytes_s: rate, message, previous }, status) {
+/** The rest of a sentence that begins with the name of a host of `placement`. */
+export function progress(host, { status, failure, fetch_only: onlyFetches }) {
+  const { state, switch: step, percent, rate_bytes_s: rate, message, previous, switching_ms: time } = host;
   const why = message ? `: ${message}` : "";
+  const isStopped = status === "halted" || (status === "blocked" && failure);
   return {
-    "waiting queued": status === "halted" ? "has fetched it, but will not switch" : "has fetched it, and waits for its turn",
-    "fetching switching": "is switching",
+    "waiting queued": isStopped ? "has fetched it, but will not switch" : "has fetched it, and waits for its turn",
+    "fetching switching": time === undefined ? "is switching" : `has been switching for ${duration(time / 1000)}`,
     "failed returning": `failed to switch${previous ? `, and is returning to v${previous}` : ""}${why}`,
     "failed failed": `failed to switch${why}`,
     "gone failed": `failed to switch, and is gone${why}`,
   }[`${state} ${step}`] ?? {
     gone: "is gone",
-    has: "is ready",
+    has: onlyFetches ? "has fetched it" : "is ready",
     fetching: `is fetching it, ${percent} %${rate ? ` at ${size(rate)}/s` : ""}`,
     waiting: "has not started",
     failed: `cannot fetch it${why}`,

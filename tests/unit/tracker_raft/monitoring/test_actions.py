@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tracker_raft.monitoring.actions import PHRASES, sentence
+from tracker_raft.monitoring.actions import PHRASES, described, sentence
 
 
 @pytest.mark.parametrize(
@@ -22,6 +22,29 @@ from tracker_raft.monitoring.actions import PHRASES, sentence
 def test_a_row_is_a_sentence(action: str, name: str, detail: str, says: str) -> None:
     """Broken: the page shows the names of operations."""
     assert sentence({"user": "ann", "action": action, "name": name, "detail": detail}) == says
+
+
+def test_a_push_is_told_once() -> None:
+    """Broken: each push fills three lines, or a push that is under way is not shown."""
+    trail = [
+        (1, "stage", "v3"),
+        (2, "commit_stage", "v3"),
+        (2, "commit_stage", "v3 as stable"),
+        (2, "commit_stage", "v3 as new"),
+        (3, "commit_stage", "v3 as old"),
+        (4, "stage", "v4"),
+    ]
+    rows = [
+        {"index": index, "user": "ann", "action": action, "name": "m", "detail": detail}
+        for index, action, detail in reversed(trail)
+    ]
+    found = described(rows)
+    assert len(found) == len(rows)
+    assert [one["text"] for one in found if not one.get("repeated")] == [
+        "ann began to push m v4",
+        "ann pushed m v3 as old",
+        "ann pushed m v3 as new, stable",
+    ]
 
 
 def test_a_name_is_no_format() -> None:

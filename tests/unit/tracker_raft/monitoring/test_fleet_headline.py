@@ -89,7 +89,7 @@ def test_a_running_rollout_names_the_host_that_switches(paced: Fleet) -> None:
     assert paced.says() == ["ok", "Rolling out m v1", "1 of 3 hosts is ready. b is switching."]
     (row,) = paced.shown.placements
     assert (row["switching"], row["queued"], row["at_once"]) == (1, 1, 1)
-    assert paced.shown.counts.switches == {"queued": 1, "switching": 1, "failed": 0}
+    assert paced.shown.counts.switches == {"queued": 1, "switching": 1, "failed": 0, "retrying": 0}
 
 
 def test_a_rollout_does_not_hide_a_lost_tracker(paced: Fleet) -> None:

@@ -153,7 +153,7 @@ def test_a_large_cluster_is_examined_in_slices(hosts: Hosts) -> None:
     assert agents * placements > SLICE * SLICES
     assert hosts.update().counts is None
     hosts.driver.ok({"op": "unplace", "name": f"m{placements - 1:02}", "on": ""})
-    running = {"halted": 0, "failed": 0, "running": placements - 1}
+    running = {"halted": 0, "blocked": 0, "failed": 0, "running": placements - 1}
     expected = HostCounts(live=agents, incomplete=placements - 1, rollouts=running)
     assert hosts.update().counts == expected
 
