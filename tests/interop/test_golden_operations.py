@@ -175,7 +175,10 @@ class Replay:
                 for actor in ACTORS:
                     read = commands.parse({"op": op, **fields})
                     try:
-                        self.note(op, {"ok": machine.query(read, actor, self.time_ms + 7)})
+                        found = machine.query(read, actor, self.time_ms + 7)
+                        for host in found["hosts"] if op == "rollout" else ():
+                            host.pop("runs", None)  # added by release 0.5.0
+                        self.note(op, {"ok": found})
                     except P2PError as error:
                         self.note(op, error.to_wire())
         snapshot = b"".join(machine.snapshot())

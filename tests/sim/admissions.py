@@ -39,7 +39,7 @@ LEAVES_NO_TRACE = (
     *(commands.BeginRollover, commands.AdvanceRollover, commands.SetIdentity),
     *(commands.ClaimPart, commands.DescribeOrigin, commands.ReportPart, commands.ReleasePart),
     *(commands.BindHash, commands.RegisterAgent, commands.ReportCopies, commands.ReleaseCopies),
-    *(commands.ReportFailures, commands.RenewStage, commands.ReportTurn),
+    *(commands.ReportFailures, commands.RenewStage, commands.ReportTurn, commands.ReportRunning),
 )
 """Operations that the audit trail does not list."""
 
@@ -206,6 +206,8 @@ def _changes(operation: Operation, ok: dict[str, Any]) -> int:
             return 0
         case commands.RetryRollout():
             return int(bool(ok["cleared"]))
+        case commands.SkipHost():
+            return int(bool(ok["skipped"]))
         case commands.EndStage():
             return int(bool(ok["aborted"]))
         case _:

@@ -51,11 +51,16 @@ class Switcher:
         on, hosts = f"team={self._client}", [f"{self._client}-server{number}" for number in (1, 2)]
 
         def turn(host: int, what: TurnStep) -> Operation:
-            return commands.ReportTurn(hosts[host], 1, name, 1, content, what.value)
+            """The first host has an agent of release 0.4.0."""
+            kind = commands.ReportSwitch if host else commands.ReportTurn
+            return kind(hosts[host], 1, name, 1, content, what.value)
 
         failure = [turn(0, TurnStep.RETURNING), turn(0, TurnStep.FAILED), turn(1, TurnStep.ASK)]
         retry = commands.RetryRollout(name), turn(0, TurnStep.ASK), turn(0, TurnStep.DONE)
-        ends = [], [turn(0, TurnStep.DONE)], failure, [*failure, *retry]
+        skip = commands.SkipHost(name, hosts[0]), commands.ReportRunning(hosts[0], 1, name, 1, True)
+        preheat = commands.Preheat(name, f"host={hosts[1]}", ttl_ms=LEASE_MS)
+        done = turn(0, TurnStep.DONE)
+        ends = [preheat], [done], [*failure, *skip], [*failure, *retry]
         return [
             commands.Publish(name, content, 1, 100, PIECE_BYTES, replace=True),
             commands.AddPlacement(name, on, at_once=1),

@@ -56,6 +56,7 @@ def test_clients_ask_every_operation() -> None:
     """Broken: an operation is in no simulated history, so no campaign proves anything of it."""
     random = Random(1)
     asked, _ = play()
+    asked |= {type(draw_write(random, CLIENT, step)) for step in range(STEPS)}
     asked |= {type(draw_team_write(random)) for _ in range(STEPS)}
     asked |= {type(draw_team_read(random)) for _ in range(STEPS)}
     assert not asked & NOT_DRAWN.keys(), "these are drawn, so they need no reason"

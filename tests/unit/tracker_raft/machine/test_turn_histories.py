@@ -135,7 +135,9 @@ class History:
         while placements.has_changed:
             woken.update(placements.take_affected())
         hints = {peer: placements.rollouts.version5.hint(NAME, peer) for peer in PEERS}
-        assert hints == {peer: self.twin.placements.rollouts.version5.hint(NAME, peer) for peer in PEERS}
+        assert hints == {
+            peer: self.twin.placements.rollouts.version5.hint(NAME, peer) for peer in PEERS
+        }
         for (
             peer
         ) in PEERS:  # a change of rights wakes nobody, so "paced" may come with the next poll

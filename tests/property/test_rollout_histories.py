@@ -1,0 +1,96 @@
+"""Seeded logs at cluster version 6: all replicas agree, and no agent misses a change."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+from random import Random
+
+import pytest
+import rollout_logs
+from rollout_logs import RolloutLog, assignments, reads
+
+from tracker_raft.machine import TrackerMachine
+
+
+class Replicas(RolloutLog):
+    """Beside the machine that serves reads, one replica never does, and one often restarts."""
+
+    def __init__(self, seed, version):
+        self.silent, self.restarted = TrackerMachine(), TrackerMachine()
+        self.restarts = Random(seed)
+        self.seen = Counter()
+        self.cursor = None
+        super().__init__(seed, version)
+
+    def apply_entry(self, index, entry):
+        if self.restarts.random() < 0.2:
+            self.restarted = TrackerMachine.restore(self.machine.snapshot())
+        machines = self.machine, self.restarted
+        rights = [machine.namespaces.generation for machine in machines]
+        replies = super().apply_entry(index, entry)
+        for replica in (self.silent, self.restarted):
+            assert replica.apply(index, entry).replies == replies
+            assert replica.state_hash == self.machine.state_hash
+            assert replica.next_expiry_ms() == self.machine.next_expiry_ms()
+        for machine, generation in zip(machines, rights, strict=True):
+            if machine.namespaces.generation == generation:  # else the server wakes all agents
+                self.check_woken(machine)
+        assert reads(self.restarted) == reads(self.machine)
+        self.read_a_slice()
+        self.seen.update(event.what for event in self.machine.placements.rollouts.current.events)
+        self.machine.placements.rollouts.current.events.clear()
+        return replies
+
+    def check_woken(self, machine):
+        woken = set()
+        while machine.placements.has_changed:
+            woken.update(machine.placements.take_affected())
+        for peer, now in assignments(machine).items():
+            before = self.assigned.get(peer, now)
+            assert before["revision"] == now["revision"] or peer in woken, (peer, before, now)
+
+    def read_a_slice(self):
+        """A snapshot that is read while entries are applied has the state of its beginning."""
+        if self.cursor is None:
+            self.cursor = self.silent.begin_snapshot(), [], b"".join(self.machine.snapshot())
+        cursor, blocks, expected = self.cursor
+        if (block := cursor.next(20)) is None:
+            assert b"".join(blocks) == expected
+            self.cursor = None
+        else:
+            blocks.append(block)
+
+
+def play(log, entries):
+    """A log that begins at version 5 rises to 6 after a third of the entries."""
+    for number in range(entries):
+        if number == entries // 3:
+            log.raise_to(6)
+        log.step()
+    return log
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("seed", "version"), [(0, 6), (1, 6), (2, 5), (3, 5)])
+def test_replicas_agree_and_wake_every_agent_whose_assignments_change(seed, version):
+    log = play(Replicas(seed, version), 600)
+    assert {"began", "switched", "halted", "completed"} <= {*log.seen}
+
+
+@pytest.mark.full
+def test_the_hash_seed_of_the_process_changes_nothing():
+    def trace(hash_seed):
+        env = os.environ | {"PYTHONHASHSEED": hash_seed}
+        env["PYTHONPATH"] = str(Path(rollout_logs.__file__).parent)
+        return subprocess.check_output([sys.executable, __file__], env=env)
+
+    assert trace("1") == trace("2") != b""
+
+
+if __name__ == "__main__":
+    for seed in map(int, sys.argv[1:] or "45"):
+        print(play(RolloutLog(seed, 5 + seed % 2), 600).trace.hexdigest())
