@@ -67,6 +67,7 @@ if TYPE_CHECKING:
     from tracker_raft.client import Tagged as Tagged
     from tracker_raft.client import TrackerClient as TrackerClient
     from tracker_raft.client import Turn as Turn
+    from tracker_raft.client import Undone as Undone
     from tracker_raft.client import UserState as UserState
     from tracker_raft.client import Watch as Watch
     from tracker_raft.cluster import Cluster as Cluster
@@ -122,7 +123,7 @@ else:
             "KeyState MemberState NamespaceMember NamespaceState OpenJoinLine "
             "OriginUpdate OriginState Page PartClaim PeerPage Placement Published "
             "Quota QuotaUse Reply RequestedRole RetentionPolicy Rollout RolloutHost "
-            "Switches SwitchFailure Tagged TrackerClient Turn UserState Watch",
+            "Switches SwitchFailure Tagged TrackerClient Turn Undone UserState Watch",
             "client.rollout_wait": "RolloutFailed",
             "cluster": "Cluster",
             "config": "Address ClientConfig",

@@ -163,8 +163,11 @@ class SwitchSteps:
         if good is not None and good.content == before.linked != self._paths.current(reference):
             with suppress(P2PError):
                 self._paths.switch(reference, good, back=True)
-        if before.linked in (None, self._paths.current(reference)):
+        if before.linked == self._paths.current(reference):
             self._note(reference, before.entry)
+        elif good is None:  # the link stays, and the server is as it was: without a version
+            is_untouched = before.entry is None or before.entry.runs_good
+            self._note(reference, entry._replace(phase=Phase.IDLE, runs_good=is_untouched))
 
     def _is_leased(self, until_s: float | None) -> bool:
         if until_s is None:

@@ -109,8 +109,8 @@ def freshness_options(function: _Function) -> _Function:
         "--fresh",
         is_flag=True,
         callback=given,
-        help="Fail if no tracker answers. Default: warn, and use the stored version that this "
-        "host verified last.",
+        help="Give the version that the trackers name, also while this host waits for its turn, "
+        "and fail if none answers. Default: warn, and use this host's version.",
     )(function)
 
 

@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from tracker_raft.client.results import SwitchFailure as SwitchFailure
     from tracker_raft.client.results import Tagged as Tagged
     from tracker_raft.client.results import Turn as Turn
+    from tracker_raft.client.results import Undone as Undone
     from tracker_raft.client.results import UserState as UserState
     from tracker_raft.client.rollout_wait import RolloutFailed as RolloutFailed
     from tracker_raft.client.tracker_client import TrackerClient as TrackerClient
@@ -64,7 +65,8 @@ else:
             "results": "AgentRecord Assignment Assignments AuditedChange AuthorityState KeyState "
             "NamespaceMember NamespaceState OpenJoinLine OriginState OriginUpdate Page "
             "PartClaim PeerPage Placement Published Quota QuotaUse RequestedRole "
-            "RetentionPolicy Rollout RolloutHost Switches SwitchFailure Tagged Turn UserState",
+            "RetentionPolicy Rollout RolloutHost Switches SwitchFailure Tagged Turn Undone "
+            "UserState",
             "rollout_wait": "RolloutFailed",
             "tracker_client": "TrackerClient",
             "calls.watch": "Watch",

@@ -43,7 +43,7 @@ class Entry(NamedTuple):
     good: FileRecord | None = None
     """The version to return to."""
     runs_good: bool = False
-    """The last command was for the good version, and succeeded."""
+    """The last command was for the good version, and succeeded. Without one: none has begun."""
     target: FileRecord | None = None
     """The version of the last switch, unless that succeeded."""
     previous: bytes = b""

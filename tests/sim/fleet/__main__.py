@@ -18,17 +18,21 @@ from tests.sim.fleet import (
     push_stories,
     pushes,
     random_runs,
+    rollout_mutants,
+    rollout_runs,
+    rollout_stories,
     sweep,
     switch_mutants,
     switch_runs,
     switch_stories,
 )
 from tests.sim.fleet.promises import Broken
+from tests.sim.fleet.rollout_fleet import RolloutFleet
 from tests.sim.fleet.servers import SwitchFleet
 from tests.sim.fleet.stories import STORIES
 from tests.sim.fleet.world import Fleet
 
-MUTANTS = mutants.MUTANTS | push_mutants.MUTANTS | switch_mutants.MUTANTS
+MUTANTS = mutants.MUTANTS | push_mutants.MUTANTS | switch_mutants.MUTANTS | rollout_mutants.MUTANTS
 
 
 @click.group()
@@ -132,29 +136,45 @@ def push_command(runs, first, seeds, only):
         play(f"seed {seed}", push_stories.race, seed)
 
 
-@main.command("switch")
-@click.option("--first", default=0, show_default=True, help="The first seed.")
-@click.option("--seeds", default=20, show_default=True, help="How many seeds.")
-@click.option("--every", default=1, type=click.IntRange(1), help="Fail only every Nth call.")
-@click.option("--at", type=int, help="Fail only the call with this number.")
-@click.option(
-    "--only",
-    multiple=True,
-    type=click.Choice(["stories", "random", *switch_stories.STORIES, *sweep.FAULTS]),
+def _add_servers_command(title, world, stories, faults, help):
+    """``faults``: the module with the sweep and the seeded runs."""
+
+    @main.command(title, help=help)
+    @click.option("--first", default=0, show_default=True, help="The first seed.")
+    @click.option("--seeds", default=20, show_default=True, help="How many seeds.")
+    @click.option("--every", default=1, type=click.IntRange(1), help="Fail only every Nth call.")
+    @click.option("--at", type=int, help="Fail only the call with this number.")
+    @click.option(
+        "--only", multiple=True, type=click.Choice(["stories", "random", *stories, *sweep.FAULTS])
+    )
+    @click.pass_obj
+    def command(runs, first, seeds, every, at, only):
+        play = partial(runs.play, world=world)
+        for name, story in stories.items():
+            if not only or {name, "stories"}.intersection(only):
+                play(name, story)
+        for fault in (one for one in sweep.FAULTS if not only or one in only):
+            for number in count(0, every) if at is None else [at]:
+                if not play(f"{fault} --at {number}", faults.sweep, fault, number):
+                    break
+        for seed in range(first, first + seeds) if not only or "random" in only else ():
+            play(f"seed {seed}", faults.play, seed)
+
+
+_add_servers_command(
+    "rollout",
+    RolloutFleet,
+    rollout_stories.STORIES,
+    rollout_runs,
+    help="Play the stories of rollouts, fail each of their calls in turn, and mix faults.",
 )
-@click.pass_obj
-def switch_command(runs, first, seeds, every, at, only):
-    """Play the stories of switches, fail each of their calls in turn, and mix faults."""
-    play = partial(runs.play, world=SwitchFleet)
-    for name, story in switch_stories.STORIES.items():
-        if not only or {name, "stories"}.intersection(only):
-            play(name, story)
-    for fault in (one for one in sweep.FAULTS if not only or one in only):
-        for number in count(0, every) if at is None else [at]:
-            if not play(f"{fault} --at {number}", switch_runs.sweep, fault, number):
-                break
-    for seed in range(first, first + seeds) if not only or "random" in only else ():
-        play(f"seed {seed}", switch_runs.play, seed)
+_add_servers_command(
+    "switch",
+    SwitchFleet,
+    switch_stories.STORIES,
+    switch_runs,
+    help="The same for switches in a cluster that is still at version 5.",
+)
 
 
 if __name__ == "__main__":

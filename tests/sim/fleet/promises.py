@@ -31,6 +31,14 @@ class Promise(Enum):
     RETURNS = "switch 6: a failed host returns to its previous version, and stays there"
     BLAMES = "switch 7: only a command's failure counts against a version"
     FINISHES = "switch 8: every rollout ends"
+    LIMIT = "rollout 1: releases take at most N servers out of service"
+    SILENCE = "rollout 2: silence is failure, and only in a turn"
+    SICK = "rollout 3: a sick host does not condemn a good version"
+    ANSWER = "rollout 4: a host has one answer"
+    STAYS = "rollout 5: what runs is not taken away"
+    BACK = "rollout 6: the way back always works"
+    PREHEAT = "rollout 7: a preheat only fetches"
+    KNOWN = "the trackers know what each host runs"
     SOUND = "replicas agree, and no task fails or spins"
 
 

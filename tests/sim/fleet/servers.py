@@ -13,15 +13,19 @@ from peer.tasks.scope import Closing
 from tests.sim.fleet.host import Host
 from tests.sim.fleet.promises import Broken, Promise
 from tests.sim.fleet.switch_checks import SwitchChecks
-from tests.sim.fleet.trackers import Client
+from tests.sim.fleet.trackers import Client, Trackers
 from tests.sim.fleet.turns import is_in_job, wait_until
 from tests.sim.fleet.world import SETTLE_S, Fleet
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol import commands
+from tracker_raft.versions import TURNS_SINCE
 
-LIMIT_S = 20.0
-"""The time limit of a command that hangs."""
 FAILS, HANGS = "exit status 1: shape mismatch", "it did not end within its time limit"
+CRASHES = "exit status 52: the server has crashed"
+"""Every later command fails too, until somebody mends the server."""
+KILLS = "the machine has died"
+KILLS_AGENT = "the agent was killed for lack of memory"
+SICK = "exit status 7: connection refused"
 
 _log = logging.getLogger(__name__)
 
@@ -52,6 +56,10 @@ class Server:
         self.rejects: dict[bytes, str] = {}
         """Contents that fail only here, and how."""
         self.cannot_start = False
+        self.is_sick = False
+        """It serves nothing, and every command fails."""
+        self.boots_at_s = math.inf
+        """Then it is well again, and loads what its links lead to."""
         self.serves: dict[str, bytes | None] = {}
         """By name. None: it is loading, or has failed to."""
         self.runs: list[Run] = []
@@ -79,7 +87,9 @@ class Server:
     def _start(self, switch):
         content = bytes.fromhex(switch.path.name)
         failure = self.rejects.get(content) or self._fleet.broken.get(content)
-        takes_s = LIMIT_S if failure == HANGS else self.takes_s
+        if self.is_sick:
+            failure = SICK
+        takes_s = self._fleet.LIMIT_S if failure == HANGS else self.takes_s
         run = Run(switch, self._fleet.now_s() + takes_s, failure)
         self._fleet.note(self._host, "loads", switch.name, f"v{switch.version}", failure or "")
         self._fleet.checks.before_run(self._host, run)
@@ -88,10 +98,34 @@ class Server:
         return run
 
     def advance(self):
-        if (run := self.running) is not None and self._fleet.now_s() >= run.until_s:
+        now_s, run = self._fleet.now_s(), self.running
+        if run is None and now_s >= self.boots_at_s:
+            self.mend()
+        elif run is None or now_s < run.until_s:
+            return
+        elif run.failure == KILLS:
+            self._host.reboot(down_s=self._fleet.dead_s)
+        elif run.failure == KILLS_AGENT:
+            self._host.crash(None)
+        else:
             run.has_ended, self.running = True, None
+            self.is_sick |= run.failure == CRASHES
+            if self.is_sick:
+                run.failure = run.failure or SICK
             self.serves[run.switch.name] = None if run.failure else run.content
             self._fleet.checks.after_run(self._host, run)
+
+    def fall_sick(self, for_s=math.inf):
+        self.is_sick, self.boots_at_s = True, self._fleet.now_s() + for_s
+        self.serves = dict.fromkeys(self.serves)
+
+    def mend(self):
+        """It starts again, and loads what its links lead to if that can be loaded."""
+        self.is_sick, self.boots_at_s = False, math.inf
+        for name in self.serves:
+            content = self._host.linked(name)
+            is_broken = content in self.rejects or content in self._fleet.broken
+            self.serves[name] = None if is_broken else content
 
     def interrupt(self):
         if self.running is not None:
@@ -121,8 +155,8 @@ class _Connection(Client):
             self.failures += bool(self.lag_s)
             return self.answers[0][1]
         if self.delay_s and is_in_job() and isinstance(operation, commands.ReportTurn):
-            until_s, agent = now_s() + self.delay_s, self._host.core
-            wait_until(lambda: now_s() >= until_s or self._host.stopping is agent)
+            since_s, agent = now_s(), self._host.core
+            wait_until(lambda: now_s() >= since_s + self.delay_s or self._host.stopping is agent)
         return reply
 
 
@@ -158,6 +192,12 @@ class ServingHost(Host):
         self.fleet.checks.after_exit(self)
         super().crash(keep, down_s)
 
+    def reboot(self, down_s=0.0, late_s=0.0):
+        """The server starts ``late_s`` after the agent."""
+        self.crash("none", down_s)
+        if self.server is not None:
+            self.server.fall_sick(down_s + late_s)
+
     def heal(self):
         super().heal()
         self.client.delay_s = self.client.lag_s = 0.0
@@ -166,12 +206,23 @@ class ServingHost(Host):
 
 
 class SwitchFleet(Fleet):
+    """Its trackers are at cluster version 5, as during an upgrade. :mod:`.rollout_fleet` has the
+    present version."""
+
+    VERSION, CHECKS = TURNS_SINCE, SwitchChecks
+    LIMIT_S = 20.0
+    """The time limit of a command that hangs."""
+
     def __init__(self, directory):
         super().__init__(directory)
+        self.trackers = Trackers(self.now_s, self.VERSION)
+        self.operator = Client(self.trackers)
+        self.dead_s = math.inf
+        """How long a machine stays off that a version has killed."""
         self.broken: dict[bytes, str] = {}
         """Contents that fail on every server, and how."""
         self.at_once: dict[str, int | str | None] = {}
-        self.checks = SwitchChecks(self)
+        self.checks = self.CHECKS(self)
         self.trackers.after_write = self.checks.after_write
         self._leaderless_until_s = math.inf
 

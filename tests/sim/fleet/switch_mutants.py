@@ -59,9 +59,9 @@ def intent_is_success(real, journal, key):
     return switch_steps.after_command(entry, None) if entry.phase is Phase.SWITCHING else entry
 
 
-def returns_without_command(real, steps, reference, record, previous):
+def returns_without_command(real, steps, reference, record, *more):
     is_return = steps._journal.get(reference).phase is Phase.RETURNING
-    return None if is_return else real(steps, reference, record, previous)
+    return None if is_return else real(steps, reference, record, *more)
 
 
 def fault_is_verdict(real, *given):

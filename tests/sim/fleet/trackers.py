@@ -35,9 +35,9 @@ FAILURES = "unsent", "unanswered", "late"
 
 
 class Trackers:
-    def __init__(self, now_s):
+    def __init__(self, now_s, version=NEWEST):
         self._now_s, self._driver = now_s, Driver()
-        self._driver.entry((0, 0, 0, {"op": "raise_version", "version": NEWEST}))
+        self._driver.entry((0, 0, 0, {"op": "raise_version", "version": version}))
         self.machine = self._driver.machine
         self.late = []
         """Writes that are on their way."""

@@ -282,7 +282,7 @@ def test_a_success_that_the_disk_refused_is_written_later(host):
 
 def test_a_return_that_the_disk_stops_is_reported_and_tried_again(host):
     host.broken[2] = "shape mismatch"
-    host.during.append(lambda: host.disk.fail(errno.ENOSPC, only=lambda call: call.writes))
+    host.during.append(lambda: host.disk.fail(errno.EROFS))
     host.release("v2", at_once=1)
     assert host.row() == FAILED
     assert host.state("m")[1].startswith("shape mismatch; the return to v1 failed too")
@@ -323,7 +323,10 @@ def test_a_server_keeps_its_version_when_the_broken_one_is_removed_with_its_tag(
     else:
         trackers.remove("m")
     host.wait(15)
-    assert (host.loaded, host.paths.current("m@s")) == ([], host.first if then == "tag" else None)
+    assert (host.loaded, host.paths.current("m@s")) == (
+        [],
+        None if then == "unplace" else host.first,
+    )
 
 
 def test_a_newer_version_waits_for_the_command_whose_failure_halts_nothing(host):

@@ -65,9 +65,7 @@ from tracker_raft.protocol.rollouts import Preheat, SkipHost
 
 REVISION_BYTES: Final = 8
 ASSIGNMENTS_BYTES_MAX: Final = 900_000
-"""Kept versions that have failed are assigned as far as the reply stays below this."""
-FALLBACKS_MAX: Final = 16
-"""Last good versions in the assignments of an agent. The next follow when it runs these."""
+"""Last good versions, and kept ones that have failed, are assigned up to this size of the reply."""
 
 
 class PlacementRow(NamedTuple):
@@ -202,7 +200,7 @@ class PlacementTable(TimedPart):
             self.copies.agent_gone(peer, now_ms)
             self.rollouts.table.agent_gone(peer)
         if self._next_end_ms is not None and self._next_end_ms <= now_ms:
-            for key, row in [*self._rows.items()]:
+            for key, row in sorted(self._rows.items()):
                 if row.ends_ms and row.ends_ms <= now_ms:
                     self._end(key)
             self.rollouts.table.settle()
@@ -294,7 +292,9 @@ class PlacementTable(TimedPart):
         row = PlacementRow(*key, wanted.copies, ends_ms, owner)
         before = self.copies.demands.all.get(key)
         peers, marks = ([], {}) if before is None else ([*before.chosen], {**before.marks})
-        if present is not None:
+        if present is not None and isinstance(wanted, Preheat):
+            self._end(key)
+        elif present is not None:
             self._drop(key)
         self.rollouts.members.set_preheat(key, is_preheat=isinstance(wanted, Preheat))
         self._put(row)
@@ -379,7 +379,7 @@ class PlacementTable(TimedPart):
         self._changes.named = self.names_changed
 
     def _end(self, key: PlacementKey) -> None:
-        """Drop a placement that no other one replaces."""
+        """Drop a placement whose hosts leave the rollout."""
         limit = self.rollouts.limits.get(key)
         self._drop(key)
         self.rollouts.placement_ended(limit)
@@ -453,10 +453,11 @@ class PlacementTable(TimedPart):
             self._chosen.choose_again()
         touched, self._touched = self._touched, {}
         names = dict.fromkeys(name for name, _ in touched)
+        unknown = {name for name in names if name not in self._files}
         before = {name: self._files.pop(name, None) for name in names}
         for key in touched:
             self._assignments.pop(key[0], None)
-            if _signed(before[key[0]]) != _signed(self._file(key[0])):
+            if _signed(before[key[0]]) != _signed(self._file(key[0])) or key[0] in unknown:
                 self._moved[key] = None
 
     def _who_may_have(self, name: str) -> MayHave | None:
@@ -486,7 +487,7 @@ class PlacementTable(TimedPart):
         if (holder := self.copies.holders.get(peer)) is None:
             versions = [(one["name"], *_version_of(one.get("file"))) for one in found]
             return {"revision": _revision(versions), "assignments": found}
-        found = self._for_rollouts(found, peer)
+        found = [self._with_turn(one, peer) for one in found]
         assigned = {one["name"] for one in found}
         held = [
             self._with_turn({"name": name}, peer)
@@ -494,6 +495,7 @@ class PlacementTable(TimedPart):
             if name not in assigned and self._sees(agent, name)
         ]
         kept, failed = (self._kept(agent, names) for names in self.copies.to_fetch(agent))
+        self._add_fallbacks(found, peer, beside=[held, kept])
         if failed:
             left = ASSIGNMENTS_BYTES_MAX - len(msgpack.packb([found, held, kept]))
             sizes = accumulate(len(msgpack.packb(one)) for one in failed)
@@ -504,21 +506,27 @@ class PlacementTable(TimedPart):
             reply["held"] = held
         return {"revision": _revision(reply), **reply, "copies": holder.revision}
 
-    def _for_rollouts(self, assignments: list[dict[str, Any]], peer: str) -> list[dict[str, Any]]:
-        """Add to each assignment what the rollout of its reference asks of this agent."""
-        found, fallbacks = list[dict[str, Any]](), 0
-        for one in assignments:
-            name, more = one["name"], dict[str, Any]()
-            if self.rollouts.members.only_fetches(name, peer):
-                more["fetch_only"] = True
-            elif fallbacks < FALLBACKS_MAX and (good := self.rollouts.replies.fallback(name, peer)):
-                more["fallback"], fallbacks = _signed(self._show(good)), fallbacks + 1
-            found.append(self._with_turn(one | more, peer))
+    def _with_turn(self, assignment: dict[str, Any], peer: str) -> dict[str, Any]:
+        """A copy of an assignment, with what the rollout of its reference asks of this agent."""
+        name, found = assignment["name"], {**assignment}
+        if self.rollouts.members.only_fetches(name, peer):
+            found["fetch_only"] = True
+        if hint := self.rollouts.replies.hint(name, peer):
+            found["turn"] = hint
         return found
 
-    def _with_turn(self, assignment: dict[str, Any], peer: str) -> dict[str, Any]:
-        hint = self.rollouts.replies.hint(assignment["name"], peer)
-        return {**assignment, "turn": hint} if hint else assignment
+    def _add_fallbacks(self, assignments: list[dict[str, Any]], peer: str, beside: object) -> None:
+        """As far as they fit. The others follow when the host runs these."""
+        left = None
+        for one in assignments:
+            if (good := self.rollouts.replies.fallback(one["name"], peer)) is None:
+                continue
+            if left is None:  # the first one always fits into a frame
+                left = ASSIGNMENTS_BYTES_MAX - len(msgpack.packb([assignments, beside]))
+            one["fallback"] = _signed(self._show(good))
+            left -= len(msgpack.packb(one["fallback"]))
+            if left < 0:
+                return
 
     def _assignment(self, name: str) -> dict[str, Any] | None:
         """None: no version has the name."""

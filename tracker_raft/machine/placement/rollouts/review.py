@@ -101,7 +101,7 @@ class Review:
 
     def is_complete(self, rollout: Rollout) -> bool:
         """Whether a member runs the target, and so do all others that are not skipped."""
-        if rollout.target is None or rollout.is_halted:
+        if rollout.target is None or rollout.is_halted or (rollout.good and rollout.good.awaits_ms):
             return False
         if rollout.busy:  # also a host that has fallen silent, and is no member any more
             return False

@@ -22,7 +22,7 @@ PARKED: Final = "parked"
 _STATES: Final = IDLE, QUEUED, SWITCHING, RETURNING, FAILED, PARKED
 
 RESTORED_MS: Final = 1
-"""The ``due_ms`` of a turn from a backup. Its host gets the usual time to come back."""
+"""A time in a row from a backup. The first entry replaces it, so that hosts can come back."""
 
 Version = tuple[int, bytes]
 """The number and the content of a version."""
@@ -115,6 +115,8 @@ class GoodRow(NamedTuple):
     """The last good version until then; 0: none."""
     before_content: bytes = b""
     before_pointer: bytes = b""
+    awaits_ms: int = 0
+    """After a restore, the hosts have until then to come back before a rollout can complete."""
 
     def followed_by(self, newer: GoodRow) -> GoodRow:
         """``newer``, which remembers the latest earlier version that has other files."""
@@ -139,6 +141,10 @@ def carried(rows: Iterable[Row]) -> Iterator[Row]:
             yield row._replace(due_ms=RESTORED_MS)
         elif row.verdict or (row.is_down and not row.is_skipped):
             yield row.in_state(FAILED if row.state == FAILED and row.verdict else IDLE)
+
+
+def carried_good(rows: Iterable[Row]) -> Iterator[Row]:
+    return (GoodRow._make(row)._replace(awaits_ms=RESTORED_MS) for row in rows)
 
 
 def check_host_row(*fields: object) -> None:
@@ -169,7 +175,7 @@ def check_good_row(*fields: object) -> None:
         raise ValueError(f"a last good version with {len(fields)} fields")
     row = GoodRow._make(fields)
     split_reference(row.name)
-    row_checks.numbers(row.version, row.before)
+    row_checks.numbers(row.version, row.before, row.awaits_ms)
     row_checks.content(row.content)
     if row.before or row.before_content != b"":
         row_checks.content(row.before_content)

@@ -13,12 +13,13 @@ from tracker_raft.machine.placement.rollouts.rows import (
     GoodRow,
     HostRow,
     carried,
+    carried_good,
     check_good_row,
     check_host_row,
 )
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.machine.snapshot.table import Row, Table, all_rows
+from tracker_raft.machine.snapshot.table import Row, Table
 
 PLAIN_MAX: Final = 200_000
 """Rows that only record a version. Beyond them, the trackers do not record what more hosts run."""
@@ -35,6 +36,8 @@ class StoredRows:
         self._hosts: SortedDict[tuple[str, str], HostRow] = SortedDict()
         self._good: SortedDict[str, GoodRow] = SortedDict()
         self._by_peer: dict[str, set[str]] = {}
+        self.awaiting: dict[str, int] = {}
+        """The references with an ``awaits_ms``, and that time."""
         self._timers: SortedList[tuple[int, str, str]] = SortedList()
 
     @property
@@ -81,6 +84,9 @@ class StoredRows:
             self._good[rollout.name] = good
             self._digest.add("last_good", *good)
         rollout.good = good
+        self.awaiting.pop(rollout.name, None)
+        if good is not None and good.awaits_ms:
+            self.awaiting[rollout.name] = good.awaits_ms
 
     # -- snapshot ---------------------------------------------------------------------------------
 
@@ -94,7 +100,7 @@ class StoredRows:
                 after=lambda key: _after(self._good, key),
                 check=row_checks.each(check_good_row),
                 load=self._load_good,
-                carried=all_rows,
+                carried=carried_good,
             ),
             Table(
                 kind="rollout_hosts",

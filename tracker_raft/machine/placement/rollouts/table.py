@@ -90,7 +90,7 @@ class RolloutTable(Servers):
         self._by_mark: dict[bytes, Rollout] = {}
         self._open: set[str] = set()
         """The references that name another version than the last good one."""
-        self._gates: dict[str, tuple[bool, ...]] = {}
+        self._gates: dict[str, tuple[object, ...]] = {}
         """What :func:`_gates` said of each reference when it was last settled."""
         self._rights = namespaces.generation
         self._is_new = True
@@ -224,10 +224,19 @@ class RolloutTable(Servers):
 
     @property
     def due_ms(self) -> int | None:
-        return None if (row := self.stored.next_due()) is None else row.due_ms
+        row, times = self.stored.next_due(), self.stored.awaiting.values()
+        return min(times if row is None else (row.due_ms, *times), default=None)
 
     def expire(self) -> None:
         """Take the turns of silent hosts away, and let hosts try again after their pause."""
+        for name, until_ms in sorted(self.stored.awaiting.items()):
+            if until_ms <= self.now_ms:
+                rollout = self.all[name]
+                assert rollout.good is not None  # it has this time
+                must_wait = until_ms == RESTORED_MS and _is_open(rollout)
+                awaits_ms = self.now_ms + AWAY_MS if must_wait else 0
+                self.stored.put_good(rollout, rollout.good._replace(awaits_ms=awaits_ms))
+                self._dirty.add(name)
         for _ in range(ENDED_MAX):
             if (row := self.stored.next_due()) is None or row.due_ms > self.now_ms:
                 return
@@ -258,14 +267,18 @@ class RolloutTable(Servers):
         if (holder := self._holders.get(peer)) is not None and holder.run == run:
             return
         for row in self.stored.of_peer(peer):
-            rollout = self.all[row.name]
+            rollout, had_turn = self.all[row.name], row.has_turn
             row = transitions.restarted(rollout, row, run)
             if row.has_turn:
                 # An agent of release 0.4.0 sees a turn only beside a version that it should have.
                 is_assigned = rollout.target and self._members.is_placed(row.name, peer)
                 is_shown = row.is_exact or is_assigned
                 row = row._replace(due_ms=0 if is_shown else self.now_ms + AWAY_MS)
-            self._put(rollout, row)
+            if had_turn:
+                self._put(rollout, row)
+            else:  # a review now would read the ready marks of the process before
+                self.stored.put(rollout, peer, row)
+                self._dirty.add(row.name)
         self.agent_changed(peer)
 
     def agent_changed(self, peer: str) -> None:
@@ -319,22 +332,28 @@ class RolloutTable(Servers):
     def _follow_name(self, rollout: Rollout) -> None:
         before, target = rollout.target, self._lookup(rollout.name)
         self._aim(rollout, target)
+        is_same = target is None if before is None else rollout.is_target(_version(before))
         good = rollout.good
         if good is not None and not self._exists(good.name, good.before, good.before_content):
-            good = GoodRow(good.name, good.version, good.content, good.pointer)
+            good = good._replace(before=0, before_content=b"", before_pointer=b"")
         if good is not None and not self._exists(good.name, good.version, good.content):
             good = good.earlier()
+        if good is not None and not is_same:
+            good = good._replace(awaits_ms=0)
         self.stored.put_good(rollout, good)
-        is_same = target is None if before is None else rollout.is_target(_version(before))
-        for row in _special(rollout):
-            self._put(rollout, row if is_same else transitions.cleared(row))
         self._dirty.add(rollout.name)
+        for row in _special(rollout):
+            if not _only_waits(row):
+                self._put(rollout, row if is_same else transitions.cleared(row))
+            elif not is_same:  # there may be thousands, and the tag's move wakes them anyway
+                self.stored.put(rollout, row.peer, None if self.stored.is_full else row.plain())
 
     def _follow_placements(self, rollout: Rollout) -> None:
         name = rollout.name
         if self._members.exists(name):
             others = rollout.rows.keys() - self._members.all(name)
-            for peer in sorted(others | rollout.special):
+            special = (one for one in rollout.special if not _only_waits(rollout.rows[one]))
+            for peer in sorted(others.union(special)):
                 self._put(rollout, rollout.rows[peer])
             self._dirty.add(name)
             return
@@ -372,8 +391,8 @@ class RolloutTable(Servers):
             self._put(rollout, rollout.rows[peer])
         if self._gates.get(name) != _gates(rollout):
             for row in _special(rollout):
-                self._put(rollout, row)
-                if row.state == QUEUED or row.has_turn:
+                if not _only_waits(row):
+                    self._put(rollout, row)
                     self._signals.wake(row.peer)
             self._wake_for_gates(rollout)
         self._note(rollout)
@@ -474,9 +493,17 @@ class RolloutTable(Servers):
         return found
 
 
-def _gates(rollout: Rollout) -> tuple[bool, ...]:
+def _gates(rollout: Rollout) -> tuple[object, ...]:
     """What the reviews and the assignments of all hosts depend on."""
-    return rollout.is_limited, rollout.is_halted, rollout.is_stalled, rollout.goes_back
+    fallback = rollout.good if rollout.is_stalled else None
+    return rollout.is_limited, rollout.is_halted, rollout.is_stalled, rollout.goes_back, fallback
+
+
+def _only_waits(row: HostRow) -> bool:
+    """Whether a host serves a version and is queued, like most hosts during a rollout. Only its own
+    agent, its placement or another target can change such a row."""
+    is_troubled = row.is_down or row.is_skipped or row.verdict
+    return row.state == QUEUED and bool(row.runs) and not is_troubled
 
 
 def _is_open(rollout: Rollout) -> bool:
