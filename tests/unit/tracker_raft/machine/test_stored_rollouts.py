@@ -119,11 +119,25 @@ def test_a_host_goes_on_with_its_turn_from_a_backup():
 def test_the_first_host_that_returns_after_a_restore_does_not_complete_the_rollout():
     hosts = switching()
     hosts.succeed("a")
+    hosts.wait(1_000)
     hosts.restore_backup()
     hosts.register("a")
     hosts.mark("a", 2)
     hosts.register("b")
     assert hosts.rollout()["last_good"] == 1
+
+
+def test_after_a_restore_a_rollout_completes_without_hosts_that_do_not_come_back():
+    hosts = switching()
+    hosts.succeed("a")
+    hosts.wait(1_000)
+    hosts.restore_backup()
+    hosts.register("a")
+    hosts.mark("a", 2)
+    hosts.restart_tracker()
+    assert hosts.machine.next_expiry_ms() == hosts.machine.time_ms + AWAY_MS
+    hosts.wait(AWAY_MS)
+    assert hosts.rollout()["last_good"] == 2
 
 
 # -- limits ---------------------------------------------------------------------------------------
@@ -185,7 +199,7 @@ def test_the_assignments_of_a_host_that_joins_the_most_halted_rollouts_fit_into_
     for name in names[:TO_FETCH_MAX]:
         driver.ok(ops.KeepVersion(name).to_wire())
     reply = driver.machine.placements.assignments("b")
-    assert len(reply["assignments"]) == most
+    assert len(reply["assignments"]) == most and "fallback" in reply["assignments"][0]
     assert len(msgpack.packb(reply)) < WireLimits().client_frame_bytes_max - 1_000
 
 
