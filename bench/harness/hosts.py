@@ -119,14 +119,14 @@ class Host:
 
 
 @contextmanager
-def hosts(count: int, folder: Path, network: str = "198.18.0") -> Iterator[list[Host]]:
+def hosts(count: int, folder: Path) -> Iterator[list[Host]]:
     """``count`` hosts that have joined as publishers. The first one runs the tracker."""
     if (why := why_unavailable()) is not None:
         raise click.UsageError(why)
     with ExitStack() as ends:
         hub = ends.enter_context(closing(Namespace()))
         hub.ip("link add hub type bridge", "link set hub up")
-        made = [Host(f"h{n}", f"{network}.{n + 1}", folder / f"h{n}", ends) for n in range(count)]
+        made = [Host(f"h{n}", f"198.18.0.{n + 1}", folder / f"h{n}", ends) for n in range(count)]
         for host in made:
             cable = f"link add {host.name} type veth peer name eth0 netns {host.space.pid}"
             hub.ip(cable, f"link set {host.name} master hub up")

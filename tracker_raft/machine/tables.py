@@ -52,10 +52,9 @@ class Tables:
         self.publishers = PublisherTable(digest)
         self.requests = RoleRequestTable(limits, digest)
         sources = self.changes, self.registry, self.swarm, self.namespaces, self.shown
-        self.placements = PlacementTable(limits, digest, *sources)
+        self.placements = PlacementTable(limits, digest, *sources, self.access.is_revoked)
         self.origins = OriginTable(limits, digest)
         self.placements.is_bound = self.origins.__contains__
-        self.placements.progress.is_revoked = self.access.is_revoked
         self.pushes = PushTable(self.registry, self.placements.copies)
         self.parts: tuple[StatePart, ...] = (
             self.changes,  # first: they are written soon, and later ones then need not be tracked

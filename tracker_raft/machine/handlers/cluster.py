@@ -65,6 +65,7 @@ def revoke(op: ops.Revoke, tables: Tables, call: Call) -> Reply:
     owner = tables.access.revoke(op.key, call.time_ms)
     tables.requests.forget_key(op.key)
     tables.accounts.revoke(op.key)
+    tables.placements.rollouts.current.hosts_retired()
     return owner
 
 

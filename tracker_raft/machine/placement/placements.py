@@ -95,6 +95,7 @@ class PlacementTable(TimedPart):
         swarm: SwarmTable,
         namespaces: NamespaceTable,
         show: Callable[[FileRecord], dict[str, Any]],
+        is_revoked: Callable[[str], bool],
     ) -> None:
         self.is_bound: Callable[[str], bool] = lambda name: False
         """Whether a name that is not published is bound to an origin. It may then be placed, and is
@@ -108,6 +109,7 @@ class PlacementTable(TimedPart):
         self._namespaces = namespaces
         self._show = show
         self._agents = AgentTable(limits, digest)
+        self._agents.is_revoked = is_revoked
         sources = registry, swarm, namespaces, self._agents
         self.copies = CopyTable(digest, *sources, self._placed, self._placed_on, self._reassign)
         self._chosen = ChosenAgents(self._who_may_have)
@@ -175,7 +177,7 @@ class PlacementTable(TimedPart):
     def drain(self, wanted: Drain, now_ms: int) -> dict[str, Any]:
         """Raises :class:`NotFound` or :class:`LimitReached`."""
         reply = self.copies.drain(wanted, now_ms)
-        self.rollouts.current.host_drained(wanted.host)
+        self.rollouts.current.hosts_retired()
         return reply
 
     def _forgotten(self, peer: str) -> None:

@@ -147,6 +147,8 @@ class AgentTable:
     """All agents. A method that raises has changed nothing."""
 
     def __init__(self, limits: MachineLimits, digest: Digest) -> None:
+        self.is_revoked: Callable[[str], bool] = lambda key: False
+        """Says whether the key with an id was revoked."""
         self.on_forgotten: Callable[[str], None] = lambda peer: None
         """Called with the peer id of a gone agent, after its row was dropped for good."""
         self._limits = limits
@@ -285,6 +287,14 @@ class AgentTable:
     def is_drained(self, peer: str, host: str) -> bool:
         """Whether a drain names this peer id or this host. The agent may be forgotten already."""
         return peer in self._drains or host in self._drains
+
+    def has_left(self, peer: str, host: str) -> bool:
+        """Whether an agent is gone for good, because it was drained or its key is revoked."""
+        if (agent := self.get(peer)) is None:
+            return self.is_drained(peer, host)
+        actor = agent.about.actor
+        is_revoked = actor is not None and self.is_revoked(actor.key)
+        return agent.gone and (is_revoked or self.is_drained(peer, host))
 
     def gone(self) -> Iterator[AgentRow]:
         """Those that went, the first one first."""

@@ -59,12 +59,11 @@ class DueVersion(NamedTuple):
 
 
 class AgentProgress:
-    """``is_revoked`` says whether the key with an id was revoked."""
+    """Compares what agents should have with what they have."""
 
     def __init__(
         self, agents: AgentTable, swarm: SwarmTable, holders: HolderTable, failures: Failures
     ) -> None:
-        self.is_revoked: Callable[[str], bool] = lambda key: False
         self._failures = failures
         self._holders = holders
         self._agents = agents
@@ -72,9 +71,7 @@ class AgentProgress:
 
     def has_left(self, agent: AgentRow) -> bool:
         """Whether an agent is gone for good: it was drained before, or its key is revoked."""
-        actor = agent.about.actor
-        is_revoked = actor is not None and self.is_revoked(actor.key)
-        return agent.gone and (self._agents.is_draining(agent) or is_revoked)
+        return self._agents.has_left(agent.peer, agent.about.host)
 
     def gone_from(self, on: str) -> Iterator[str]:
         """The agents that are gone, may come back, and match a selector."""

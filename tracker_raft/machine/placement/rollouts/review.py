@@ -47,13 +47,12 @@ class Review:
             row = _with_back_off(rollout, row, now_ms)
         if rollout.target is not None and row.runs == rollout.target.version and not row.is_down:
             row = row._replace(is_skipped=row.is_skipped and row.state != IDLE)
-        agent = self._agents.get(row.peer)
-        is_live = agent is not None and not agent.gone
-        if not is_live and self._agents.is_drained(row.peer, row.host):  # it has left for good
+        if row.is_down and self._agents.has_left(row.peer, row.host):
             row = row._replace(is_down=False)
         row = row._replace(is_leaving=not is_member and self._awaits_successor(rollout, row))
         if row.is_plain:
             row = row.plain()
+        agent = self._agents.get(row.peer)
         may_come_back = agent is not None and agent.gone
         if is_member or may_come_back:
             return row if row.runs or not row.is_plain else None

@@ -286,12 +286,10 @@ class RolloutTable(Servers):
         self._members.changed()
         self._dirty_peers.add(peer)
 
-    def host_drained(self, host: str) -> None:
-        """Its agent may be forgotten already."""
+    def hosts_retired(self) -> None:
+        """A host was drained or revoked. If it is down and gone, it counts no more."""
         for rollout in self.all.values():
-            self._dirty_peers.update(
-                o for o in rollout.special if host in (o, rollout.rows[o].host)
-            )
+            self._dirty_peers.update(rollout.down)
 
     def marks_changed(self, peer: str, before: bytes, after: bytes) -> None:
         """An agent has reported other ready marks."""
