@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 from releases import PROGRAMS_OF, ROOT, Release
-from test_stored_data import wait_for_version
 
 from tracker_raft.versions import NEWEST
 
@@ -35,7 +34,7 @@ def test_a_released_client_lists_watches_and_fetches(commit, new, tmp_path):
         with old.cluster("data"):
             pass
     with new.cluster("data"):
-        wait_for_version(new, NEWEST)
+        new.wait_for_version(NEWEST)
         with new.serving("share", "one", "--name", "m"):
             new.run("tag", "m", "1.0.3")
             old.run("tag", "m", "stable")
@@ -50,7 +49,7 @@ def test_a_released_client_lists_watches_and_fetches(commit, new, tmp_path):
 def test_a_released_agent_fetches_the_version_of_a_placed_tag(commit, new, tmp_path):
     old = Release.of(commit, tmp_path)
     with new.cluster("data"):
-        wait_for_version(new, NEWEST)
+        new.wait_for_version(NEWEST)
         new.run("place", "m@RC1")
         with old.serving("agent", "--store", "store"), new.serving("share", "one", "--name", "m"):
             new.run("tag", "m", "RC1")
@@ -76,7 +75,7 @@ def test_trackers_of_0_3_0_refuse_what_they_cannot_do(new, tmp_path):
 def test_release_0_3_0_reads_and_keeps_the_bindings_of_such_a_name(new, tmp_path):
     old = Release.of("4ce05f42", tmp_path)
     with new.cluster("data"):
-        wait_for_version(new, NEWEST)
+        new.wait_for_version(NEWEST)
         new.run("place", "m@1.0.3")
         with new.serving("agent", "--store", "store"):
             new.run("push", "one", "--name", "m", "--tag", "1.0.3")

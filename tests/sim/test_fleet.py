@@ -5,7 +5,7 @@ from itertools import count, product
 
 import pytest
 
-from tests.sim.fleet import push_mutants, random_runs, sweep, switch_mutants
+from tests.sim.fleet import push_mutants, random_runs, rollout_mutants, sweep, switch_mutants
 from tests.sim.fleet.mutants import MUTANTS
 from tests.sim.fleet.promises import Promise
 from tests.sim.fleet.seeded_run import play_seeds
@@ -75,5 +75,5 @@ def test_a_mutant_is_caught(mutant, tmp_path):
 
 
 def test_each_promise_has_a_mutant():
-    mutants = MUTANTS | push_mutants.MUTANTS | switch_mutants.MUTANTS
+    mutants = MUTANTS | push_mutants.MUTANTS | switch_mutants.MUTANTS | rollout_mutants.MUTANTS
     assert {one.breaks for one in mutants.values()} == {*Promise} - {Promise.SOUND}

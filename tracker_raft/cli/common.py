@@ -112,7 +112,7 @@ class Guarded(click.Group):
             shows = "agents", "lists the hosts"
         elif isinstance(error, NotFound) and command == "unplace":
             shows = "placements", "lists what is placed"
-        elif isinstance(error, NotFound) and command == "rollout":
+        elif isinstance(error, NotFound) and command == "rollout" and "placed" in str(error):
             shows = "placements", "lists what is placed, and 'place' starts a rollout"
         elif isinstance(error, NoTracker | NoLeader):
             shows = "status", "shows an operator which trackers run; a majority must run"

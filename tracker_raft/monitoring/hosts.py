@@ -316,16 +316,12 @@ class PlacedHosts:
     def _agents(self, failing: set[str]) -> Generator[None, None, tuple[list[Row], Counter[str]]]:
         """The first agents, and how many are ``live``, ``gone`` or have ``left``."""
         shown, states, after, more = list[Row](), Counter[str](), "", True
-        missed = set[str]()
         while more:
             placements = self._machine().placements
             page = placements.agents_after(after, SLICE, self._now_ms())
             found, more = page["agents"], page["more"]
-            gone = [one for one in found if one["state"] == "gone"]
-            if any(one["peer"] not in missed for one in gone):
-                missed = set(placements.progress.gone_from(""))
-            for one in gone:
-                if one["peer"] not in missed:
+            for one in found:
+                if placements.progress.has_left(one["peer"], one["host"]):
                     one["left"] = True
             states.update("left" if one.get("left") else one["state"] for one in found)
             shown = sorted([*shown, *found], key=lambda one: _agent_order(one, failing))

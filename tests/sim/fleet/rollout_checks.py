@@ -223,6 +223,8 @@ class RolloutChecks(Checks):
             return False
         if not seen.runs and self._good:  # it has never served, or the operator has stopped it
             return False
+        if seen.may_lose_link and not (self._is_member(host) and seen.link):  # it has left
+            return False
         if not is_back:
             return True
         # A rollback goes past a host that is down, but waits for one that is in its turn.
@@ -247,7 +249,9 @@ class RolloutChecks(Checks):
         if not fleet.placements:
             return
         if self._index != fleet.trackers.index:
+            before = self._shown
             self._index, self._shown = fleet.trackers.index, fleet.rollout()
+            self._note_replaced(before)
             self._kept = set()
             with suppress(NotFound):
                 self._kept = {one.content for one in fleet.operator.versions("m")}
@@ -258,6 +262,16 @@ class RolloutChecks(Checks):
                 self._check_row(host, row)
                 self._check_answer(host)
                 self._check_superseded(host)
+
+    def _note_replaced(self, before):
+        """A placement with a number of copies replaces a host that has disappeared."""
+        fleet = self._fleet
+        if before is None or not min(fleet.placements.values()):
+            return
+        dropped = {row.peer for row in before.hosts} - {row.peer for row in self._shown.hosts}
+        for peer in dropped & fleet.hosts.keys():
+            if all(one.state != "live" for one in fleet.operator.agents() if one.peer == peer):
+                self.may_lose_links(fleet.hosts[peer])
 
     def _check_good(self):
         fleet, shown = self._fleet, self._shown

@@ -136,6 +136,10 @@ _BY_PROMISE = {
         "return-is-not-repeated": (
             switching, "_must_recover", returns(False), stories.a_return_that_failed_is_repeated),
     },
+    Promise.KNOWN: {
+        "first-host-completes-it": (
+            Review, "_is_awaited", returns(False), stories.a_rollback_goes_past_a_crashed_server),
+    },
     Promise.PREHEAT: {
         "preheat-is-a-placement": (
             Members, "is_preheat", returns(False),

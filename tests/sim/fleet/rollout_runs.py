@@ -128,6 +128,8 @@ class RolloutRun(SwitchRun):
 
     def place(self):
         fleet = self._fleet
+        if NAME not in fleet.tags:  # its version was removed
+            return None
         if self._copies:
             fleet.place(self._limit, "zone=x", self._copies)
         else:

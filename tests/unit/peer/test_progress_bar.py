@@ -1,7 +1,6 @@
 """The progress line fits its terminal, whatever the names are."""
 
 import io
-from types import SimpleNamespace
 
 import pytest
 from rich.cells import cell_len
@@ -10,6 +9,7 @@ from rich.progress import Progress
 
 from peer.cli.bar import Line, Remaining, shortened
 from peer.cli.push import rollout_share
+from tracker_raft import Rollout, RolloutHost
 from tracker_raft.protocol.placements import RolloutState
 
 
@@ -46,5 +46,5 @@ def test_a_title_keeps_its_end_and_a_note_its_start():
 
 def test_a_rollout_is_half_done_when_its_hosts_have_only_fetched():
     states = {RolloutState.HAS: 100, RolloutState.WAITING: 100, RolloutState.GONE: 0}
-    hosts = [SimpleNamespace(state=state, percent=percent) for state, percent in states.items()]
-    assert rollout_share([SimpleNamespace(hosts=hosts)]) == (300, 400, "1 of 2 hosts done")
+    hosts = [RolloutHost("p", "h", state, percent) for state, percent in states.items()]
+    assert rollout_share([Rollout("m", None, tuple(hosts))]) == (300, 400, "1 of 2 hosts done")

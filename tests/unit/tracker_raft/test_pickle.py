@@ -164,6 +164,7 @@ VALUES: dict[str, Any] = {
     "Shared": peer.Shared(FILE, Path("x"), Address("h", 1)),
     "PeerPage": tracker_raft.PeerPage((PEER,), 1),
     "Tagged": tracker_raft.Tagged(FILE, 1, True),
+    "Undone": tracker_raft.Undone("m@stable", FILE, 2, 1, False),
 }
 
 

@@ -69,15 +69,16 @@ class AgentProgress:
         self._agents = agents
         self._swarm = swarm
 
-    def has_left(self, agent: AgentRow) -> bool:
+    def has_left(self, peer: str, host: str) -> bool:
         """Whether an agent is gone for good: it was drained before, or its key is revoked."""
-        return self._agents.has_left(agent.peer, agent.about.host)
+        return self._agents.has_left(peer, host)
 
     def gone_from(self, on: str) -> Iterator[str]:
         """The agents that are gone, may come back, and match a selector."""
         selector = parse_labels(on)
         for agent in self._agents.gone():
-            if selector.items() <= agent.labels.items() and not self.has_left(agent):
+            has_left = self.has_left(agent.peer, agent.about.host)
+            if selector.items() <= agent.labels.items() and not has_left:
                 yield agent.peer
 
     def divide(self, peers: Iterable[str], due: DueVersion) -> tuple[list[str], list[str]]:
