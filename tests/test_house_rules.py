@@ -490,11 +490,11 @@ def test_modules_of_tests_have_unique_names() -> None:
 
 
 def test_the_protocol_document_knows_every_word() -> None:
-    """Broken: someone who writes a client from docs/protocol.md would meet unknown words."""
-    text = (ROOT / "docs" / "protocol.md").read_text(encoding="utf-8")
+    """Broken: the author of a client finds no explanation of unknown words."""
+    text = (ROOT / "docs/internals/protocol.md").read_text(encoding="utf-8")
     known = set(re.findall(r"[`\"]([a-z_]+)[`\"]", text))
     words = {*errors.BY_CODE, *commands.BY_NAME}
-    offenders(sorted(words - known), "words of the protocol that docs/protocol.md does not have")
+    offenders(sorted(words - known), "words that docs/internals/protocol.md does not have")
 
 
 def test_no_file_names_a_place_outside_the_project() -> None:

@@ -30,8 +30,8 @@
 
 Errors of a call to the trackers have the id of the request. The logs of the trackers have it too.
 
-The second column is the code on the wire (``docs/protocol.md`` lists them all), which each class
-has as ``code``; :func:`from_wire` maps a code to its class.
+The second column is the code on the wire (``docs/internals/protocol.md`` lists them all), which
+each class has as ``code``; :func:`from_wire` maps a code to its class.
 """
 
 from __future__ import annotations

@@ -12,8 +12,9 @@ Rules
   The piece exchange reads header and payload by exact length, with :func:`frame_length` and
   :func:`decode_body`.
 
-What to re-check when you change it: ``docs/protocol.md``, and that :meth:`FrameDecoder.feed` is
-still linear in the bytes fed whatever the chunking (``tests/property/test_wire.py``).
+What to re-check when you change it: ``docs/internals/protocol.md``, and that
+:meth:`FrameDecoder.feed` is still linear in the bytes fed whatever the chunking
+(``tests/property/test_wire.py``).
 """
 
 from __future__ import annotations

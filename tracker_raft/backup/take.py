@@ -120,8 +120,8 @@ def take_snapshot(
 ) -> dict[str, Any]:
     """Make one tracker take a snapshot of its state, and return its description.
 
-    Fields: ``docs/protocol.md``. Raises :class:`Unavailable`, also after ``deadline_s``; the
-    tracker then continues.
+    Fields: ``docs/internals/protocol.md``. Raises :class:`Unavailable`, also after ``deadline_s``;
+    the tracker then continues.
     """
     deadline = Deadline(deadline_s, client._clock)
     return client._requester.ask(

@@ -492,7 +492,7 @@ class TrackerClient(
                 the default of the client.
 
         Returns:
-            A dict with the fields that ``docs/protocol.md`` lists.
+            A dict with the fields that ``docs/internals/protocol.md`` lists.
 
         Raises:
             NoTracker: The tracker did not answer.

@@ -31,7 +31,7 @@ ASK_TIMEOUT_S = 1.0
 def ask_status(
     address: Address, timeout_s: float | None = None, identity: Credentials | None = None
 ) -> dict[str, Any]:
-    """The status of the tracker at ``address`` (``docs/protocol.md``: ``status``), asked once.
+    """The status of the tracker at ``address`` (``docs/internals/protocol.md``), asked once.
 
     ``identity``: None: connect without TLS. A tracker that does not reply is not pinged: it may be
     slow. ``timeout_s``: None: :data:`ASK_TIMEOUT_S`. Raises :class:`P2PError`.

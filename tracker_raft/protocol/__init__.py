@@ -12,5 +12,5 @@ In the order to read it:
   reports it
 * :mod:`log_view`: entries as text; :mod:`backup_format`: the header of a backup
 
-``docs/protocol.md`` specifies the protocol for authors of other clients.
+``docs/internals/protocol.md`` specifies the protocol for authors of other clients.
 """

@@ -1,6 +1,6 @@
 """All operations of the tracker by name: requests, replies and log operations.
 
-Every operation is one request map and one reply map (``docs/protocol.md`` lists them)::
+Every operation is one request map and one reply map (``docs/internals/protocol.md`` lists them)::
 
     {"id": 7, "op": "publish", "session": 3, "seq": 12, "low": 12, "name": "models/a", ...}
     {"id": 7, "ok": {...}, "at": [104, 0]}   or   {"id": 7, "error": "conflict", "message": ...}

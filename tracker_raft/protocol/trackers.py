@@ -20,7 +20,7 @@ from tracker_raft.protocol.roles import OPERATOR, READER
 
 @control("status", role=OPERATOR, phrase=None)
 class Status(Operation):
-    """The status of this tracker. Reply: see ``docs/protocol.md``."""
+    """The status of this tracker. Reply: see ``docs/internals/protocol.md``."""
 
 
 @control("stats", role=READER, phrase=None)
@@ -124,7 +124,7 @@ class SnapshotPart(Operation):
 
 @control("log", role=OPERATOR, phrase=None)
 class ReadLog(Operation):
-    """The last ``limit`` entries of this tracker's log. Reply: see ``docs/protocol.md``."""
+    """The last ``limit`` entries of this tracker's log. Reply: ``docs/internals/protocol.md``."""
 
     limit: int = 100
 

@@ -20,5 +20,5 @@ Beside the write path:
 * :mod:`divergence`: do all replicas have the same state?
 * :mod:`interfaces`: what a replica is given, so that it also runs in the simulation
 
-``docs/architecture.md`` has the mechanisms, ``docs/safety.md`` the argument.
+``docs/internals/architecture.md`` has the mechanisms, ``docs/safety.md`` the argument.
 """

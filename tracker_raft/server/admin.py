@@ -245,7 +245,7 @@ class Admin:
         ]
 
     def status(self) -> dict[str, Any]:
-        """The reply to ``status``; ``docs/protocol.md`` lists the fields."""
+        """The reply to ``status``; ``docs/internals/protocol.md`` lists the fields."""
         config, replica, links = self._config, self._replica, self._links
         status = replica.status()
         elections = status.elections

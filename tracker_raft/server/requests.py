@@ -1,7 +1,7 @@
 """Runs the requests of all clients of one tracker, each kind of operation in its own way.
 
 Every tracker answers every request. Writes and linearizable reads go through the replica, which
-forwards them to the leader. ``docs/protocol.md`` specifies the protocol.
+forwards them to the leader. ``docs/internals/protocol.md`` specifies the protocol.
 
 Limits under overload: :mod:`tracker_raft.server.connection` (requests per turn of the event loop),
 :mod:`tracker_raft.raft.proposals.admission` (writes in progress).

@@ -1,8 +1,8 @@
 """Connects to peers that asked for it through the trackers, because they could not connect here.
 
 Most peers that cannot be reached can connect to others: they are behind a router or a firewall. So
-each peer that serves other machines also listens for invitations. See ``docs/peer-protocol.md``,
-"Peers behind a router".
+each peer that serves other machines also listens for invitations. See
+``docs/internals/peer-protocol.md``, "Peers behind a router".
 
 Rules
 -----

@@ -1,4 +1,4 @@
-"""The protocol between peers (``docs/peer-protocol.md``).
+"""The protocol between peers (``docs/internals/peer-protocol.md``).
 
 * :mod:`messages`: the operations, their encoding and checks. Pure.
 * :mod:`connection`: a tuned TCP connection that carries them.

@@ -1,4 +1,4 @@
-"""The operations between peers (``docs/peer-protocol.md``). Pure.
+"""The operations between peers (``docs/internals/peer-protocol.md``). Pure.
 
 ::
 

@@ -5,7 +5,7 @@ so a selection only assigns places: a download holds at most ``fetch_peers_max``
 of a selection stay connected until :meth:`PeerSelection.release`.
 
 :class:`UcbSelection` is the default. ``bench/swarm_sim`` compares it with others, with the results
-in ``docs/swarms.md``. :class:`AnsweringFirst` and :class:`NearFirst` wrap any
+in ``docs/internals/swarms.md``. :class:`AnsweringFirst` and :class:`NearFirst` wrap any
 selection.
 """
 

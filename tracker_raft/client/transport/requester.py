@@ -34,7 +34,7 @@ may have run, it is reported as OutcomeUnknown too.
 
 A caller can interrupt each wait of its call (``interruption.py``).
 
-What to re-check when you change it: the table above against ``docs/protocol.md``, and
+What to re-check when you change it: the table above against ``docs/internals/protocol.md``, and
 ``tests/integration/test_client_exactly_once.py``.
 """
 

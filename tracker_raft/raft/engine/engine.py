@@ -2,7 +2,8 @@
 
 It is written for one version of the library's source (``pysyncobj==0.3.17``).
 ``tests/unit/tracker_raft/raft/engine/test_engine_guard.py`` fails with a clear message when another
-one is installed. ``docs/architecture.md`` says which parts of Raft are left to the library.
+one is installed. ``docs/internals/architecture.md`` says which parts of Raft are left to the
+library.
 
 The library never campaigns by itself: :meth:`Engine.campaign` lets it.
 """

@@ -13,7 +13,7 @@ Rules (PySyncObj's defect S14)
   for them. They let nodes in and decide nothing. A node that lags behind needs them: its leader, or
   a candidate that needs its vote, may not be in its own log yet.
 
-Whom a node believes (``docs/architecture.md`` has the argument)
+Whom a node believes (``docs/internals/architecture.md`` has the argument)
 ----------------------------------------------------------
 * A node is linked if its directory, by id and storage id, is a member in a configuration that this
   node holds: the one in force, the settled one, or a shown one that is *vouched for*. A longer log
