@@ -9,13 +9,14 @@ from pathlib import Path
 import click
 
 from tracker_raft.cli.target import attach, data_dir_option, pick, running
+from tracker_raft.cluster import targets
 from tracker_raft.cluster.process import log_tail
 from tracker_raft.output.printing import echo, echo_part
 from tracker_raft.system.stopping import stopped_by_signals
 
 FOLLOW_POLL_S = 0.1
 
-node_argument = click.argument("node", metavar="NODE|leader")
+node_argument = click.argument("node", metavar="NODE|leader|follower")
 
 
 @click.command(
@@ -37,7 +38,8 @@ def down(data_dir: Path | None) -> None:
 @click.command(
     short_help="Kill a tracker with SIGKILL.",
     help="""\
-    Kill a tracker with SIGKILL, as a crash would. 'leader' selects the current leader.
+    Kill a tracker with SIGKILL, as a crash would. 'leader' selects the current leader, and
+    'follower' a running tracker that does not lead.
 
     It stays down until 'restart', or until 'up --supervise' restarts it.
 
@@ -75,16 +77,18 @@ def pause(node: str, data_dir: Path | None) -> None:
 @click.command(
     short_help="Resume a paused tracker.",
     help="""\
-    Resume a paused tracker.
+    Resume a paused tracker. 'leader' and 'follower' both select the one that is paused.
 
     \b
     Example:
       p2p-cluster resume n2
     """,
 )
-@click.argument("node")
+@node_argument
 @data_dir_option
 def resume(node: str, data_dir: Path | None) -> None:
+    if node in targets.ROLES and node not in (cluster := attach(data_dir)).nodes:
+        node = targets.to_resume(node, cluster.reports())
     cluster, node, pid = running(data_dir, node)
     cluster.resume(node)
     echo(f"resumed {node} (pid {pid})")
@@ -94,7 +98,7 @@ def resume(node: str, data_dir: Path | None) -> None:
     short_help="Restart a tracker.",
     help="""\
     Restart a tracker with its data. A running tracker stops cleanly first. The command returns when
-    the tracker serves again.
+    the tracker serves again. 'follower' prefers a tracker that is down.
 
     \b
     Example:
@@ -105,8 +109,9 @@ def resume(node: str, data_dir: Path | None) -> None:
 @data_dir_option
 def restart(node: str, data_dir: Path | None) -> None:
     cluster = attach(data_dir)
-    node = pick(cluster, node)
-    cluster.terminate(node)
+    if node in targets.ROLES and node not in cluster.nodes:
+        node = targets.to_restart(node, cluster.reports())
+    node = cluster.terminate(pick(cluster, node))
     with cluster:
         cluster.restart(node)
         echo(f"restarted {node} (pid {cluster.pid(node)})")

@@ -4,7 +4,8 @@
 
     with Cluster.up(3) as cluster:
         client = TrackerClient(cluster.endpoints)
-        cluster.kill(cluster.leader())      # another one leads some milliseconds later
+        node = cluster.kill("leader")       # another one leads some milliseconds later
+        cluster.restart(node)
 
 """
 
@@ -28,7 +29,7 @@ from tracker_raft.arguments import (
     in_seconds,
 )
 from tracker_raft.client.calls.membership import CHANGE_S
-from tracker_raft.cluster import growth, ports, status
+from tracker_raft.cluster import growth, ports, status, targets
 from tracker_raft.cluster.launch import (
     NODE_COMMAND,
     POLL_S,
@@ -83,6 +84,10 @@ def _directory(data_dir: Path | str) -> Path:
     if data_dir == "":
         raise BadRequest("data_dir is empty; the current directory is '.'")
     return Path(data_dir).expanduser().absolute()
+
+
+def _not_running(node: str) -> LocalError:
+    return LocalError(f"{node} is not running; nothing was done. restart({node!r}) starts it")
 
 
 @checked_methods
@@ -312,20 +317,27 @@ class Cluster:
             time.sleep(POLL_S)
 
     def pick(self, node: str) -> str:
-        """The id of ``node``; ``leader`` selects the current leader. All methods accept both.
+        """The id of ``node``; ``leader`` selects the current leader, and ``follower`` a running
+        tracker that does not lead. All methods accept the three forms.
 
         Raises :class:`BadRequest` for an unknown node. Raises :class:`LocalError` if there is no
         leader, at once if none can be elected.
         """
         if node in self.nodes:
             return node
-        if node != "leader":
+        if node not in targets.ROLES:
             known = ", ".join(self.nodes)
-            raise BadRequest(f"no node {node!r}; the nodes are {known}, or 'leader'")
+            raise BadRequest(f"no node {node!r}; the nodes are {known}, 'leader' or 'follower'")
+        if node == "follower" and len(self.nodes) == 1:
+            raise BadRequest("a cluster of one tracker has no follower; start three, or add nodes")
         reports = self.reports()
         if sum(report.alive and not report.paused for report in reports) <= len(reports) // 2:
-            raise LocalError(f"no leader: {'; '.join(map(str, reports))}")
-        return self.leader()
+            raise LocalError(
+                f"no leader: {'; '.join(map(str, reports))}. Restart or resume trackers by their "
+                f"ids until a majority runs"
+            )
+        leader = self.leader()
+        return leader if node == "leader" else targets.follower_of(leader, self.reports())
 
     @_timeout_s_too
     def wait_ready(self, deadline_s: Duration = 30.0) -> str:
@@ -363,6 +375,8 @@ class Cluster:
 
         Raises as :meth:`TrackerClient.transfer_leadership`.
         """
+        if to in targets.ROLES:
+            to = self.pick(to)
         with self._group.client(self.endpoints) as client:
             return client.transfer_leadership(to, deadline_s=deadline_s)
 
@@ -389,13 +403,16 @@ class Cluster:
         *,
         deadline_s: Duration = CHANGE_S,
         progress: Callable[[str], None] = lambda text: None,
-    ) -> None:
-        """Remove ``node`` from the cluster. Returns when it has stopped. Its data stays.
+    ) -> str:
+        """Remove ``node`` from the cluster. Returns its id when it has stopped. Its data stays.
 
         Raises as :meth:`TrackerClient.remove_node`.
         """
         deadline_s = in_seconds(deadline_s)
+        if node in targets.ROLES:
+            node = self.pick(node)
         growth.remove(self._group, node, deadline_s, progress)
+        return node
 
     @_timeout_s_too
     def replace_node(
@@ -420,25 +437,34 @@ class Cluster:
 
     # -- faults -----------------------------------------------------------------------------------
 
-    def kill(self, node: str) -> None:
+    def kill(self, node: str) -> str:
         """Send SIGKILL to a tracker, and wait until it has ended. A stopped tracker is no error.
 
         Args:
-            node: The id of a tracker, such as ``"n2"``, or ``"leader"``.
+            node: The id of a tracker, such as ``"n2"``, or ``"leader"`` or ``"follower"``.
+
+        Returns:
+            The id of the tracker.
 
         Raises:
             BadRequest: The cluster has no such node.
 
         Example:
-            >>> cluster.kill("leader")
+            >>> node = cluster.kill("leader")
+            >>> cluster.restart(node)
         """
-        self._processes.kill(self._place(node).node)
+        node = self.pick(node)
+        self._processes.kill(node)
+        return node
 
-    def pause(self, node: str) -> None:
+    def pause(self, node: str) -> str:
         """Send SIGSTOP to a tracker, and wait until it has stopped. Its connections stay open.
 
         Args:
-            node: The id of a tracker, such as ``"n2"``, or ``"leader"``.
+            node: The id of a tracker, such as ``"n2"``, or ``"leader"`` or ``"follower"``.
+
+        Returns:
+            The id of the tracker.
 
         Raises:
             BadRequest: The cluster has no such node.
@@ -447,14 +473,21 @@ class Cluster:
         Example:
             >>> cluster.pause("n2")
         """
-        if not self._processes.pause(self._place(node).node):
-            raise LocalError(f"{node} is not running; nothing was done")
+        node = self.pick(node)
+        if not self._processes.pause(node):
+            raise _not_running(node)
+        return node
 
-    def resume(self, node: str) -> None:
+    def resume(self, node: str) -> str:
         """Send SIGCONT to a paused tracker.
 
+        A paused tracker has no role, so ``"leader"`` and ``"follower"`` both mean the paused one.
+
         Args:
-            node: The id of a tracker, such as ``"n2"``, or ``"leader"``.
+            node: The id of a tracker, such as ``"n2"``, or ``"leader"`` or ``"follower"``.
+
+        Returns:
+            The id of the tracker.
 
         Raises:
             BadRequest: The cluster has no such node.
@@ -463,18 +496,25 @@ class Cluster:
         Example:
             >>> cluster.resume("n2")
         """
-        if not self._processes.signal(self._place(node).node, signal.SIGCONT):
-            raise LocalError(f"{node} is not running; nothing was done")
+        if node not in self.nodes and node in targets.ROLES:
+            node = targets.to_resume(node, self.reports())
+        node = self.pick(node)
+        if not self._processes.signal(node, signal.SIGCONT):
+            raise _not_running(node)
+        return node
 
-    def terminate(self, node: str, grace_s: Duration = STOP_GRACE_S) -> None:
+    def terminate(self, node: str, grace_s: Duration = STOP_GRACE_S) -> str:
         """Send SIGTERM to a tracker, and wait until it has ended.
 
         A leader transfers its leadership first. A paused tracker resumes, and a stopped tracker is
         no error.
 
         Args:
-            node: The id of a tracker, such as ``"n2"``, or ``"leader"``.
+            node: The id of a tracker, such as ``"n2"``, or ``"leader"`` or ``"follower"``.
             grace_s: Send SIGKILL after this time.
+
+        Returns:
+            The id of the tracker.
 
         Raises:
             BadRequest: The cluster has no such node.
@@ -483,18 +523,26 @@ class Cluster:
             >>> cluster.terminate("n2", grace_s="5s")
         """
         grace_s = in_seconds(grace_s)
-        self._processes.terminate([self._place(node).node], grace_s)
+        node = self.pick(node)
+        self._processes.terminate([node], grace_s)
+        return node
 
     @_timeout_s_too
     def restart(
         self, node: str, wait: bool = True, deadline_s: Duration = RESTART_TIMEOUT_S
-    ) -> None:
+    ) -> str:
         """Start a tracker with its data. If it is running, kill it first.
 
+        ``"follower"`` prefers a tracker that is down. ``"leader"`` is always the current leader: to
+        start a killed leader again, pass the id that :meth:`kill` returned.
+
         Args:
-            node: The id of a tracker, such as ``"n2"``, or ``"leader"``.
+            node: The id of a tracker, such as ``"n2"``, or ``"leader"`` or ``"follower"``.
             wait: Return only when the tracker serves and, if a majority runs, knows the leader.
             deadline_s: Fail after this time, such as ``"30s"``.
+
+        Returns:
+            The id of the tracker.
 
         Raises:
             BadRequest: The cluster has no such node.
@@ -504,6 +552,8 @@ class Cluster:
             >>> cluster.restart("n2")
         """
         deadline_s = in_seconds(deadline_s)
+        if node not in self.nodes and node in targets.ROLES:
+            node = targets.to_restart(node, self.reports())
         place = self._place(node)
         until = time.monotonic() + deadline_s
         with locked(self.data_dir, deadline_s):
@@ -512,6 +562,7 @@ class Cluster:
             self._group.start(place)
         if wait:
             self._group.wait_serving((place.node,), until)
+        return place.node
 
     def start_if_down(self, node: str) -> bool:
         """Start ``node`` unless it runs, without waiting until it serves. Returns True if started.
