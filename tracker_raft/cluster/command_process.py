@@ -8,13 +8,13 @@ import select
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
 from tracker_raft.cluster.process import child_environment, log_tail
 from tracker_raft.errors import LocalError
+from tracker_raft.system import real_time as time
 
 STOP_GRACE_S = 5.0
 

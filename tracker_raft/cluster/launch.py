@@ -14,7 +14,6 @@ import os
 import secrets
 import shutil
 import sys
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
@@ -41,6 +40,7 @@ from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.output.log_format import FORMATS, LOG_LEVELS
 from tracker_raft.settings import NO_IDENTITY
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time as time
 from tracker_raft.system.locks import lock_within
 from tracker_raft.system.own_files import write_whole
 from tracker_raft.versions import OLDEST

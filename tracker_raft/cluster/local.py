@@ -14,7 +14,6 @@ from __future__ import annotations
 import functools
 import os
 import signal
-import time
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -46,6 +45,7 @@ from tracker_raft.cluster.temporary import TemporaryDirectory
 from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
+from tracker_raft.system import real_time as time
 from tracker_raft.system.own_files import require_own_directory
 
 STOP_GRACE_S = 10.0

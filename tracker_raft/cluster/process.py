@@ -19,7 +19,6 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import time
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import pairwise
@@ -30,6 +29,7 @@ import psutil
 from tracker_raft.cluster.state import NodePlace, ProcessMark
 from tracker_raft.cluster.status import NodeReport
 from tracker_raft.errors import LocalError
+from tracker_raft.system import real_time as time
 from tracker_raft.system.own_files import open_own
 
 LOG_BYTES_MAX = 16 * 1024 * 1024

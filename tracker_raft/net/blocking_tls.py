@@ -17,6 +17,7 @@ import errno
 import os
 import socket
 import ssl
+from functools import cache
 from typing import Any
 
 from tracker_raft.identity.principal import Principal
@@ -39,32 +40,39 @@ _ALERTS = {
 """Predicates to the other side, by a part of OpenSSL's name for the error. The first one counts."""
 
 
-class _Connected(ssl.SSLSocket):
-    """Closes itself if the connection is reset while ``wrap_socket`` makes it. Otherwise the call
-    would raise and leave a socket open that its caller cannot reach."""
+@cache
+def _connected(base: type[ssl.SSLSocket]) -> type[ssl.SSLSocket]:
+    """Made when it is first used, because gevent may replace ``base`` after this import."""
 
-    made = False
+    class Connected(base):  # type: ignore[valid-type,misc]
+        """Closes itself if the connection is reset while ``wrap_socket`` makes it. Otherwise the
+        call would raise and leave a socket open that its caller cannot reach."""
 
-    def getpeername(self) -> Any:
-        try:
-            return super().getpeername()
-        except OSError:
-            if self.made:
-                raise
-            self.close()
-            raise ConnectionResetError(errno.ECONNRESET, os.strerror(errno.ECONNRESET)) from None
+        made = False
+
+        def getpeername(self) -> Any:
+            try:
+                return super().getpeername()
+            except OSError:
+                if self.made:
+                    raise
+                self.close()
+                raise ConnectionResetError(
+                    errno.ECONNRESET, os.strerror(errno.ECONNRESET)
+                ) from None
+
+    return Connected
 
 
 def wrap(
     sock: socket.socket, context: ssl.SSLContext, *, server_side: bool = False
 ) -> ssl.SSLSocket:
     """TLS on a connected socket, before its handshake. Raises :class:`OSError` after a reset."""
-    context.sslsocket_class = _Connected
+    context.sslsocket_class = _connected(ssl.SSLSocket)
     secure = context.wrap_socket(
         sock, server_side=server_side, do_handshake_on_connect=False, suppress_ragged_eofs=True
     )
-    assert isinstance(secure, _Connected)
-    secure.made = True
+    secure.made = True  # type: ignore[attr-defined]
     return secure
 
 

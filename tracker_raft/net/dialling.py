@@ -15,12 +15,12 @@ import os
 import select
 import socket
 import threading
-import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from tracker_raft.config import Address
 from tracker_raft.net.waking import shut_down_by
+from tracker_raft.system import real_time as time
 from tracker_raft.system.cancel import Cancel
 
 STAGGER_S = 0.2

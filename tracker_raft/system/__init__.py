@@ -8,6 +8,7 @@
 * :mod:`few_events`: limits the events of one turn of the event loop
 * :mod:`user_dirs`: the user's directories; :mod:`own_files`: files that only their owner may write
 * :mod:`cancel`: the token that cancels blocking work
+* :mod:`real_time`: clocks that freezegun and time-machine do not change
 * :mod:`locks`: waits for the lock of a file
 * :mod:`port_range`: the ports that a cluster on this machine may choose
 * :mod:`this_machine`: its name, and what tells one start of it from the next

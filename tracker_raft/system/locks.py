@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import fcntl
-import time
+
+from tracker_raft.system import real_time as time
 
 _PAUSE_S = 0.02
 

@@ -6,6 +6,7 @@ import os
 import time
 from pathlib import Path
 
+from tracker_raft.system import real_time
 from tracker_raft.system.this_machine import boot_id
 
 
@@ -46,6 +47,6 @@ def wall_clock_start_s(pid: int) -> float | None:
     _, in_ticks, number = start.rpartition(":")
     if not in_ticks:
         return float(number)
-    boot_s = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
+    boot_s = real_time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
     # Whole seconds, as in /proc/stat: earlier releases read that, and compare with this result.
     return int(boot_s) + int(number) / os.sysconf("SC_CLK_TCK")

@@ -12,7 +12,6 @@ import secrets
 import shutil
 import stat
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
@@ -20,6 +19,7 @@ from pathlib import Path
 from tracker_raft import arguments
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.system import real_time as time
 from tracker_raft.testing.agents import POLL_S, PUBLISHER, START_S, STORE_BYTES, Agents
 from tracker_raft.testing.cluster import ChaosCluster
 from tracker_raft.unused import must_enter

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -24,6 +23,7 @@ from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.settings import NO_AGENT, NO_IDENTITY
+from tracker_raft.system import real_time as time
 
 STORE_BYTES = 32_000_000
 """The limit of each store."""

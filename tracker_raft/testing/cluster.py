@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -21,6 +20,7 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.launch import Launch, bring_up
 from tracker_raft.errors import BadRequest, NotFound, P2PError
+from tracker_raft.system import real_time as time
 from tracker_raft.testing.agents import Agents
 from tracker_raft.testing.directories import RunDirectory
 from tracker_raft.testing.namespaces import NamespaceNetwork

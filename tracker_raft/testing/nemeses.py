@@ -17,7 +17,6 @@ clock take a :class:`~tracker_raft.testing.ChaosCluster`.
 from __future__ import annotations
 
 import shutil
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
@@ -31,6 +30,7 @@ from tracker_raft.errors import LocalError
 from tracker_raft.raft.log import head
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.segments import Segment
+from tracker_raft.system import real_time as time
 from tracker_raft.testing.agent_nemeses import AGENT_NEMESES
 from tracker_raft.testing.cluster import ChaosCluster
 from tracker_raft.testing.conditions import CUT, Conditions

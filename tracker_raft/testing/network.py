@@ -9,7 +9,6 @@ import json
 import socket
 import subprocess
 import sys
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
@@ -19,6 +18,7 @@ from typing import Any, ClassVar
 from tracker_raft.cluster.ports import LOOPBACK, Hosts
 from tracker_raft.cluster.process import NEUTRAL, child_environment
 from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.system import real_time as time
 from tracker_raft.testing.conditions import Conditions
 from tracker_raft.unused import must_enter
 

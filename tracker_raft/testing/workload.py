@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import secrets
 import threading
-import time
 from itertools import count
 from types import TracebackType
 from typing import Any, Self
@@ -26,6 +25,7 @@ from tracker_raft.protocol.changes import (
     UNTAGGED,
 )
 from tracker_raft.protocol.commands import Level
+from tracker_raft.system import real_time as time
 from tracker_raft.testing.evidence import Observations, judge
 from tracker_raft.testing.linearizability import History
 from tracker_raft.testing.recorded_client import LoadRecord, RecordedClient, placeholder

@@ -7,10 +7,10 @@ is made once per call, and each step waits for the remaining time.
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.system import real_time as time
 
 Clock = Callable[[], float]
 """A monotonic clock in seconds."""

@@ -18,7 +18,6 @@ import hashlib
 import random
 import shutil
 import ssl
-import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -50,6 +49,7 @@ from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import offer
 from tracker_raft.net import blocking_tls
 from tracker_raft.protocol import commands
+from tracker_raft.system import real_time as time
 
 JOIN_S = 20.0
 PAUSE_S = 0.2

@@ -11,7 +11,6 @@ from __future__ import annotations
 import logging
 import random
 import threading
-import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -27,6 +26,7 @@ from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.renewal import renewal_due
 from tracker_raft.protocol import commands
+from tracker_raft.system import real_time as time
 
 log = logging.getLogger(__name__)
 

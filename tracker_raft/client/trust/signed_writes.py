@@ -7,7 +7,6 @@ the signature, and the client signs again.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -42,6 +41,7 @@ from tracker_raft.protocol.signatures import (
     hash_of,
     time_of,
 )
+from tracker_raft.system import real_time as time
 
 NAMES_MAX: Final = 1_000
 """Names whose next version is remembered. After that, all are asked for again."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from enum import StrEnum
 from typing import Final
@@ -13,6 +12,7 @@ from tracker_raft.arguments import (
     in_seconds,
 )
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time as time
 from tracker_raft.testing.linearizability.counterexample import Counterexample, explain
 from tracker_raft.testing.linearizability.models import Model
 from tracker_raft.testing.linearizability.operations import TimedOperation

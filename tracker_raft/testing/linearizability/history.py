@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import threading
-import time
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from math import isfinite
 from pathlib import Path
@@ -12,6 +11,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from tracker_raft.errors import Refused, Unavailable
+from tracker_raft.system import real_time as time
 from tracker_raft.testing.linearizability.operations import (
     UNKNOWN,
     FaultInterval,

@@ -1,0 +1,45 @@
+"""The clocks of this machine, also while a test of the program fakes those of :mod:`time`.
+
+Trackers and other peers live in real time. A deadline on a frozen clock never comes, and a
+certificate or signature of another year is refused. So code that runs in a program of the user
+imports this module as ``time``.
+"""
+
+from __future__ import annotations
+
+import sys
+import time as _time
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+
+def _unfrozen(name: str) -> Any:
+    """The function of :mod:`time` that freezegun replaces, whether it has done so or not."""
+    return getattr(sys.modules.get("freezegun.api"), f"real_{name}", None) or getattr(_time, name)
+
+
+# freezegun also replaces each attribute of a module that is the original function, but no wrapper.
+monotonic: Final[Callable[[], float]] = partial(_unfrozen("monotonic"))
+
+
+def _wall_clock(name: str) -> Any:
+    machine = getattr(sys.modules.get("time_machine"), "escape_hatch", None)
+    if machine is not None and machine.is_travelling():
+        return getattr(machine.time, name)
+    return _unfrozen(name)
+
+
+def time() -> float:
+    """Seconds since the epoch."""
+    return float(_wall_clock("time")())
+
+
+def time_ns() -> int:
+    """Nanoseconds since the epoch."""
+    return int(_wall_clock("time_ns")())
+
+
+def sleep(seconds: float) -> None:
+    """Looked up for each call, because gevent may replace it after this import."""
+    _time.sleep(seconds)
