@@ -10,6 +10,7 @@ import click
 from peer.cli.group import main
 from peer.cli.options import peer_options
 from tracker_raft.cli.selection import trackers_option
+from tracker_raft.cli.short_help import HELP_ALL
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "cli.md"
 COMMAND = "python -m tests.cli_page"
@@ -27,9 +28,10 @@ def prose(text):
 
 
 def options(command):
-    """The long name of each option that ``--help`` shows."""
+    """The long name of each option that ``--help-all`` shows, except for the help options."""
     shown = (one for one in command.params if isinstance(one, click.Option) and not one.hidden)
-    return [name for one in shown for name in (max(one.opts, key=len), *one.secondary_opts)]
+    names = (name for one in shown for name in (max(one.opts, key=len), *one.secondary_opts))
+    return [name for name in names if name != HELP_ALL]
 
 
 def code(words, between=" "):

@@ -97,7 +97,7 @@ class Timeline:
 
 
 @click.command(
-    short_help="Kill the leading tracker during a transfer.",
+    short_help="Watch a transfer survive a killed leader.",
     help="""\
     Copy a file from one peer to three while the leading tracker is killed.
 

@@ -31,9 +31,9 @@ _ROWS: Final = (
     cls=Program,
     commands=Commands(_ROWS),
     context_settings={"help_option_names": ["-h", "--help"]},
-    epilog="'p2p-cluster COMMAND --help' shows examples.",
     help="Distribute files to a fleet of hosts, peer to peer. A Raft cluster of trackers records "
-    "the names, their versions, and which hosts have them.",
+    "the names, their versions, and which hosts have them. Python programs use the same "
+    "cluster with 'import tracker_raft'.",
 )
 @click.version_option(package_name="tracker-raft")
 def main() -> None: ...

@@ -2,6 +2,7 @@
 a few; :mod:`group` lists them all.
 
 :mod:`program` loads and suggests commands; :mod:`common` has shared options and error handling.
+:mod:`short_help` decides which commands and options ``--help`` shows.
 :mod:`selection` finds the trackers that a command means, :mod:`target` a cluster of ``up``.
 :mod:`trackers_here` names the trackers of this machine, for a command that finds no cluster.
 :mod:`colon_warning` warns of ``NAME:TAG``; :mod:`agents_wait` waits for ``agents --wait``.

@@ -39,6 +39,7 @@ ROWS: Final = (
     (Task.BACKUP, "tracker_raft.cli.verify", "verify"),
     (Task.BACKUP, "tracker_raft.cli.log", "snapshot"),
     (Task.OTHER, "tracker_raft.cli.completion", "completion"),
+    (Task.OTHER, "tracker_raft.cli.help", "help"),
 )
 
 

@@ -11,6 +11,7 @@ import click
 
 from tracker_raft.cli.common import APP, ARGUMENTS, CLUSTER_MEANT, OF_NAMES, Guarded
 from tracker_raft.cli.hint_options import completer
+from tracker_raft.cli.short_help import FIRST_COMMANDS, HELP_ALL, add_help_all, shows_all
 from tracker_raft.cli.typed import Typed, check_typed
 from tracker_raft.errors import NotFound
 from tracker_raft.output.printing import COMPLETER, with_typed_options
@@ -18,7 +19,7 @@ from tracker_raft.system.streams import as_text
 
 
 class Task(StrEnum):
-    """The headings of ``--help`` and of the reference page, in their order."""
+    """The headings of ``--help-all`` and of the reference page, in their order."""
 
     FILES = "Share and fetch"
     NAMES = "Names and versions"
@@ -91,11 +92,13 @@ class Commands(MutableMapping[str, click.Command]):
         if name not in self._imported:
             found = vars(import_module(self._places[name][1])).values()
             commands = {one for one in found if isinstance(one, click.Command)}
-            (self._imported[name],) = (one for one in commands if one.name == name)
+            (self[name],) = (one for one in commands if one.name == name)
         return self._imported[name]
 
     def __setitem__(self, name: str, command: click.Command) -> None:
         self._places.setdefault(name, (Task.OTHER, command.__module__))
+        for one in (command, *getattr(command, "commands", {}).values()):
+            add_help_all(one)
         self._imported[name] = command
 
     def __delitem__(self, name: str) -> None:
@@ -117,12 +120,32 @@ class Program(Guarded):
 
     commands: Commands
 
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        add_help_all(self)
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        width = max(map(len, self.commands))
-        for task, names in self.commands.by_task().items():
+        sections = self._sections(whole=shows_all(ctx))
+        width = max(len(name) for names in sections.values() for name in names)
+        for heading, names in sections.items():
             rows = [(name.ljust(width), self.commands[name].get_short_help_str()) for name in names]
-            with formatter.section(task):
+            with formatter.section(heading):
                 formatter.write_dl(rows)
+        formatter.write_paragraph()
+        if not shows_all(ctx):
+            count = len(self.commands)
+            formatter.write_text(f"'{ctx.command_path} {HELP_ALL}' lists all {count} commands.")
+        formatter.write_text(f"'{ctx.command_path} COMMAND --help' shows options and examples.")
+
+    def _sections(self, *, whole: bool) -> dict[str, list[str]]:
+        """The headings of the help screen, each with the names of its commands."""
+        if whole:
+            return {task.value: names for task, names in self.commands.by_task().items()}
+        return {
+            heading: present
+            for heading, names in FIRST_COMMANDS.items()
+            if (present := [name for name in names.split() if name in self.commands])
+        }
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -175,7 +198,7 @@ class Program(Guarded):
             for other in others.split()
             if line.split()[0] in self.commands
         }
-        lines |= {"help": "--help"} | {one.name: one.opts[0] for one in self.params if one.name}
+        lines |= {one.opts[0].lstrip("-"): one.opts[0] for one in self.params}
         lines |= {name: name for name in self.commands}
         near = [word] if word in lines else _near(word, lines)
         meant = list(dict.fromkeys(lines[one] for one in near))

@@ -8,6 +8,7 @@ from typing import Final
 
 import click
 
+from tracker_raft.cli.short_help import HELP_ALL_NAME
 from tracker_raft.output.printing import echo
 from tracker_raft.system.user_dirs import APP
 
@@ -31,6 +32,8 @@ def check_typed(parent: click.Context, command: click.Command, args: list[str]) 
             _check_publishes_no_path(ctx, args[0])  # with an option of 'share'
         return {}  # click reports it when it parses the line itself
     if (asks := command.get_help_option(ctx)) and values.get(str(asks.name)) is True:
+        return {}
+    if values.get(HELP_ALL_NAME) is True:
         return {}
     typed: Typed = {}
     for one in command.params:

@@ -31,8 +31,8 @@ def refusal(*words, program=main):
 
 
 @pytest.mark.parametrize("program", [main, cluster_cli.main])
-def test_help_lists_each_command_once_under_a_task(program):
-    shown = CliRunner().invoke(program, ["--help"]).output
+def test_help_all_lists_each_command_once_under_a_task(program):
+    shown = CliRunner().invoke(program, ["--help-all"]).output
     assert "Commands:" not in shown
     listed = re.findall(r"^  ([a-z-]+)  ", shown.partition("Show this message")[2], re.MULTILINE)
     assert sorted(listed) == sorted(program.commands)
@@ -60,7 +60,8 @@ def test_no_command_of_a_listed_module_is_left_without_a_task():
         ("STATUS", "status"),
         ("transfer", "transfer-leadership"),
         ("version", "--version"),
-        ("help", "--help"),
+        ("hlep", "help"),
+        ("help-all", "--help-all"),
     ],
 )
 def test_a_wrong_command_gets_the_one_that_was_meant(word, meant):

@@ -1,0 +1,109 @@
+"""What ``--help`` shows to a newcomer, and ``--help-all``, which shows the rest.
+
+The two tables change only the help screens. Unlike click's ``hidden``, they leave every command and
+option in Tab completion, in suggestions and in the reference page.
+"""
+
+from __future__ import annotations
+
+from copy import copy
+from typing import Final
+
+import click
+
+HELP_ALL: Final = "--help-all"
+HELP_ALL_NAME: Final = "help_all"
+"""The name under which click parses :data:`HELP_ALL`."""
+
+FIRST_COMMANDS: Final = {
+    "Try a cluster on this machine": "demo up status kill restart down chaos",
+    "Share and fetch": "share get ls",
+    "Keep files on many hosts": "agent push place top",
+    "Check and clean up": "doctor uninstall",
+}
+"""The headings and commands of the program's ``--help``, in their order."""
+
+_CLUSTER: Final = "--data-dir --config --identity"
+_TUNING: Final = "--zone --up --down --pieces --http"
+_SERVING: Final = f"--listen --advertise --insecure {_TUNING}"
+RARE_OPTIONS: Final = {
+    "agent": f"--switch-timeout --hf-names --s3-names --signed-by {_SERVING} {_CLUSTER}",
+    "follow": f"--signed-by --no-agent --link {_SERVING} {_CLUSTER}",
+    "get": "--signed-by --fresh --no-agent --link --verify --sequential --deadline --durable "
+    f"{_SERVING} {_CLUSTER}",
+    "node": "--cluster --secure --trust --http-open --http-cert --http-key --election-timeout "
+    "--log-level --log-format",
+    "path": f"--signed-by --deadline {_CLUSTER}",
+    "push": f"--follow-links --rehash --allow-empty --anew --ask-hosts {_SERVING} {_CLUSTER}",
+    "share": f"--follow-links --rehash {_TUNING} {_CLUSTER}",
+    "up": "--authorities --secure --election-timeout --log-format",
+}
+"""For each command with many options: those that ``--help`` names but does not explain."""
+
+_SHOWS_ALL: Final = f"{__name__}.all"
+
+
+class HelpContext(click.Context):
+    """A context whose help screen leaves out the rare options, unless the user asked for all."""
+
+    def get_help(self) -> str:
+        if shows_all(self):
+            return super().get_help()
+        is_top_level = self.parent is not None and self.parent.parent is None
+        names = RARE_OPTIONS.get(self.command.name or "", "").split() if is_top_level else []
+        rare = [one for one in self.command.params if set(one.opts) & set(names)]
+        short = copy(self.command)
+        short.params = [one for one in short.params if one not in rare and one is not _OPTION]
+        formatter = self.make_formatter()
+        short.format_help(self, formatter)
+        if rare:
+            with formatter.section(f"More options, which {HELP_ALL} explains"):
+                _write_names(formatter, rare)
+        return formatter.getvalue().rstrip("\n")
+
+
+def shows_all(ctx: click.Context) -> bool:
+    """Whether the user asked for the whole help screen."""
+    return _SHOWS_ALL in ctx.meta
+
+
+def show_help(ctx: click.Context, *, whole: bool) -> None:
+    """Print the help screen of the command of ``ctx``, and end the program."""
+    if whole:
+        ctx.meta[_SHOWS_ALL] = True
+    click.echo(ctx.get_help(), color=ctx.color)
+    ctx.exit()
+
+
+def add_help_all(command: click.Command) -> None:
+    """Give ``command`` the short ``--help`` and the option ``--help-all``."""
+    command.context_class = HelpContext
+    if not any(HELP_ALL in one.opts for one in command.params):
+        command.params.append(_OPTION)
+
+
+def _write_names(formatter: click.HelpFormatter, options: list[click.Parameter]) -> None:
+    import textwrap  # only a help screen needs it
+
+    names = (name for one in options for name in (max(one.opts, key=len), *one.secondary_opts))
+    indent = " " * formatter.current_indent
+    # The formatter's own wrapping would break a name at a hyphen.
+    for line in textwrap.wrap(
+        "  ".join(names), formatter.width - len(indent), break_on_hyphens=False
+    ):
+        formatter.write(f"{indent}{line}\n")
+
+
+def _on_help_all(ctx: click.Context, _: click.Parameter, is_given: bool) -> None:
+    if is_given and not ctx.resilient_parsing:
+        show_help(ctx, whole=True)
+
+
+_OPTION: Final = click.Option(
+    [HELP_ALL, HELP_ALL_NAME],
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_on_help_all,
+    help="Show the help with all commands and options, and exit.",
+)
