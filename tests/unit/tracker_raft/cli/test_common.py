@@ -126,9 +126,10 @@ def test_a_failure_is_json_where_the_result_would_be() -> None:
         ("unplace", NotFound("no"), ". 'p2p-cluster placements' lists what is placed"),
         (
             "rollout",
-            NotFound("no"),
+            NotFound("m is not placed"),
             ". 'p2p-cluster placements' lists what is placed, and 'place' starts a rollout",
         ),
+        ("rollout", NotFound("no host of m is named a"), ""),
         ("remove-node", NotFound("no node"), ""),
     ],
 )
