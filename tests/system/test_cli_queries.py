@@ -87,7 +87,7 @@ def test_the_port_of_the_other_trackers_says_so(cluster: Cluster, trackers: str)
         result = run(word, "--trackers", str(place.raft))
         assert result.exit_code == 1
         assert result.stderr.startswith(
-            "error: this is a Raft port, and clients are served at another one; "
+            f"error: this is a Raft port, and clients are served at port {place.endpoint.port}; "
         )
     assert run("ls", "--trackers", f"{place.raft},{trackers}").exit_code == 0
     with Cluster.up(1, secure=False) as without:

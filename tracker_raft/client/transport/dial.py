@@ -2,6 +2,7 @@
 identity.
 
 With an identity every connection begins with TLS, and only a tracker's certificate is accepted.
+Only a Raft port that was dialled by mistake is asked without TLS, for the port for clients.
 """
 
 from __future__ import annotations
@@ -11,12 +12,14 @@ import math
 import socket
 import ssl
 
+from tracker_raft import wire
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.config import Address
-from tracker_raft.errors import BadRequest
+from tracker_raft.config import PROTOCOL_VERSION, Address
+from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.identity.credentials import Credentials, Trust, client_context, trust_in
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.net import blocking_tls, dialling, tcp
+from tracker_raft.net.raft_port import CLIENT_PORT_KEY, RAFT_PROTOCOL
 from tracker_raft.net.waking import shut_down_by
 from tracker_raft.system.cancel import interrupting
 
@@ -31,6 +34,9 @@ RENEWABLE_S = 30 * 86_400.0
 """For so long after its end, the trackers may know the key of a certificate and renew it. A mounted
 certificate may be older, because other processes have renewed the same key."""
 WITHOUT = "'--identity none' connects without TLS"
+ASK_PORT_S = 1.0
+"""Time for a Raft port to name the port for clients."""
+REFUSAL_BYTES = 4096
 
 
 class ConnectionLost(Exception):
@@ -92,7 +98,30 @@ def dial(
         return connected, round_trip_s
     if silence_s < math.inf:
         deadline = deadline.within(HANDSHAKE_SILENCES * silence_s)
-    return tls.handshake(connected, deadline), round_trip_s
+    secure = tls.handshake(connected, deadline)
+    if secure.selected_alpn_protocol() == RAFT_PROTOCOL:
+        secure.close()
+        port = _client_port(address, deadline.within(ASK_PORT_S))
+        right = Address(address.host, port) if port else "the address of its --listen"
+        raise ConnectionLost(
+            f"is a Raft port, which is only for trackers; clients are served at {right}",
+            forbidden=True,
+        )
+    return secure, round_trip_s
+
+
+def _client_port(raft: Address, deadline: Deadline) -> int | None:
+    """The port for clients that a Raft port names in its refusal of a hello without TLS. Nothing
+    proves that answer, so it is only for an error text. None: it names none in time."""
+    hello: wire.Message = {"id": 0, "op": "hello", "protocol": PROTOCOL_VERSION}
+    with contextlib.suppress(ConnectionLost, OSError, P2PError), _connect(raft, deadline) as sock:
+        sock.settimeout(max(deadline.left_s(), 0.001))
+        sock.sendall(wire.encode(hello, REFUSAL_BYTES))
+        for message in wire.FrameDecoder(REFUSAL_BYTES).feed(sock.recv(REFUSAL_BYTES)):
+            port = message.get(CLIENT_PORT_KEY)
+            if type(port) is int and 0 < port < 1 << 16:
+                return port
+    return None
 
 
 def _connect(address: Address, deadline: Deadline) -> socket.socket:
@@ -122,7 +151,7 @@ class TlsClient:
 
     def context(self) -> ssl.SSLContext:
         """For the next connection."""
-        return self._credentials.client(Trust.TRACKERS)
+        return self._credentials.client(Trust.TRACKERS, offers=(RAFT_PROTOCOL,))
 
     def check_time(self) -> None:
         """Raise :class:`ConnectionLost` if this client's certificate has ended."""
@@ -134,7 +163,7 @@ class TlsClient:
                 outdated=self._credentials.is_mounted or self._credentials.left_s() > -RENEWABLE_S,
             )
 
-    def handshake(self, sock: socket.socket, deadline: Deadline) -> socket.socket:
+    def handshake(self, sock: socket.socket, deadline: Deadline) -> ssl.SSLSocket:
         """``sock`` with TLS. Raises :class:`ConnectionLost`, and ``sock`` is then closed."""
         context = self.context()
         try:
@@ -164,6 +193,7 @@ class PinnedTls(TlsClient):
     def __init__(self, *authorities: bytes) -> None:
         """``authorities``: DER certificates. Not PEM, in which others could hide."""
         self._context = client_context()
+        self._context.set_alpn_protocols([RAFT_PROTOCOL])
         trust_in(self._context, authorities)
 
     def context(self) -> ssl.SSLContext:

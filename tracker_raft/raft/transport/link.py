@@ -17,6 +17,7 @@ from tracker_raft.boundary import Boundary
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.net import tcp
 from tracker_raft.net.admission import Place
+from tracker_raft.net.raft_port import CLIENT_PORT_KEY
 from tracker_raft.net.tls import explain
 from tracker_raft.output.rare_log import RareLog
 from tracker_raft.raft.membership import attested
@@ -186,7 +187,8 @@ class TrackerLink(asyncio.BufferedProtocol):
                 self._list_received(self._asked_for_list, message)
                 return
             if "op" in message and self.expected is None:
-                self.send(client_refused(self.links.me))
+                port = self.links.config.client_advertised.port
+                self.send({**client_refused(self.links.me), CLIENT_PORT_KEY: port})
                 self.flush()
             self._hello_received(NodeHello.from_wire(message, self.links.config.cluster))
         elif self.hello.probe:

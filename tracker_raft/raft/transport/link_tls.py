@@ -14,6 +14,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.identity.protection import Protection
+from tracker_raft.net.raft_port import RAFT_PROTOCOL
 
 
 class LinkTls:
@@ -33,7 +34,8 @@ class LinkTls:
 
     def accept(self) -> ssl.SSLContext | None:
         """To accept links and probes with."""
-        return self._own.accept(Trust.TRACKERS)
+        own = self._own.credentials
+        return None if own is None else own.server(Trust.TRACKERS, offers=(RAFT_PROTOCOL,))
 
     def accepts_clear(self) -> bool:
         """Whether links and probes without TLS are accepted."""

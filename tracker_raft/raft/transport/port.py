@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 
 from tracker_raft import wire
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Forbidden, LocalError, P2PError
 from tracker_raft.net.acceptor import Acceptor
 from tracker_raft.net.admission import Admission, AdmissionLimits, Place
+from tracker_raft.net.raft_port import CLIENT_PORT_KEY
 from tracker_raft.raft.membership.configuration import CLUSTER_MEMBERS_MAX
 from tracker_raft.raft.transport.link_tls import LinkTls
 
@@ -18,16 +20,16 @@ NODES_MAX = 4 * CLUSTER_MEMBERS_MAX
 REFUSAL_BYTES_MAX = 4096
 
 
-def refusal(error: P2PError) -> bytes:
+def refusal(client_port: int, error: P2PError) -> bytes:
     """The frame for a connection without TLS, if the port needs it: a tracker reads the reason, a
     client the error. Other connections are closed without a word."""
     if not isinstance(error, Forbidden):
         return b""
     error = Forbidden(
-        f"this is a Raft port, and clients are served at another one; {error.message}"
+        f"this is a Raft port, and clients are served at port {client_port}; {error.message}"
     )
     said = {"id": 0, **error.to_wire(), "type": "refused", "reason": error.message}
-    return wire.encode(said, REFUSAL_BYTES_MAX)
+    return wire.encode({**said, CLIENT_PORT_KEY: client_port}, REFUSAL_BYTES_MAX)
 
 
 class RaftPort:
@@ -52,7 +54,7 @@ class RaftPort:
             admission,
             factory,
             what="Raft port",
-            says=refusal,
+            says=partial(refusal, config.client_advertised.port),
             tls=tls.accept,
             clear=tls.accepts_clear,
         )
