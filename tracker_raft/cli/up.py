@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 
@@ -19,6 +20,7 @@ from tracker_raft.cluster import Cluster
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.launch import LOG_LINES_SHOWN, POLL_S
 from tracker_raft.cluster.process import log_tail
+from tracker_raft.cluster.state import Layout
 from tracker_raft.cluster.status import NodeReport
 from tracker_raft.cluster.supervise import ATTEMPTS_MAX, Supervisor
 from tracker_raft.errors import BadRequest, LocalError
@@ -27,6 +29,7 @@ from tracker_raft.output.log_format import FORMATS
 from tracker_raft.output.printing import echo, with_typed_options
 from tracker_raft.system.stopping import stopped_by_signals
 
+NODES = 3
 WATCH_POLL_S = 0.25
 SETTLE_S = 30.0
 """The first table waits this long for a node that has served and is busy now."""
@@ -37,17 +40,19 @@ SETTLE_S = 30.0
     help="""\
     Start N trackers (odd, 1 to 9) on this machine and print events until Ctrl-C, which stops them.
 
-    The same command starts them again with their data.
+    N is 3 by default. The same command starts them again with their data; without N, an existing
+    cluster keeps its size.
 
     \b
     Examples:
-      p2p-cluster up 3
+      p2p-cluster up
+      p2p-cluster up 5
       p2p-cluster up 3 --detach --data-dir ./trackers --base-port 7000
       p2p-cluster up 3 --data-dir ./restored --restore trackers.backup
       p2p-cluster up 3 --supervise --log-format json --json
     """,
 )
-@click.argument("n", type=int, metavar="N")
+@click.argument("n", type=int, metavar="[N]", required=False)
 @click.option(
     "--data-dir",
     type=given_path,
@@ -103,7 +108,7 @@ SETTLE_S = 30.0
 )
 @json_option
 def up(
-    n: int,
+    n: int | None,
     data_dir: Path | None,
     detach: bool,
     base_port: int | None,
@@ -123,6 +128,8 @@ def up(
     if authorities is not None and backup_file is None:
         raise click.UsageError("--authorities needs --restore FILE")
     directory = data_dir or default_data_dir()
+    if n is None:
+        n = _default_size(directory)
     with stopped_by_signals():
         try:
             if backup_file is not None:
@@ -150,6 +157,14 @@ def up(
                 _print_event(as_json, "stopping", None, "stopping all nodes")
         if not detach:
             _print_event(as_json, "stopped", None, "all nodes have stopped; their data stays")
+
+
+def _default_size(directory: Path) -> int:
+    """The number of trackers of the cluster in ``directory``, or that of a new cluster."""
+    with suppress(OSError):  # the start reports what is wrong with the directory
+        if (layout := Layout.load(directory.expanduser())) is not None:
+            return len(layout.nodes)
+    return NODES
 
 
 def _warn_insecure(*, asked: bool) -> None:

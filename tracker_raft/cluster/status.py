@@ -223,6 +223,12 @@ def leader_of(reports: Sequence[NodeReport]) -> str | None:
     return None
 
 
+def majority_runs(reports: Sequence[NodeReport]) -> bool:
+    """Whether enough trackers run to elect a leader. Paused ones and learners do not count."""
+    voters = [report for report in reports if report.get("votes") is not False]
+    return 2 * sum(report.alive and not report.paused for report in voters) > len(voters)
+
+
 def _voters(leader: NodeReport, reports: Sequence[NodeReport]) -> set[str]:
     """The voters according to ``leader``. Releases before 0.2.0 do not report them: then all
     nodes."""
@@ -386,7 +392,10 @@ def events(before: Sequence[NodeReport], after: Sequence[NodeReport]) -> list[Ev
         term = next(report.get("term") for report in after if report.node == now)
         found.append(Event("leader_elected", now, f"{now} leads (term {term})"))
     elif was is not None and now is None:
-        found.append(Event("leader_lost", was, f"no leader: {was} has lost its majority"))
+        why = f"{was} has lost its majority"
+        if majority_runs(after):
+            why = f"{was} no longer leads, and the running trackers hold an election"
+        found.append(Event("leader_lost", was, f"no leader: {why}"))
     return found
 
 

@@ -12,6 +12,7 @@ from tracker_raft.cluster.status import (
     degraded,
     last_backup_s,
     leader_of,
+    majority_runs,
     version_of,
 )
 from tracker_raft.config import is_loopback
@@ -87,6 +88,12 @@ def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
 
 def _leader(reports: Sequence[NodeReport]) -> Diagnosis:
     leader, changes = leader_of(reports), changes_of(reports)
+    if leader is None and majority_runs(reports):
+        advice = (
+            "Enough trackers run to elect one, so try again in a moment. If there is still none, "
+            "check their links, disks and logs"
+        )
+        return problem("leader", "there is none", "an elected leader", advice)
     if leader is None:
         advice = "Start trackers until a majority runs. Nothing can be published before that"
         return problem("leader", "there is none", "a leader with a majority", advice)
