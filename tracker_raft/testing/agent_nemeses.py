@@ -21,7 +21,7 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.system import real_time as time
 from tracker_raft.testing.agents import POLL_S, PUBLISHER, START_S, STORE_BYTES, Agents
-from tracker_raft.testing.cluster import ChaosCluster
+from tracker_raft.testing.cluster import ChaosCluster, require_chaos
 from tracker_raft.unused import must_enter
 
 FILLER_SHARES = 2, 4, 8, 16, 32, 64
@@ -64,6 +64,7 @@ def kill_agent(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
         >>> with kill_agent(cluster) as agents:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "kill_agent")
     name = _chosen(cluster.agents, who)
     cluster.agents.kill(name)
     try:
@@ -94,6 +95,7 @@ def rot_store(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
         >>> with rot_store(cluster) as agents:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "rot_store")
     agents = cluster.agents
     name = _chosen(agents, who)
     for file in _files(agents, name):
@@ -143,6 +145,7 @@ def wipe_store(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
         >>> with wipe_store(cluster) as agents:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "wipe_store")
     name = _chosen(cluster.agents, who)
     store = cluster.agents.store(name)
     shutil.rmtree(store.rename(store.with_name(f"wiped-{secrets.token_hex(4)}")), True)
@@ -174,6 +177,7 @@ def fill_store(cluster: ChaosCluster, who: str = "holder") -> Iterator[Names]:
         >>> with fill_store(cluster) as agents:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "fill_store")
     agents = cluster.agents
     name, prefix = _chosen(agents, who), f"filler-{secrets.token_hex(4)}/"
     with ExitStack() as ends:

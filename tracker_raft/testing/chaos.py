@@ -8,16 +8,17 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from itertools import count
 from types import TracebackType
-from typing import Self
+from typing import Self, cast
 
 from tracker_raft.arguments import (
     Duration,
     checked_methods,
     in_seconds,
 )
-from tracker_raft.testing.cluster import ChaosCluster
+from tracker_raft.cluster import Cluster
+from tracker_raft.testing.cluster import ChaosCluster, require_chaos
 from tracker_raft.testing.linearizability.history import History
-from tracker_raft.testing.nemeses import by_name, checked, possible
+from tracker_raft.testing.nemeses import ON_ANY_CLUSTER, by_name, checked, possible
 from tracker_raft.testing.schedule import Step, schedule
 from tracker_raft.unused import until_entered
 
@@ -49,7 +50,7 @@ class Chaos:
 
     def __init__(
         self,
-        cluster: ChaosCluster,
+        cluster: Cluster,
         *,
         seed: int | None = None,
         nemeses: Sequence[str] = (),
@@ -64,7 +65,10 @@ class Chaos:
         self.done: list[Step] = []
         """The faults that have ended."""
         self._nemeses = checked(tuple(nemeses)) or possible(cluster)
-        self._cluster = cluster
+        for name in self._nemeses:
+            if name not in ON_ANY_CLUSTER:
+                require_chaos(cluster, f"the fault {name!r}")
+        self._cluster = cast(ChaosCluster, cluster)  # as far as its faults need one
         self._history = history
         self._progress = progress
         self._changed = threading.Condition()

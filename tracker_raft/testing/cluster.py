@@ -43,6 +43,16 @@ NETWORKS: dict[str, Callable[[Path], Network]] = {
 """By the name that a test gives; the argument is the directory of the run."""
 
 
+def require_chaos(cluster: Cluster, fault: str) -> ChaosCluster:
+    """The same cluster. Raises :class:`BadRequest` if it is not a :class:`ChaosCluster`."""
+    if not isinstance(cluster, ChaosCluster):
+        raise BadRequest(
+            f"{fault} needs a ChaosCluster, found a {type(cluster).__name__}; start it with "
+            f"tracker_raft.testing.ChaosCluster.up(3), or use the fixture tracker_cluster"
+        )
+    return cluster
+
+
 @checked_methods
 class ChaosCluster(Cluster):
     """Trackers on this machine for the faults of :mod:`tracker_raft.testing.nemeses`.

@@ -10,8 +10,8 @@ minority and majority include the leader. Each fault gives the nodes that it con
 block ends, however it does, the fault ends too, and every node runs and follows the leader before
 the next line is reached; :class:`~tracker_raft.errors.LocalError` says which one does not.
 
-Those of processes and members take any :class:`~tracker_raft.Cluster`; those of network, disk and
-clock take a :class:`~tracker_raft.testing.ChaosCluster`.
+Those of processes, files and members take any :class:`~tracker_raft.Cluster`; those of network,
+disk and clock take a :class:`~tracker_raft.testing.ChaosCluster`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.segments import Segment
 from tracker_raft.system import real_time as time
 from tracker_raft.testing.agent_nemeses import AGENT_NEMESES
-from tracker_raft.testing.cluster import ChaosCluster
+from tracker_raft.testing.cluster import ChaosCluster, require_chaos
 from tracker_raft.testing.conditions import CUT, Conditions
 from tracker_raft.testing.network import CLIENTS, between
 from tracker_raft.unused import must_enter
@@ -53,14 +53,16 @@ def choose(cluster: Cluster, who: str) -> Nodes:
     nodes = cluster.nodes
     first = nodes.index(cluster.leader(deadline_s=READY_S))
     from_leader = nodes[first:] + nodes[:first]
+    if who == "follower":
+        return (cluster.pick(who),)
     size = len(nodes) // 2 + 1
-    follower, minority = from_leader[1:2], from_leader[: max(1, len(nodes) - size)]
-    return dict(zip(groups, (follower, minority, from_leader[:size], nodes), strict=True))[who]
+    minority = from_leader[: max(1, len(nodes) - size)]
+    return {"minority": minority, "majority": from_leader[:size], "all": nodes}[who]
 
 
 @contextmanager
 def _healing(
-    cluster: Cluster, restarted: Nodes = (), mend: Callable[[], None] = lambda: None
+    cluster: Cluster, restarted: Nodes = (), mend: Callable[[], object] = lambda: None
 ) -> Iterator[None]:
     """Afterwards ``mend``, start the nodes ``restarted`` again, and wait for a whole cluster."""
     try:
@@ -226,6 +228,7 @@ def isolate(
         >>> with isolate(cluster, "minority") as trackers:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "isolate")
     nodes = choose(cluster, who)
     others = [node for node in cluster.nodes if node not in nodes] + [CLIENTS] * clients
     cuts = dict.fromkeys(between(nodes, others), CUT)
@@ -253,6 +256,7 @@ def bridge(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
         >>> with bridge(cluster) as trackers:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "bridge")
     nodes = choose(cluster, who)
     others = [node for node in cluster.nodes if node not in nodes]
     half = len(others) // 2
@@ -282,6 +286,7 @@ def mute(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
         >>> with mute(cluster, "leader") as trackers:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "mute")
     nodes = choose(cluster, who)
     others = [node for node in cluster.nodes if node not in nodes]
     cuts = {(node, other): CUT for node in nodes for other in others}
@@ -312,6 +317,7 @@ def slow_network(
         >>> with slow_network(cluster, delay_s="30ms") as trackers:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "slow_network")
     conditions = Conditions(delay_s=in_seconds(delay_s), loss=loss)
     everywhere = dict.fromkeys(between(cluster.nodes, cluster.nodes), conditions)
     with _healing(cluster), cluster.network.changed(everywhere):
@@ -345,6 +351,7 @@ def slow_disk(
         >>> with slow_disk(cluster, sync_s="50ms") as trackers:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "slow_disk")
     nodes = choose(cluster, who)
     with _healing(cluster), cluster.disturbed(nodes, sync_s=sync_s):
         yield nodes
@@ -373,6 +380,7 @@ def full_disk(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
         >>> with full_disk(cluster) as trackers:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "full_disk")
     nodes = choose(cluster, who)
     with _healing(cluster), cluster.disturbed(nodes, full=True):
         yield nodes
@@ -401,6 +409,7 @@ def failing_disk(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
         >>> with failing_disk(cluster) as trackers:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "failing_disk")
     nodes = choose(cluster, who)
     with _healing(cluster, nodes), cluster.disturbed(nodes, fails=True):
         yield nodes
@@ -408,13 +417,13 @@ def failing_disk(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
 
 @arguments.checked
 @must_enter
-def flip_bit(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
+def flip_bit(cluster: Cluster, who: str = "follower") -> Iterator[Nodes]:
     """Kill trackers, flip a bit in the log of each, and check that they refuse to start.
 
     After the block, the bit is restored and the trackers start again.
 
     Args:
-        cluster: A :class:`ChaosCluster`.
+        cluster: Any :class:`~tracker_raft.Cluster`.
         who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
             ``"all"``.
 
@@ -436,13 +445,13 @@ def flip_bit(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
 
 @arguments.checked
 @must_enter
-def lose_file(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
+def lose_file(cluster: Cluster, who: str = "follower") -> Iterator[Nodes]:
     """Kill trackers, take away their newest log file, and check that they refuse to start.
 
     After the block, the file is restored and the trackers start again.
 
     Args:
-        cluster: A :class:`ChaosCluster`.
+        cluster: Any :class:`~tracker_raft.Cluster`.
         who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
             ``"all"``.
 
@@ -464,7 +473,7 @@ def lose_file(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
 
 @contextmanager
 def _refused(
-    cluster: ChaosCluster, who: str, damaged: Callable[[Path], AbstractContextManager[str]]
+    cluster: Cluster, who: str, damaged: Callable[[Path], AbstractContextManager[str]]
 ) -> Iterator[Nodes]:
     """``damaged``: damages a node's directory during a block, and says what it did."""
     nodes = choose(cluster, who)
@@ -521,14 +530,14 @@ def _lost_file(directory: Path) -> Iterator[str]:
 
 @arguments.checked
 @must_enter
-def lose_disk(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
+def lose_disk(cluster: Cluster, who: str = "follower") -> Iterator[Nodes]:
     """Kill trackers, and start them with empty directories.
 
     The other trackers refuse them, because they may have voted before. They get their data back
     after the block.
 
     Args:
-        cluster: A :class:`ChaosCluster`.
+        cluster: Any :class:`~tracker_raft.Cluster`.
         who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
             ``"all"``.
 
@@ -586,6 +595,7 @@ def drift(cluster: ChaosCluster, who: str = "leader", rate: float = 2.0) -> Iter
         >>> with drift(cluster, rate=2.0) as trackers:
         ...     record = client.lookup("models/a")
     """
+    require_chaos(cluster, "drift")
     nodes = choose(cluster, who)
     with _healing(cluster), cluster.disturbed(nodes, clock_rate=rate):
         yield nodes
@@ -675,6 +685,14 @@ NEMESES: dict[str, Nemesis] = {
 }
 """What a schedule chooses from. Those in :data:`~tracker_raft.testing.schedule.STOPPING` stop
 all writes."""
+ON_ANY_CLUSTER = frozenset(
+    {"kill-leader", "kill-follower", "kill-majority", "kill-all", "pause-leader", "pause-majority"}
+    | {"restart-leader", "rolling-restart", "flip-bit", "lose-file", "lose-disk"}
+    | {"add-member", "replace-member"}
+)
+"""The others need a :class:`ChaosCluster`."""
+OF_A_FOLLOWER = frozenset({"kill-follower", "bridge", "flip-bit", "lose-file", "lose-disk"})
+"""A single tracker cannot have these."""
 
 
 def by_name() -> dict[str, Nemesis]:
@@ -690,7 +708,11 @@ def checked(names: tuple[str, ...]) -> tuple[str, ...]:
     return names
 
 
-def possible(cluster: ChaosCluster) -> tuple[str, ...]:
+def possible(cluster: Cluster) -> tuple[str, ...]:
     """All that can happen to ``cluster``."""
-    names = by_name() if cluster.agents.names else NEMESES
-    return tuple(name for name in names if name != "delay" or cluster.network.delays)
+    if isinstance(cluster, ChaosCluster):
+        known = by_name() if cluster.agents.names else NEMESES
+        names = [name for name in known if name != "delay" or cluster.network.delays]
+    else:
+        names = [name for name in NEMESES if name in ON_ANY_CLUSTER]
+    return tuple(name for name in names if len(cluster.nodes) > 1 or name not in OF_A_FOLLOWER)

@@ -12,7 +12,7 @@ from typing import Any, Self
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import LocalError
 from tracker_raft.testing.agents import PUBLISHER
-from tracker_raft.testing.cluster import ChaosCluster
+from tracker_raft.testing.cluster import ChaosCluster, require_chaos
 from tracker_raft.testing.evidence import OFFLINE, PUSHED, ROLLED_OUT, Transfer
 from tracker_raft.testing.nemeses import kill
 
@@ -41,7 +41,7 @@ class Releases:
         """By the promise that each command puts to the test."""
         self.problems: list[str] = []
         self._cluster = cluster
-        self._agents = cluster.agents
+        self._agents = require_chaos(cluster, "Releases").agents
         self._now = now
         self._directory = cluster.data_dir.parent / "releases"
         self._pushed: dict[str, tuple[dict[str, Any], bytes]] = {}
