@@ -9,6 +9,8 @@ once.
         ...                                             # served while the block runs
     fetch("models/a", "copy.bin", trackers=["127.0.0.1:7000"])
 
+``docs/library.md`` is the guide, and ``docs/python.md`` is the reference.
+
 The packages, in the order to read them. The docstring of each one lists its modules.
 
 * :mod:`peer.content`: manifests, pieces and ranges. Pure.
@@ -58,6 +60,7 @@ if TYPE_CHECKING:
     from peer.transfer.download.downloader import Cancelled as Cancelled
     from peer.transfer.download.downloader import Download as Download
     from peer.transfer.download.downloader import NoSource as NoSource
+    from peer.transfer.fetcher.resolver import Resolved as Resolved
     from tracker_raft.settings import Settings as Settings
 
 
@@ -69,6 +72,7 @@ else:
             "api": "fetch follow list_files open path share",
             "content.manifest": "FileEntry Kind Manifest Symlink",
             "transfer.download.downloader": "Cancelled Download NoSource",
+            "transfer.fetcher.resolver": "Resolved",
             "limits": "PeerLimits",
             "node": "Peer Settings",
             "progress": "Fetched Progress",

@@ -5,9 +5,24 @@ Most programs need two names::
     from tracker_raft import Cluster, TrackerClient
 
     with Cluster.up(3) as cluster, TrackerClient(cluster.endpoints) as client:
-        client.list()
+        cluster.kill("leader")
+        print([file.name for file in client.files()])
 
-The map, in the order to read it:
+Applications use these calls of :class:`TrackerClient`::
+
+    publish, tag, untag, remove    change names
+    lookup, versions, files        read names
+    watch                          iterate over changes as they happen
+    peers                          list the peers that serve a version
+    place, wait_for_rollout        put a version on hosts
+    status                         read the state of a tracker
+
+Tests use ``kill``, ``pause``, ``resume`` and ``restart`` of :class:`Cluster`. An error says whether
+the operation happened: :class:`Refused` (no), :class:`Unavailable` (no, but try again) or
+:class:`OutcomeUnknown` (perhaps). The package ``peer`` moves the files. ``docs/library.md`` is the
+guide.
+
+The modules, in the order to read them:
 
 * :mod:`tracker_raft.errors`: all errors, divided by whether the operation happened
 * :mod:`tracker_raft.config`, :mod:`tracker_raft.settings`: limits and timing; settings of the user
@@ -41,8 +56,11 @@ if TYPE_CHECKING:
     from tracker_raft.client import Assignments as Assignments
     from tracker_raft.client import AuditedChange as AuditedChange
     from tracker_raft.client import AuthorityState as AuthorityState
+    from tracker_raft.client import Committed as Committed
+    from tracker_raft.client import Draining as Draining
     from tracker_raft.client import KeyState as KeyState
     from tracker_raft.client import MemberState as MemberState
+    from tracker_raft.client import MissingCopies as MissingCopies
     from tracker_raft.client import NamespaceMember as NamespaceMember
     from tracker_raft.client import NamespaceState as NamespaceState
     from tracker_raft.client import OpenJoinLine as OpenJoinLine
@@ -62,6 +80,7 @@ if TYPE_CHECKING:
     from tracker_raft.client import Rollout as Rollout
     from tracker_raft.client import RolloutFailed as RolloutFailed
     from tracker_raft.client import RolloutHost as RolloutHost
+    from tracker_raft.client import Staged as Staged
     from tracker_raft.client import Switches as Switches
     from tracker_raft.client import SwitchFailure as SwitchFailure
     from tracker_raft.client import Tagged as Tagged
@@ -69,8 +88,12 @@ if TYPE_CHECKING:
     from tracker_raft.client import Turn as Turn
     from tracker_raft.client import Undone as Undone
     from tracker_raft.client import UserState as UserState
+    from tracker_raft.client import VersionCopies as VersionCopies
     from tracker_raft.client import Watch as Watch
+    from tracker_raft.client.calls.copies import HeldCopies as HeldCopies
+    from tracker_raft.client.calls.invitations import InvitationStream as InvitationStream
     from tracker_raft.cluster import Cluster as Cluster
+    from tracker_raft.cluster.status import NodeReport as NodeReport
     from tracker_raft.config import Address as Address
     from tracker_raft.config import ClientConfig as ClientConfig
     from tracker_raft.errors import BadArgument as BadArgument
@@ -99,6 +122,8 @@ if TYPE_CHECKING:
     from tracker_raft.errors import Unavailable as Unavailable
     from tracker_raft.errors import UnknownOperation as UnknownOperation
     from tracker_raft.errors import Unsupported as Unsupported
+    from tracker_raft.identity.credentials import Credentials as Credentials
+    from tracker_raft.identity.signer_trust import SignerTrust as SignerTrust
     from tracker_raft.protocol.changes import Change as Change
     from tracker_raft.protocol.commands import AccessRole as AccessRole
     from tracker_raft.protocol.commands import AgentReport as AgentReport
@@ -115,6 +140,9 @@ if TYPE_CHECKING:
     from tracker_raft.protocol.commands import RotateMode as RotateMode
     from tracker_raft.protocol.commands import SwitchState as SwitchState
     from tracker_raft.protocol.commands import TurnStep as TurnStep
+    from tracker_raft.protocol.operation import Operation as Operation
+    from tracker_raft.protocol.publishers import PublisherList as PublisherList
+    from tracker_raft.settings import Settings as Settings
 else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
@@ -123,7 +151,8 @@ else:
             "KeyState MemberState NamespaceMember NamespaceState OpenJoinLine "
             "OriginUpdate OriginState Page PartClaim PeerPage Placement Published "
             "Quota QuotaUse Reply RequestedRole RetentionPolicy Rollout RolloutHost "
-            "Switches SwitchFailure Tagged TrackerClient Turn Undone UserState Watch",
+            "Switches SwitchFailure Tagged TrackerClient Turn Undone UserState Watch "
+            "Committed Draining MissingCopies Staged VersionCopies",
             "client.rollout_wait": "RolloutFailed",
             "cluster": "Cluster",
             "config": "Address ClientConfig",
@@ -136,6 +165,14 @@ else:
             "protocol.commands": "AccessRole AgentReport AgentState ContentId FetchState "
             "FileRecord Level NamespaceRole NewFile PeerRecord RequestState RolloutState "
             "RotateMode SwitchState TurnStep",
+            "client.calls.copies": "HeldCopies",
+            "client.calls.invitations": "InvitationStream",
+            "cluster.status": "NodeReport",
+            "identity.credentials": "Credentials",
+            "identity.signer_trust": "SignerTrust",
+            "protocol.operation": "Operation",
+            "protocol.publishers": "PublisherList",
+            "settings": "Settings",
         },
         renamed={"Swarm": "PeerPage"},
     )

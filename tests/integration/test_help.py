@@ -31,7 +31,7 @@ EVERYDAY = {
     "Peer": "share share_each fetch open path list_files resolve wait_for_copies",
     "TrackerClient": "lookup list files remove watch status versions tag untag set_retention place "
     "unplace placements agents rollout wait_for_rollout retry_rollout keep copies drain join_line "
-    "bind_origin publish skip_host undo_rollout",
+    "bind_origin publish skip_host undo_rollout peers",
     "Cluster": "up attach leader wait_ready kill pause resume terminate restart down",
     "ChaosCluster": "up",
 }

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from tracker_raft import deprecated
 from tracker_raft.client.trust.decision import is_refusal
 from tracker_raft.protocol.commands import (
@@ -314,20 +316,33 @@ def _failed_to_switch(one: SwitchFailure | RolloutHost) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """One page of a listing, by name. ``more``: further pages follow."""
+    """One page of a listing, by name. ``more``: further pages follow.
+
+    Iterating gives the ``files`` of this page only; :meth:`TrackerClient.files` reads all pages.
+    An empty page is true, so test and count ``page.files``.
+    """
 
     files: tuple[FileRecord, ...]
     more: bool
     index: int = 0
     """The log index that it reflects. A watch from the next index reports all later changes."""
 
+    def __iter__(self) -> Iterator[FileRecord]:
+        return iter(self.files)
+
 
 @dataclass(frozen=True, slots=True)
 class PeerPage:
-    """Some of the ``total`` peers of a content."""
+    """Some of the ``total`` peers of a content.
+
+    Iterating gives the ``peers`` of this page only. An empty page is true, so test ``page.total``.
+    """
 
     peers: tuple[PeerRecord, ...]
     total: int
+
+    def __iter__(self) -> Iterator[PeerRecord]:
+        return iter(self.peers)
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 ::
 
-    with TrackerClient(["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"]) as tracker:
+    with TrackerClient(["10.0.0.1:7000", "10.0.0.2:7000", "10.0.0.3:7000"]) as tracker:
         tracker.publish("models/a", content=content_id, size=..., manifest_bytes=..., ...)
         record = tracker.lookup("models/a")
 
@@ -34,7 +34,7 @@ import logging
 import os
 import random as random_module
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, Self
 
@@ -87,6 +87,7 @@ from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.tickets import Tickets
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, Level, Operation, content_bytes
+from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.settings import Settings, addresses_among, trackers_meant
 
 FILES_PAGE = 500
@@ -116,16 +117,34 @@ class TrackerClient(
 ):
     """A client of a tracker cluster. It fails over to any live tracker.
 
-    Use it in a ``with`` statement, or call :meth:`close`. It connects on the first call, and any
-    thread may use it. Times, sizes and rates may be text as in ``p2p.toml``, and labels may be a
-    dict.
+    Applications use these calls::
+
+        publish(name, content=...)   record a version of a name
+        lookup(reference)            find NAME, NAME@TAG, NAME@vN or a content id
+        versions(name)               list the versions of a name
+        files(prefix)                iterate over all names
+        tag(name, tag, version)      point a tag at a version
+        untag(name, tag)             remove a tag
+        remove(name)                 remove a name or one version
+        watch(prefix)                iterate over changes as they happen
+        peers(reference)             list the peers that serve a version
+        place(reference)             tell hosts to keep a version
+        wait_for_rollout(reference)  wait until those hosts have it
+        status()                     read the state of a tracker
+
+    ``docs/library.md`` is the guide. ``docs/python.md`` sorts the other methods, most of which are
+    for operators, agents and peers.
+
+    Use the client in a ``with`` statement, or call :meth:`close`. It connects on the first call,
+    and any thread may use it. Times, sizes and rates may be text as in ``p2p.toml``, and labels may
+    be a dict.
 
     Every method may raise :class:`BadRequest` for an invalid argument, :class:`Forbidden` if the
     caller's role is too low, :class:`Unavailable` if no tracker or leader answers, and
     :class:`LocalError` if the client is closed. A write may raise :class:`OutcomeUnknown`.
 
     Args:
-        trackers: A list of addresses, such as ``["10.0.0.1:7001"]``. One live tracker is enough.
+        trackers: A list of addresses, such as ``["10.0.0.1:7000"]``. One live tracker is enough.
             None uses the settings. The client logs and ignores invalid addresses, unless all are
             invalid.
         identity: The directory with the credentials, or ``"none"`` to connect without them. None
@@ -143,7 +162,7 @@ class TrackerClient(
         Damaged: The credentials are corrupt.
 
     Example:
-        >>> with TrackerClient(["127.0.0.1:7001"]) as client:
+        >>> with TrackerClient(["127.0.0.1:7000"]) as client:
         ...     print(client.lookup("models/a").version)
     """
 
@@ -272,7 +291,7 @@ class TrackerClient(
                 the default of the client.
 
         Returns:
-            A :class:`Page` with the newest version of each name.
+            A :class:`Page` with the newest version of each name. Iterating gives this page only.
 
         Raises:
             BadRequest: An argument is invalid.
@@ -460,21 +479,47 @@ class TrackerClient(
         *,
         limit: int = 50,
         skip: int = 0,
-        level: Level = Level.LOCAL,
+        level: Level | None = None,
         deadline_s: Duration | None = None,
     ) -> PeerPage:
-        """The peers that serve ``content``, complete ones first. An unknown content has none.
+        """List the peers that serve a version, complete ones first.
 
-        ``limit``: 1 to 200. ``skip`` rotates the list, so that callers with different values get
-        different peers. With a certificate, this also gets a ticket for the content when one is
-        due.
+        With a certificate, this also gets a ticket for the content when one is due.
+
+        Args:
+            content: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. An unknown id has no
+                peers.
+            limit: The size of the page, from 1 to 200.
+            skip: Rotate the list, so that callers with different values get different peers.
+            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
+                None means linearizable for a name, and local for a content id.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            A :class:`PeerPage`. Iterating gives up to ``limit`` of its ``total`` peers.
+
+        Raises:
+            NotFound: The name or version does not exist.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> addresses = [one.address for one in client.peers("models/a@stable")]
         """
+        call: Callable[..., Reply] = partial(self.call, deadline_s=deadline_s)
+        if isinstance(content, str) and parse_content_hex(content) is None:
+            # The look-up and the listing share one deadline.
+            call = partial(self._call, deadline=self._deadline(deadline_s))
+            level = level or Level.LINEARIZABLE
+            content = self.lookup(content, level=level, deadline_s=deadline_s).content
+        level = level or Level.LOCAL
         found, tickets = content_bytes(content), self.tickets
         due = tickets is not None and tickets.is_due(found)
         operation = commands.Peers(found, limit, skip, due)
         if due and tickets is not None and not tickets.of(found) and level is Level.LOCAL:
             level = Level.SESSION  # the tracker has to know the name that was looked up
-        reply = self.call(operation, level=level, deadline_s=deadline_s)
+        reply = call(operation, level=level)
         if tickets is not None:
             read_reply(operation, reply, partial(learn_tickets, tickets, content=found))
         return read_reply(operation, reply, swarm_of)
@@ -533,7 +578,10 @@ class TrackerClient(
         deadline_s: Duration | None = None,
     ) -> Reply:
         """Run any operation. ``level`` is for reads (None: linearizable)."""
-        reply = self._requester.call(operation, self._deadline(deadline_s), level)
+        return self._call(operation, self._deadline(deadline_s), level)
+
+    def _call(self, operation: Operation, deadline: Deadline, level: Level | None) -> Reply:
+        reply = self._requester.call(operation, deadline, level)
         if self._renewal is not None:
             self._renewal.after_call()
         return reply
