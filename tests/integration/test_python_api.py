@@ -6,8 +6,8 @@ import asyncio
 import dataclasses
 import inspect
 import threading
-from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -80,21 +80,24 @@ def test_what_is_hashed_is_a_phase(tmp_path: Path) -> None:
 
 
 def test_a_cancelled_task_ends_its_fetch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Broken: docs/fetching.md shows asyncio a way that goes on fetching; the loop would wait for
+    """Broken: docs/library.md shows asyncio a way that goes on fetching; the loop would wait for
     its thread, here for an hour."""
-    page = (Path(__file__).parents[2] / "docs" / "fetching.md").read_text(encoding="utf-8")
-    section = page.split("## From asyncio", 1)[1]
-    written = section.split("```python\n", 1)[1].split("```", 1)[0]
+    page = (Path(__file__).parents[2] / "docs" / "library.md").read_text(encoding="utf-8")
+    section = page.split("## Use it from asyncio", 1)[1]
+    written = section.split("```python\n", 1)[1].split("\nassert ", 1)[0]
     trackers = FakeClient()
     with Peer(client=trackers) as peer:
-        room = {"asyncio": asyncio, "threading": threading}
-        room["fetch"] = partial(peer.fetch, stall_timeout_s=3600)
+
+        def fetch(name: bytes, dest: Path, *, trackers: object, cancel: threading.Event) -> object:
+            return peer.fetch(name, dest, cancel=cancel, stall_timeout_s=3600)
+
+        room = {"peer": SimpleNamespace(fetch=fetch), "cluster": SimpleNamespace(endpoints=[])}
         exec(written, room)
 
         async def cancelled() -> None:
             loop, fetches = asyncio.get_running_loop(), asyncio.Event()
             trackers.on_peers = lambda: loop.call_soon_threadsafe(fetches.set)
-            task = asyncio.create_task(room["fetched"](CONTENT, tmp_path / "x"))
+            task = asyncio.create_task(room["fetch"](CONTENT, tmp_path / "x"))
             await fetches.wait()
             task.cancel()
             with pytest.raises(asyncio.CancelledError):

@@ -1,0 +1,48 @@
+"""docs/library.md: its examples run in order, as one program of a new user."""
+
+import re
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from processes import python
+
+import tracker_raft
+from tracker_raft import OutcomeUnknown, TrackerClient
+
+DOCS = Path(__file__).parents[2] / "docs"
+TEXT = (DOCS / "library.md").read_text(encoding="utf-8")
+EXAMPLES = re.findall(r"^```python\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
+
+
+@pytest.mark.full
+@pytest.mark.seconds(180)
+def test_the_examples_run_in_order_from_an_empty_home(own_machine, monkeypatch):
+    home = own_machine / "home"
+    home.mkdir()
+    monkeypatch.setenv("HOME", str(home))
+    recorded = "print(*sorted({operation.input[0] for operation in history}))"
+    (home / "guide.py").write_text("\n".join([*EXAMPLES, recorded]), encoding="utf-8")
+    said = python("-W", "error", "guide.py", cwd=home, limit_s=170)
+    assert re.fullmatch(r"127\.0\.0\.1:\d+ True\nConflict\nno majority\nread write\n", said)
+
+
+@pytest.mark.parametrize("happened", [True, False])
+def test_the_example_finds_out_whether_a_write_without_a_reply_happened(happened):
+    def tag(name, tag, version):
+        raise OutcomeUnknown("the reply was lost")
+
+    record = SimpleNamespace(version=2 if happened else 1)
+    client = SimpleNamespace(tag=tag, lookup={"models/a@stable": record}.get)
+    names = {"client": client, "OutcomeUnknown": OutcomeUnknown}
+    (example,) = [one for one in EXAMPLES if "def promote" in one]
+    exec(example.partition("\nassert ")[0], names)
+    assert names["promote"](2) is happened
+
+
+def test_help_leads_with_the_same_calls_for_the_package_and_the_client():
+    calls = re.findall(r"^ +(\w+)\(.*\)  ", TrackerClient.__doc__, re.MULTILINE)
+    rows = re.findall(r"^    ([a-z][a-z_, ]+?)  +[a-z]", tracker_raft.__doc__, re.MULTILINE)
+    assert sorted(calls) == sorted(", ".join(rows).split(", "))
+    assert set(re.findall(r"\bclient\.(\w+)\(", TEXT)) - {"close"} <= set(calls)
+    assert set(calls) <= set(dir(TrackerClient))
