@@ -33,7 +33,6 @@ import json
 import logging
 import os
 import random as random_module
-import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, Self
@@ -85,10 +84,12 @@ from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.tickets import Tickets
+from tracker_raft.net import cooperative
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, Level, Operation, content_bytes
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.settings import Settings, addresses_among, trackers_meant
+from tracker_raft.system import real_time as time
 
 FILES_PAGE = 500
 """Names per page of :meth:`TrackerClient.files`. They have up to 1 KiB each, so together half the
@@ -176,6 +177,7 @@ class TrackerClient(
         random: random_module.Random | None = None,
         clock: Clock = time.monotonic,
     ) -> None:
+        cooperative.check_patches()
         self.config = config or ClientConfig()
         self._clock = clock
         meant = settings or Settings.load()
