@@ -6,9 +6,9 @@ the answer is late, each tracker is asked at once too.
 
 from __future__ import annotations
 
+import queue
 from collections.abc import Callable
 from functools import partial
-from queue import Empty, SimpleQueue
 from typing import Final
 
 from peer.tasks import Cancel, Scope, interrupted_by
@@ -25,7 +25,7 @@ def hedged_lookup(scope: Scope, client: Trackers, name: str, deadline_s: float) 
     """As :meth:`TrackerClient.lookup`. The first record or refusal counts. The other look-ups go
     on until their deadline or the end of ``scope``, so that the client learns who is dead."""
     cancel = Cancel(scope.cancel, interrupting() or scope.cancel)
-    results = SimpleQueue[FileRecord | Exception]()
+    results: queue.SimpleQueue[FileRecord | Exception] = queue.SimpleQueue()  # gevent replaces it
 
     def ask(look_up: Callable[[], FileRecord], conclusive: type[Exception]) -> None:
         try:
@@ -41,7 +41,7 @@ def hedged_lookup(scope: Scope, client: Trackers, name: str, deadline_s: float) 
     start(partial(client.lookup, name, deadline_s=deadline_s), Exception)
     try:
         result = results.get(timeout=deadline_s * HEAD_START)
-    except Empty:
+    except queue.Empty:
         left_s = deadline_s * (1 - HEAD_START)
         for tracker in client.endpoints:
             start(partial(client.lookup_at, tracker, name, deadline_s=left_s), Refused)
