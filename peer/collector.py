@@ -22,7 +22,9 @@ THREAD_NAME = "peer-close"
 
 _phases: OrderedDict[str, object] = OrderedDict.fromkeys(("start", "stop"))
 """The collector's latest report of each phase. The current phase is last."""
-_this_thread = threading.local()
+_gevent = sys.modules.get("gevent.monkey")
+# gevent's replacement runs Python code, which fails while a greenlet or the program ends.
+_this_thread = (threading.local if _gevent is None else _gevent.get_original("_thread", "_local"))()
 """The reports that it made in this thread."""
 # None of these is written in Python: Ctrl-C would be raised inside of it, and be ignored there.
 _CALLBACKS: list[Any] = [_phases.__setitem__, _phases.move_to_end, _this_thread.__setattr__]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import threading
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -23,6 +22,7 @@ from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.errors import BadRequest, LocalError, NotFound, NotTrusted, P2PError
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord
+from tracker_raft.system import real_time as time
 
 STALLED_S: Final = 1.0
 """A fetch without progress for this long checks for a newer version, and again at this interval."""

@@ -15,6 +15,12 @@ from tracker_raft.config import Address
 from tracker_raft.errors import LocalError
 from tracker_raft.http.port import USUAL, Handler, HttpPort, PortLimits
 from tracker_raft.net import sockets
+from tracker_raft.system import real_time
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    def time(self) -> float:
+        return real_time.monotonic()
 
 
 class HttpThread:
@@ -53,7 +59,8 @@ class HttpThread:
 
     def _run(self) -> None:
         try:
-            asyncio.run(self._serve())
+            with asyncio.Runner(loop_factory=_Loop) as runner:
+                runner.run(self._serve())
         except OSError as error:
             reason = error.strerror or error
             raise LocalError(f"cannot listen on HTTP address {self._bind}: {reason}") from None

@@ -14,7 +14,6 @@ import glob
 import os
 import secrets
 import threading
-import time
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Self
@@ -69,6 +68,7 @@ from tracker_raft.protocol.commands import (
     parse_content_hex,
 )
 from tracker_raft.settings import NO_AGENT, PieceEncryption, Settings, pieces_of, trackers_meant
+from tracker_raft.system import real_time as time
 from tracker_raft.system.cancel import interrupting
 from tracker_raft.system.this_machine import host_name
 

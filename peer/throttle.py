@@ -8,8 +8,9 @@ to wait first. So pieces stay whole and the average rate holds.
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Callable
+
+from tracker_raft.system import real_time as time
 
 BURST_S = 0.1
 """The bucket holds what flows in within this time."""

@@ -35,7 +35,6 @@ import os
 import secrets
 import stat
 import struct
-import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
@@ -45,6 +44,7 @@ import msgpack
 from peer.content.pieces import HASH_BYTES
 from tracker_raft.config import MIB
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time as time
 from tracker_raft.system.user_dirs import user_cache
 
 ENVIRONMENT = "P2P_HASH_CACHE"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import os
 import threading
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from peer.progress import Fetched, Progress
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import ContentId, FileRecord
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time as time
 
 OTHERS_POLL_S = 0.2
 SCANS_MAX = 3

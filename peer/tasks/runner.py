@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 
 from tracker_raft.errors import Busy
+from tracker_raft.system import real_time as time
 
 if TYPE_CHECKING:
     from peer.tasks.scope import Loop

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -25,6 +24,7 @@ from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, Unavailable
 from tracker_raft.protocol.commands import ContentId
+from tracker_raft.system import real_time as time
 
 REPORT_S: Final = 0.1
 """Between two progress reports of a copy."""

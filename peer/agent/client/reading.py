@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import logging
-import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, BinaryIO, Final
@@ -20,6 +19,7 @@ from peer.agent.client.connection import (
 )
 from peer.agent.client.stored_file import StoredFileReader
 from peer.reading.file_object import SeekableFile, buffered
+from tracker_raft.system import real_time as time
 from tracker_raft.system.cancel import Cancel
 
 if TYPE_CHECKING:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import threading
-import time
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
@@ -16,6 +15,7 @@ from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time as time
 
 LOOKUPS_MAX: Final = 10_000
 BELOW_S: Final = 1.0

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 import stat
-import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,6 +18,7 @@ from peer.store import ContentStore
 from peer.store.layout import STORED_NS
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import ContentId
+from tracker_raft.system import real_time as time
 
 
 def already_linked(

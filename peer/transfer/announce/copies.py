@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable
 
 from peer.trackers import Trackers
 from tracker_raft.errors import Unavailable
+from tracker_raft.system import real_time as time
 
 COPIES_POLL_S = 0.5
 COPIES_DEADLINE_S = 5.0

@@ -15,7 +15,6 @@ Rules
 from __future__ import annotations
 
 import threading
-import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -36,6 +35,7 @@ from peer.transfer.delta.outline import Chunk, average_bytes
 from peer.transfer.delta.parts import apply_patch, bytes_of, reference_of
 from peer.transfer.delta.sending import WORKERS, DeltaSender
 from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.system import real_time as time
 
 MISSING_BYTES_MIN: Final = 32 * 1024
 """Less than this takes no longer than the round trip for an outline."""

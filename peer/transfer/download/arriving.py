@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from threading import TIMEOUT_MAX
@@ -13,6 +12,7 @@ from peer.content.pieces import Span
 from peer.files.partial import PartialChanged
 from peer.tasks import Cancel
 from tracker_raft.errors import Damaged, LocalError, NotFound, Unavailable
+from tracker_raft.system import real_time as time
 
 if TYPE_CHECKING:
     from peer.files.store import Store

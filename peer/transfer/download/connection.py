@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import itertools
 import select
-import time
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
@@ -52,6 +51,7 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol.commands import Operation, PeerRecord
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time as time
 from tracker_raft.system import syscalls
 
 if TYPE_CHECKING:

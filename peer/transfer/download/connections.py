@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import threading
-import time
 from collections.abc import Callable
 from functools import partial
 
@@ -26,6 +25,7 @@ from peer.transfer.swarm.known_peers import FRUITLESS_MAX
 from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.system import real_time as time
 
 THREADS_MAX = 256
 CONNECTIONS_PER_PEER = 2

@@ -22,7 +22,6 @@ from __future__ import annotations
 import math
 import random
 import threading
-import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -70,6 +69,7 @@ from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol import failure_phrases
 from tracker_raft.protocol.commands import ContentId, PeerRecord
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time as time
 
 if TYPE_CHECKING:
     from peer.transfer.delta.receiving import DeltaReceiver

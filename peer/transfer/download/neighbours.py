@@ -17,7 +17,6 @@ import os
 import select
 import socket
 import threading
-import time
 from functools import partial
 
 from peer.tasks import Scope
@@ -27,6 +26,7 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.net.dialling import is_number
 from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.system import real_time as time
 from tracker_raft.system.syscalls import listening_user
 
 ANSWER_S = 1.0
@@ -91,14 +91,7 @@ class Neighbours:
     @property
     def left_alone(self) -> bool:
         """Whether the peer from :meth:`take` has ended."""
-        if self._holder is None:
-            return False
-        try:
-            return not self._holder.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
-        except BlockingIOError:
-            return False
-        except OSError:
-            return True
+        return self._holder is not None and not _is_open(self._holder)
 
     def linger(self) -> None:
         """After a fetch: wait for others that still fetch from this one."""
@@ -109,7 +102,7 @@ class Neighbours:
                 if waiting is None:
                     return
                 ends = select.poll()
-                ends.register(waiting, 0)  # a hang-up is always reported
+                ends.register(waiting, select.POLLIN)  # nothing but the end can come
             ends.poll(left_s * 1000)
 
     def close(self) -> None:
@@ -151,7 +144,7 @@ class Neighbours:
                 raise BadRequest("another user has taken the name")
             with self._scope.cancel.waking(partial(shut, holder)):
                 record = PeerRecord.from_wire(json.loads(holder.recv(ANSWER_BYTES_MAX)))
-            holder.settimeout(None)  # with one, Python would wait in spite of MSG_DONTWAIT
+            holder.setblocking(False)
             with self._lock:
                 if self._scope.cancel.is_set():
                     return record
@@ -166,12 +159,13 @@ class Neighbours:
         try:
             with self._scope.cancel.waking(partial(shut, listener)):
                 one, _ = listener.accept()
+            one.setblocking(False)
             with self._lock:
                 for gone in [other for other in self._waiting if not _is_open(other)]:
                     self._waiting.remove(gone)
                     gone.close()
                 self._waiting.append(one)
-            one.send(json.dumps(self._record.to_wire()).encode(), socket.MSG_DONTWAIT)
+            one.send(json.dumps(self._record.to_wire()).encode())
         except OSError:
             return RETRY_S
         return 0.0
@@ -182,9 +176,10 @@ class Neighbours:
 
 
 def _is_open(connection: socket.socket) -> bool:
-    """Whether the other side is still connected; it never sends anything."""
+    """Whether the other side is still connected; it never sends anything. The socket must not
+    block."""
     try:
-        return bool(connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT))
+        return bool(connection.recv(1))
     except BlockingIOError:
         return True
     except OSError:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -16,6 +15,7 @@ from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time as time
 
 
 @dataclass(frozen=True)

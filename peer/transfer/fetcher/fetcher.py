@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import os
 import tempfile
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -32,6 +31,7 @@ from peer.transfer.fetcher.sources import Sources
 from tracker_raft.errors import LocalError, NotFound, Unavailable
 from tracker_raft.output.hints import quoted_command
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, FileRecord, parse_content_hex
+from tracker_raft.system import real_time as time
 from tracker_raft.system.cancel import interrupting
 
 if TYPE_CHECKING:

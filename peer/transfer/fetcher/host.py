@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -23,6 +22,7 @@ from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.settings import NO_AGENT
+from tracker_raft.system import real_time as time
 
 PROBE_MIN_S: Final = 0.1
 

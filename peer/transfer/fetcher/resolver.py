@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import logging
 import math
-import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -45,6 +44,7 @@ from tracker_raft.errors import (
 from tracker_raft.output.units import duration
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time as time
 from tracker_raft.system.user_dirs import user_state
 
 REPLACED_MAX: Final = 3

@@ -18,7 +18,6 @@ If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times.
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
@@ -44,6 +43,7 @@ from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import ContentId
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time as time
 
 ATTEMPTS_MAX: Final = 3
 DESCRIBED_POLL_S: Final = 0.1

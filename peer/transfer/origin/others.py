@@ -7,7 +7,6 @@ Their reads do not say which version they return, so it is looked up again after
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Final
@@ -27,6 +26,7 @@ from peer.transfer.origin.files import (
 from peer.transfer.origin.session import retry_after_s
 from peer.transfer.origin.urls import decoded_url, in_either_spelling
 from tracker_raft.config import MIB
+from tracker_raft.system import real_time as time
 
 STEP_BYTES_MIN: Final = MIB // 4
 STEP_BYTES_MAX: Final = 8 * MIB

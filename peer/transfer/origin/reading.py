@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final
@@ -25,6 +24,7 @@ from peer.transfer.origin.files import (
 from peer.transfer.origin.interfaces import PieceTaker
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import P2PError
+from tracker_raft.system import real_time as time
 
 REPORT_S: Final = 0.25
 """Pieces that were read within this time are reported together."""

@@ -12,6 +12,8 @@ in the kernel: ``SO_RCVTIMEO`` and ``SO_SNDTIMEO``. Files go out by ``sendfile``
   ``poll`` waits for the rest within the time limit.
 * ``sendfile`` would send clear text, so files are read into a buffer.
 * ``pending`` bytes were received and decrypted already: no poll reports them.
+
+**Under gevent** no socket blocks in the kernel, so ``poll`` waits in the clear too.
 """
 
 from __future__ import annotations
@@ -23,14 +25,19 @@ import socket
 import ssl
 import struct
 import threading
-import time
+from collections.abc import Callable
+from typing import TypeVar
 
 from peer.limits import HELLO_TIMEOUT_S
 from peer.transfer.protocol import records
 from peer.transfer.protocol.records import RECORD_BYTES
 from tracker_raft.identity.principal import Principal
+from tracker_raft.net import cooperative
 from tracker_raft.net.same_machine import stays_here
+from tracker_raft.system import real_time as time
 from tracker_raft.system import syscalls
+
+T = TypeVar("T")
 
 FILE_BYTES = 256 * 1024
 """Read from a file and encrypted with one call."""
@@ -89,6 +96,10 @@ class Channel:
         and 0 if nothing came before that."""
         return self.connection.recv_into(view, 0, socket.MSG_WAITALL)
 
+    def peek(self) -> bytes:
+        """Wait for the first byte in the clear, and leave it there; empty: as :meth:`receive`."""
+        return self.connection.recv(1, socket.MSG_PEEK)
+
     @property
     def pending(self) -> bool:
         """Whether there is data that a poll does not report."""
@@ -122,7 +133,7 @@ class Channel:
 
     def moved(self) -> Channel:
         """The same connection for another owner. This object is closed."""
-        return Channel(self._taken(), self.principal)
+        return type(self)(self._taken(), self.principal)
 
     def _taken(self) -> socket.socket:
         return socket.socket(fileno=self.connection.detach())
@@ -149,6 +160,57 @@ class Channel:
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} to {self.principal or 'somebody'}>"
+
+
+class CooperativeChannel(Channel):
+    """A connection in the clear whose socket is gevent's: :mod:`tracker_raft.net.cooperative`."""
+
+    _receive_s = _send_s = HELLO_TIMEOUT_S
+
+    def set_timeouts(self, receive_s: float, send_s: float) -> None:
+        self._receive_s, self._send_s = receive_s, send_s
+
+    def receive(self, size: int, *, wait: bool = True) -> bytes:
+        until_s = time.monotonic() + (self._receive_s if wait else 0.0)
+        return self._when(select.POLLIN, until_s, self.connection.recv, size)
+
+    def receive_into(self, view: memoryview) -> int:
+        filled, until_s = 0, time.monotonic() + self._receive_s
+        try:
+            while filled < len(view) and (
+                got := self._when(select.POLLIN, until_s, self.connection.recv_into, view[filled:])
+            ):
+                filled += got
+        except BlockingIOError:
+            if not filled:
+                raise
+        return filled
+
+    def peek(self) -> bytes:
+        until_s = time.monotonic() + self._receive_s
+        return self._when(select.POLLIN, until_s, super().peek)
+
+    def send(self, data: bytes | memoryview, *, more: bool = False) -> None:
+        rest, flags = memoryview(data), syscalls.more_follows() if more else 0
+        while rest:
+            until_s = time.monotonic() + self._send_s
+            rest = rest[self._when(select.POLLOUT, until_s, self.connection.send, rest, flags) :]
+
+    def send_now(self, data: bytes) -> int:
+        return cooperative.at_once(self.connection, self.connection.send, data)
+
+    def send_file(self, fd: int, offset: int, size: int) -> int:
+        until_s = time.monotonic() + self._send_s
+        return self._when(select.POLLOUT, until_s, super().send_file, fd, offset, size)
+
+    def _when(self, event: int, until_s: float, call: Callable[..., T], *args: object) -> T:
+        return cooperative.when_ready(self.connection, event, until_s, call, *args)
+
+
+def in_the_clear(connection: socket.socket, principal: Principal | None = None) -> Channel:
+    """The channel that suits the sockets of this program."""
+    kind = CooperativeChannel if cooperative.is_patched() else Channel
+    return kind(connection, principal)
 
 
 class TlsChannel(Channel):

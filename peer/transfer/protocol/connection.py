@@ -5,11 +5,10 @@ from __future__ import annotations
 import contextlib
 import socket
 import ssl
-import time
 from collections.abc import Callable
 
 from peer.limits import FRAME_BYTES_MAX, HELLO_TIMEOUT_S
-from peer.transfer.protocol.channel import Channel
+from peer.transfer.protocol.channel import Channel, in_the_clear
 from peer.transfer.protocol.tls import PeerTls
 from tracker_raft import wire
 from tracker_raft.config import Address, is_loopback
@@ -17,6 +16,7 @@ from tracker_raft.errors import Forbidden, Unavailable
 from tracker_raft.identity.principal import Principal
 from tracker_raft.net import blocking_tls, dialling
 from tracker_raft.net.same_machine import stays_here
+from tracker_raft.system import real_time as time
 from tracker_raft.system import syscalls
 
 LOOK_UP_S = 3.0
@@ -106,7 +106,7 @@ class PeerConnection:
     ) -> PeerConnection:
         """Raises :class:`NotDialled` if ``allowed`` refuses all addresses of the name."""
         return cls(
-            Channel(_connect(address, connect_timeout_s, allowed)),
+            in_the_clear(_connect(address, connect_timeout_s, allowed)),
             progress_timeout_s=progress_timeout_s,
             progress_bytes_min=progress_bytes_min,
         )

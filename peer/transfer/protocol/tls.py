@@ -10,9 +10,7 @@ In the clear, both end TLS again, and the same TCP connection goes on, with piec
 
 from __future__ import annotations
 
-import time
-
-from peer.transfer.protocol.channel import Channel, TlsChannel
+from peer.transfer.protocol.channel import Channel, TlsChannel, in_the_clear
 from tracker_raft.errors import BadRequest, Forbidden
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.tickets import Tickets
@@ -20,6 +18,7 @@ from tracker_raft.net import blocking_tls
 from tracker_raft.net.local_users import LocalUsers
 from tracker_raft.net.same_machine import CLEAR, ends_tls, offers
 from tracker_raft.settings import PieceEncryption
+from tracker_raft.system import real_time as time
 
 EVERYBODY = Trust.CLIENTS, Trust.TRACKERS
 
@@ -83,7 +82,7 @@ class PeerTls:
                 raise Forbidden(refusal) from error
             raise
         connection.setblocking(True)  # both descriptors share that mode
-        return Channel(connection, principal)
+        return in_the_clear(connection, principal)
 
     def __repr__(self) -> str:
         return f"<PeerTls {self._credentials!r}>"

@@ -12,11 +12,11 @@ Rules
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.tickets import Tickets
+from tracker_raft.system import real_time as time
 
 CONTENTS_MAX = 64
 """Contents with a ticket at a time; the oldest is forgotten."""

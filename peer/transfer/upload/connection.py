@@ -11,9 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import socket
 import threading
-import time
 from collections import deque
 from collections.abc import Mapping, Sequence
 
@@ -63,6 +61,7 @@ from tracker_raft.errors import (
 from tracker_raft.identity.principal import Principal
 from tracker_raft.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.protocol.commands import Operation, PeerRecord
+from tracker_raft.system import real_time as time
 from tracker_raft.system import syscalls
 
 REQUESTS_QUEUED_MAX = 64
@@ -187,7 +186,7 @@ class UploadConnection:
 
     def _shake_hands(self, tls: PeerTls) -> bool:
         self._set_patience()
-        first = self._channel.connection.recv(1, socket.MSG_PEEK)
+        first = self._channel.peek()
         if first and first != TLS_FIRST_BYTE:
             self._refuse(Forbidden(CLEAR_REFUSAL))
             return False

@@ -29,7 +29,6 @@ import logging
 import secrets
 import socket
 import threading
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -43,7 +42,7 @@ from peer.tasks import Scope
 from peer.throttle import Throttle
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.sending import DeltaSender, FindBase
-from peer.transfer.protocol.channel import Channel, close, shut
+from peer.transfer.protocol.channel import Channel, close, in_the_clear, shut
 from peer.transfer.protocol.connection import tune
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.announcements import ANNOUNCE_INTERVAL_S, Announcements, Knows, OnPeer
@@ -59,6 +58,7 @@ from tracker_raft.net.admission import Admission, AdmissionLimits, Place, is_loc
 from tracker_raft.net.tcp import GONE
 from tracker_raft.protocol.commands import token_for
 from tracker_raft.system import descriptors
+from tracker_raft.system import real_time as time
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
 """Pause after the system refused a connection (no descriptors, no memory), doubled each time."""
@@ -320,7 +320,7 @@ class Seeder:
             with self._scope.cancel.waking(partial(shut, self._listener)):
                 connection, remote = self._listener.accept()
             self._accept_failures = 0
-            self._admit(Channel(connection), str(remote[0]))
+            self._admit(in_the_clear(connection), str(remote[0]))
         except OSError as error:
             if self._scope.cancel.is_set() or error.errno in GONE:
                 return 0.0
