@@ -8,12 +8,12 @@ import re
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 from agent_world import socket_directory
@@ -21,7 +21,7 @@ from patient import PATIENT
 from peer_limits import be_patient, command
 from waiting import wait_until
 
-from peer import Peer
+from peer import Peer, follow
 from peer.files import failpoints
 from peer.files.scan import scan
 from tracker_raft.client import tracker_client
@@ -30,7 +30,7 @@ from tracker_raft.cluster import Cluster
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 
 PAGE = (Path(__file__).parents[2] / "docs" / "agent.md").read_text(encoding="utf-8")
-EXAMPLE, TRAIN, SERVE = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
+(EXAMPLE,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 SIZE = 16 * 1024 * 1024
 
 
@@ -126,8 +126,6 @@ def test_fifty_readers_follow_what_is_trained(
     """Broken: a serving process stays behind, loads half a checkpoint, or an older one again."""
     monkeypatch.setenv("P2P_TRACKERS", trackers)
     monkeypatch.chdir(tmp_path)
-    serve: dict[str, Any] = {"__name__": "serve"}
-    exec(SERVE, serve)
     loaded: list[list[int]] = [[] for _ in range(50)]
     torn, stop = list[str](), threading.Event()
 
@@ -137,17 +135,31 @@ def test_fifty_readers_follow_what_is_trained(
         if (directory / "weights").read_bytes() != (saved / "weights").read_bytes():
             torn.append(f"{directory} at {steps}")
 
+    def serve(steps: list[int]) -> None:
+        with tempfile.TemporaryDirectory() as own:
+            for newest in follow("models/run7", f"{own}/weights", cancel=stop):
+                load(steps, newest.path)
+
+    def train(*steps: int) -> None:
+        with Peer() as trainer:
+            for step in steps:
+                checkpoint = Path(f"checkpoints/{step}")
+                checkpoint.mkdir(parents=True)
+                (checkpoint / "weights").write_bytes(step.to_bytes(4, "big") * 300_000)
+                (checkpoint / "step").write_text(str(step))
+                newest = trainer.share(checkpoint, "models/run7", replace=True)
+            trainer.wait_for_copies(newest.content, 1)  # an agent has it, so the job may end
+
     with ExitStack() as ends:
         started_agent(ends, trackers, tmp_path / "store")
         for steps in loaded:
-            arguments = "models/run7", partial(load, steps), stop
-            reader = threading.Thread(target=serve["follow_weights"], args=arguments)
+            reader = threading.Thread(target=serve, args=(steps,))
             reader.start()
             ends.callback(reader.join)
         ends.callback(stop.set)
-        exec(TRAIN, {})
+        train(1000, 2000, 3000, 4000)
         wait_until(lambda: all(4000 in steps for steps in loaded), "all have the newest")
-        exec(TRAIN.replace("(1000, 2000, 3000, 4000)", "(5000, 6000)"), {})  # the job continues
+        train(5000, 6000)  # the job continues
         wait_until(lambda: all(6000 in steps for steps in loaded), "all have the newest")
     assert torn == []
     assert all(steps == sorted(set(steps)) for steps in loaded), loaded
