@@ -29,6 +29,7 @@ from bench.tracker.agents import agents
 from bench.tracker.attack import attack
 from bench.tracker.capacity import capacity
 from bench.tracker.compare import compare
+from bench.tracker.contention import contention
 from bench.tracker.failover import failover
 from bench.tracker.overload import overload
 from bench.tracker.publish import publish
@@ -55,6 +56,7 @@ main.add_command(attack)
 main.add_command(capacity)
 main.add_command(choice)
 main.add_command(compare)
+main.add_command(contention)
 main.add_command(failover)
 main.add_command(delta)
 main.add_command(download)

@@ -54,6 +54,7 @@ from tracker_raft.protocol.staging import *
 from tracker_raft.protocol.swarm import *
 from tracker_raft.protocol.trackers import *
 from tracker_raft.protocol.turns import *
+from tracker_raft.protocol.write_queue import *
 
 
 def by_name(things: Iterable[object]) -> dict[str, type[Operation]]:

@@ -50,6 +50,7 @@ WORDS: Final = {
     "namespace": "reading the namespace",
     "namespaces": "listing the namespaces",
     "needed_copies": "listing the copies that the cluster needs",
+    "queue_write": "waiting for other writers of the name",
     "next_versions": "asking for the next version numbers",
     "note_backup": "recording the backup",
     "obtain_identity": "getting the tracker's certificate",

@@ -28,6 +28,7 @@ from tracker_raft.errors import (
     NotFound,
     P2PError,
     ShuttingDown,
+    Unavailable,
     Unsupported,
 )
 from tracker_raft.identity import rights
@@ -65,6 +66,7 @@ from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
 from tracker_raft.server.renewals import Renewals
 from tracker_raft.server.watches import Watches
+from tracker_raft.server.write_queues import WriteQueues
 from tracker_raft.versions import NEWEST, PLACED_AHEAD_SINCE, SIGNED_SINCE, SOFTWARE_SINCE
 
 log = logging.getLogger(__name__)
@@ -142,6 +144,7 @@ class Requests:
         self._watches = Watches(loop, replica, limits, boundary, ClientConnection.do)
         self._invitations = InvitationBoard(loop, self._has_lease, limits.watches_max, boundary)
         self._assignments = AssignmentBoard(loop, replica, limits.watches_max, boundary)
+        self._write_queues = WriteQueues(loop, limits.watches_max, boundary)
         self.handlers: dict[str, Callable[[ClientRequest], None]] = {
             **dict.fromkeys(commands.BY_NAME, self._run_admin),
             **{cls.op: self._write for cls in commands.WRITES},
@@ -149,6 +152,7 @@ class Requests:
             commands.Publish.op: self._publish,
             commands.WatchChanges.op: self._watch,
             commands.Renew.op: self._renew_lease,
+            commands.QueueWrite.op: self._queue_write,
             commands.Invite.op: self._invite,
             commands.Invitations.op: self._await_invitations,
             commands.ReportAgent.op: self._report_agent,
@@ -196,6 +200,7 @@ class Requests:
         self._watches.close()
         self._invitations.polls.close()
         self._assignments.close()
+        self._write_queues.close()
 
     def end_watches(self, connection: Hashable, error: P2PError) -> None:
         """Answer the watches of a connection that is not allowed any more."""
@@ -206,6 +211,7 @@ class Requests:
         self._watches.forget(connection)
         self._invitations.polls.forget(connection)
         self._assignments.polls.forget(connection)
+        self._write_queues.forget(connection)
 
     def log_renewals(self) -> None:
         """Log the lease renewals since the last call."""
@@ -496,6 +502,23 @@ class Requests:
 
     def _has_lease(self, peer: str) -> bool:
         return self._replica.machine.lease_left_ms(peer) is not None
+
+    def _queue_write(self, request: ClientRequest) -> None:
+        """A follower declines, so the client moves on until all writers meet at the leader."""
+        wanted = commands.QueueWrite.from_wire(request.message)
+        deadline_s, connection = self._deadline_s(request), request.connection
+        if connection.actor is not None and (
+            refusal := self._replica.machine.refusal(connection.actor, (wanted.name,))
+        ):
+            raise refusal
+        if wanted.done:
+            self._write_queues.leave(wanted.name, wanted.writer)
+            request.answer({"ok": {}}, NOWHERE)
+            return
+        if not self._replica.leads:
+            raise Unavailable("only the leader has the queues of writers; try another tracker")
+        with self._resting(request) as answer:
+            self._write_queues.wait(wanted, deadline_s, connection, answer, connection.owner)
 
     def _invite(self, request: ClientRequest) -> None:
         invite = commands.Invite.from_wire(request.message)

@@ -171,6 +171,7 @@ def _members(status: dict[str, Any]) -> list[MemberState]:
 def _change(requester: Requester, operation: Operation, deadline: Deadline) -> dict[str, Any]:
     """Send ``operation`` to the leader until it is done, refused, or the deadline passes."""
     patient_s = max(deadline.left_s() - REFUSAL_S, 0.0)
+    cause: Exception | None = None  # of the last attempt that the deadline did not cut short
     while True:
         try:
             leader, _ = find_leader(requester, deadline)
@@ -179,7 +180,10 @@ def _change(requester: Requester, operation: Operation, deadline: Deadline) -> d
         except AGAIN as error:
             if deadline.left_s() <= PAUSE_S:
                 what = in_words(operation.op)
-                raise Unavailable(f"{what} may not be done: {error}") from error
+                raise Unavailable(
+                    f"{what} may not be done after {deadline.seconds:g} s: {cause or error}"
+                ) from error
+            cause = error
         except Unavailable:
             if deadline.left_s() <= patient_s:
                 raise

@@ -25,7 +25,6 @@ from tracker_raft.client.trust.verification import clusters_of, genuine
 from tracker_raft.errors import (
     Forbidden,
     NotFound,
-    Outdated,
     P2PError,
     UnknownOperation,
     Unsupported,
@@ -97,21 +96,22 @@ class PublisherCalls:
             for keys in (publishers, owners, remove, void, signed_by)
         )
         deadline = self._deadline(deadline_s)
-        while True:
-            try:
-                return self._sign_list(namespace, ListChange(*given), roots, anew, deadline)
-            except Outdated:  # another owner was faster
-                if deadline.over:
-                    raise
+
+        def attempt(is_stale: bool) -> PublisherList:
+            return self._sign_list(namespace, ListChange(*given), roots, anew, deadline)
+
+        if self._signed is None:
+            raise Unsupported(f"a cluster without identity has no namespaces. {NOT_SIGNED}")
+        return self._signed.contention.run(namespace, attempt, deadline)
 
     def _sign_list(
         self, namespace: str, given: ListChange, roots: Sequence[str], anew: bool, end: Deadline
     ) -> PublisherList:
-        if self.identity is None or self._signed is None:
-            raise Unsupported(f"a cluster without identity has no namespaces. {NOT_SIGNED}")
+        assert self.identity is not None
+        assert self._signed is not None
         own, clusters = self.identity.principal.key, clusters_of(self.identity)
         cluster, pins = bytes.fromhex(clusters[0]), KnownLists(lambda: clusters, user_state())
-        stored = self.publisher_lists(namespace, deadline_s=_left_s(end))
+        stored = self.publisher_lists(namespace, deadline_s=end.rest())
         base = None
         if roots or not anew:
             base = listing.base_of(pins.update(namespace), genuine(stored), clusters, own, roots)
@@ -129,8 +129,8 @@ class PublisherCalls:
             )
         among = [*before.keys, *before.former]
         if not all(any(k.startswith(one) for k in among) for keys in given for one in keys):
-            among += [one.key for one in self.namespace_members(namespace, deadline_s=_left_s(end))]
-            among += self.unlisted_keys(namespace, deadline_s=_left_s(end))
+            among += [one.key for one in self.namespace_members(namespace, deadline_s=end.rest())]
+            among += self.unlisted_keys(namespace, deadline_s=end.rest())
         change = ListChange(*([listing.whole_key(one, among) for one in keys] for keys in given))
         stored_ms = stored[-1].time_ms if stored else 0
         keys = listing.changed(before, change, self._signed.unsigned(0).time_ms, cluster)
@@ -138,7 +138,7 @@ class PublisherCalls:
         anew = bool(stored) and (base is None or own not in stored[-1].owners)
         self.call(
             commands.SignPublishers(namespace, new.signature.packed(), new.body(), stored_ms, anew),
-            deadline_s=_left_s(end),
+            deadline_s=end.rest(),
         )
         vouchers = [one for one in (base.vouchers if base else ()) if one != own]
         pins.update(namespace, partial(_newer, Pinned(new, (*vouchers, own))))
@@ -151,27 +151,27 @@ class PublisherCalls:
         not admit; each with the reason. It looks at the first 500 names and 100 tags."""
         end = self._deadline(deadline_s)
         clusters = [] if self.identity is None else clusters_of(self.identity)
-        pinned = end_of(self.publisher_lists(namespace, deadline_s=_left_s(end)), clusters)
+        pinned = end_of(self.publisher_lists(namespace, deadline_s=end.rest()), clusters)
         found = {}
         for reference, record in self._bindings(namespace, end):
             for one in listing.signatures_of(record):
                 if pinned is None or not pinned.verdict(signer_of(one, clusters), one.time_ms):
                     found[one.signer] = f"signed {reference}"
-        for member in self.namespace_members(namespace, deadline_s=_left_s(end)):
+        for member in self.namespace_members(namespace, deadline_s=end.rest()):
             is_listed = pinned is not None and member.key in pinned.newest.keys
             if member.role != NamespaceRole.READER and not is_listed:
                 found[member.key] = f"is {member.role} as {member.name or 'a forgotten user'}"
         return found
 
     def _bindings(self, namespace: str, end: Deadline) -> Iterator[tuple[str, FileRecord]]:
-        records = [*self.list(f"{namespace}/", limit=NAMES_CHECKED, deadline_s=_left_s(end)).files]
+        records = [*self.list(f"{namespace}/", limit=NAMES_CHECKED, deadline_s=end.rest()).files]
         with suppress(NotFound):
-            records.append(self.lookup(namespace, deadline_s=_left_s(end)))
+            records.append(self.lookup(namespace, deadline_s=end.rest()))
         yield from ((one.name, one) for one in records)
         tags = (f"{one.name}@{tag}" for one in records for tag, _ in one.tags)
         for reference in islice(tags, TAGS_CHECKED):
             with suppress(NotFound):
-                yield reference, self.lookup(reference, deadline_s=_left_s(end))
+                yield reference, self.lookup(reference, deadline_s=end.rest())
 
     def tag_warning(
         self, name: str, tag: str, version: int, *, deadline_s: Duration | None = None
@@ -182,13 +182,13 @@ class PublisherCalls:
             return ""
         end, reference = self._deadline(deadline_s), f"{name}@{tag}"
         try:
-            target = self.lookup(f"{name}@v{version}", deadline_s=_left_s(end))
-            seen = [*self.versions(name, deadline_s=_left_s(end))[:1]]
+            target = self.lookup(f"{name}@v{version}", deadline_s=end.rest())
+            seen = [*self.versions(name, deadline_s=end.rest())[:1]]
             if tag in dict(target.tags):
-                seen.append(self.lookup(reference, deadline_s=_left_s(end)))
+                seen.append(self.lookup(reference, deadline_s=end.rest()))
             chain: Sequence[PublisherList] = ()
             if target.publishers_ms:
-                chain = self.publisher_lists(namespace_of(name), deadline_s=_left_s(end))
+                chain = self.publisher_lists(namespace_of(name), deadline_s=end.rest())
             assert self._signed is not None
             new = [*listing.signatures_of(target), self._signed.unsigned(version)]
         except P2PError:
@@ -215,13 +215,13 @@ class PublisherCalls:
             return None
         end, records = self._deadline(deadline_s), list[FileRecord]()
         with suppress(NotFound):
-            records += self.versions(name, deadline_s=_left_s(end))
+            records += self.versions(name, deadline_s=end.rest())
         for tag in tags if records else ():
             with suppress(NotFound):
-                records.append(self.lookup(f"{name}@{tag}", deadline_s=_left_s(end)))
+                records.append(self.lookup(f"{name}@{tag}", deadline_s=end.rest()))
         chain: Sequence[PublisherList] = ()
         with suppress(UnknownOperation, Unsupported):  # trackers of an earlier release
-            chain = self.publisher_lists(namespace_of(name), deadline_s=_left_s(end))
+            chain = self.publisher_lists(namespace_of(name), deadline_s=end.rest())
         return listing.signer_refusal(
             name,
             self._signed.unsigned(0),
@@ -237,7 +237,3 @@ def _newer(new: Pinned, pinned: Pinned | None) -> Pinned:
     return (
         pinned if pinned is not None and is_later and new.vouchers[-1] in pinned.vouchers else new
     )
-
-
-def _left_s(deadline: Deadline) -> float:
-    return max(deadline.left_s(), 0.001)

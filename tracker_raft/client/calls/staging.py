@@ -21,7 +21,7 @@ from tracker_raft.client.calls.placements import ordered_selector
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.signed_writes import SignedWrites
-from tracker_raft.errors import Conflict, Outdated, P2PError
+from tracker_raft.errors import Conflict, P2PError
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
     INTEGER_MAX,
@@ -209,20 +209,21 @@ class StagingCalls:
         return read_reply(operation, reply, lambda body: flag_of(body, "committed"))
 
     def _within(self, operation: Operation, deadline: Deadline) -> Reply:
-        return self.call(operation, deadline_s=max(deadline.left_s(), 0.001))
+        return self.call(operation, deadline_s=deadline.rest())
 
     def _sign_and_run(
-        self, plain: Operation, signed: Callable[[PushSigner], Operation], deadline: Deadline
+        self,
+        plain: commands.Stage | commands.CommitStage,
+        signed: Callable[[PushSigner], Operation],
+        deadline: Deadline,
     ) -> Reply:
         """Signs again for as long as others are faster."""
-        if self._push_signer is None:
+        signer = self._push_signer
+        if signer is None:
             return self._within(plain, deadline)
-        while True:
-            try:
-                return self._within(signed(self._push_signer), deadline)
-            except Outdated:
-                if deadline.over:
-                    raise
+        return signer.contention.run(
+            plain.name, lambda is_stale: self._within(signed(signer), deadline), deadline
+        )
 
 
 def _tags(tags: str | Sequence[str]) -> tuple[str, ...]:

@@ -80,6 +80,11 @@ class Call:
     """The last result at each endpoint."""
     declined: dict[Address, P2PError] = field(default_factory=dict)
     """The errors of endpoints that replied but could not serve the call."""
+    had_s: float = field(init=False, default=0.0)
+    """What earlier steps with the same deadline had left for this one."""
+
+    def __post_init__(self) -> None:
+        self.had_s = self.deadline.left_s()
 
     @property
     def request(self) -> str:
@@ -168,6 +173,14 @@ class Call:
         elapsed_s = self.deadline.seconds - self.deadline.left_s()
         tries = f"{self.attempts} attempt{'' if self.attempts == 1 else 's'}"
         text = f"in {elapsed_s:.2f} s and {tries}: {self.story(addresses)}"
+        earlier_s = self.deadline.seconds - self.had_s
+        is_late = earlier_s > self.had_s
+        if is_late:
+            text = (
+                f"in the last {elapsed_s - earlier_s:.2f} s and {tries}, after earlier steps took "
+                f"{earlier_s:.2f} s of the deadline of {self.deadline.seconds:g} s: "
+                f"{self.story(addresses)}"
+            )
         op = in_words((self.first_for or self.operation).op)
         if self.may_have_run:
             closing = f"; {ended}" if ended else ""
@@ -179,4 +192,6 @@ class Call:
             if isinstance(error, Unavailable):
                 text = f"{nothing}: no tracker could serve it {text}"
                 return type(error)(text, retry_after_s=error.retry_after_s)
+        if is_late:
+            return NoTracker(f"{nothing}: the time ran out; no answer {text}")
         return NoTracker(f"{nothing}: no tracker answered {text}")

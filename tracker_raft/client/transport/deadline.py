@@ -16,21 +16,39 @@ Clock = Callable[[], float]
 """A monotonic clock in seconds."""
 
 
+class Rest(float):
+    """The seconds that are left of ``whole``, as ``deadline_s`` for one step of a call."""
+
+    whole: Deadline
+
+
 class Deadline:
-    """``seconds`` from now. Immutable; safe to share between threads."""
+    """``seconds`` from now, or the deadline of which they are the :class:`Rest`.
+
+    Immutable; safe to share between threads."""
 
     __slots__ = ("_at", "_clock", "seconds")
 
     def __init__(self, seconds: float, clock: Clock = time.monotonic) -> None:
         if not 0 < seconds < math.inf:
             raise BadRequest(f"deadline of {seconds} s, expected a time above 0; nothing was done")
-        self.seconds = seconds
-        self._clock = clock
-        self._at = clock() + seconds
+        self.seconds: float = seconds
+        self._clock: Clock = clock
+        self._at: float = clock() + seconds
+        if isinstance(seconds, Rest):
+            whole = seconds.whole
+            self.seconds, self._clock, self._at = whole.seconds, whole._clock, whole._at
 
     def left_s(self) -> float:
         """Seconds left, never below 0."""
         return max(0.0, self._at - self._clock())
+
+    def rest(self) -> Rest:
+        """The ``deadline_s`` for a step. The step shares this deadline, so its error tells of the
+        whole call."""
+        rest = Rest(max(self.left_s(), 0.001))
+        rest.whole = self
+        return rest
 
     @property
     def over(self) -> bool:

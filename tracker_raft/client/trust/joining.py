@@ -199,13 +199,15 @@ def _files_of(body: Mapping[str, Any], trackers: tuple[Address, ...]) -> dict[st
 def _authority(line: JoinLine, deadline: Deadline, config: ClientConfig) -> bytes:
     """The DER certificate of the trackers' authority, from any tracker that has the one in the
     line."""
+    said: dict[Address, str] = {}
     while True:
-        said, others = [], []
+        others = []
         for address in line.trackers:
             try:
                 found = _ask_authority(address, deadline.within(config.attempt_timeout_s), config)
             except ConnectionLost as lost:
-                said.append(f"{address} {lost}")
+                if address not in said or not deadline.over:  # else the deadline cut it short
+                    said[address] = f"{address} {lost}"
                 continue
             for authority in found:
                 if hashlib.sha256(authority).digest() == line.authority:
@@ -219,7 +221,10 @@ def _authority(line: JoinLine, deadline: Deadline, config: ClientConfig) -> byte
                 f"impersonating it"
             )
         if deadline.left_s() <= PAUSE_S:
-            raise NoTracker(f"no tracker of the join line answers: {'; '.join(said)}")
+            story = "; ".join(said.values())
+            raise NoTracker(
+                f"no tracker of the join line answers in {deadline.seconds:g} s: {story}"
+            )
         time.sleep(PAUSE_S)
 
 

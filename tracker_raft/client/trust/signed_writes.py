@@ -2,7 +2,7 @@
 
 A signature is for one version of a name, and newer than the last one. The first is for version 1.
 For a name that exists, the trackers tell what comes next. If somebody else was faster, they refuse
-the signature, and the client signs again.
+the signature, and the client signs again (``contention.py``).
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from typing import Any, Final, NamedTuple
 from tracker_raft.client.calls.decode import files_of, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.errors import NotFound, NotTrusted, Outdated
+from tracker_raft.client.trust.contention import Contention
+from tracker_raft.errors import NotFound, NotTrusted
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signing import SigningKey
 from tracker_raft.protocol import commands
@@ -63,6 +64,7 @@ class SignedWrites:
     def __init__(self, own: Credentials, call: Callable[..., Reply]) -> None:
         self._own = own
         self._call = call
+        self.contention = Contention(call)
         self._key: SigningKey | None = None
         self._next: dict[str, Next] = {}
         """Of names that this client has replaced."""
@@ -70,19 +72,15 @@ class SignedWrites:
     def run(self, operation: Write, deadline: Deadline) -> Reply:
         """Sign and run ``operation``. Raises what it raises, and :class:`Outdated` if others
         changed the same name until the deadline."""
-        refused = False
-        while True:
-            signed = self._signed(operation, deadline, refused)
-            try:
-                reply = self._ask(signed, deadline)
-            except Outdated:
-                if deadline.over:
-                    raise
-                refused = True
-                continue
+
+        def attempt(is_stale: bool) -> Reply:
+            signed = self._signed(operation, deadline, is_stale)
+            reply = self._ask(signed, deadline)
             if isinstance(signed, Publish) and signed.replace and reply.body.get("created") is True:
                 self._remember(signed)
             return reply
+
+        return self.contention.run(_contended(operation), attempt, deadline)
 
     def list_of(self, unsigned: PublisherList, version: int, after_ms: int) -> PublisherList:
         """A list of publishers with the keys of ``unsigned``, signed now."""
@@ -94,26 +92,26 @@ class SignedWrites:
         return self._new(version, 0)
 
     def _ask(self, operation: Operation, deadline: Deadline) -> Reply:
-        return self._call(operation, deadline_s=max(deadline.left_s(), 0.001))
+        return self._call(operation, deadline_s=deadline.rest())
 
-    def _signed(self, operation: Write, deadline: Deadline, refused: bool) -> Write:
-        """``operation`` with a signature. ``refused``: the last one was outdated."""
+    def _signed(self, operation: Write, deadline: Deadline, is_stale: bool) -> Write:
+        """``operation`` with a signature. ``is_stale``: others may have changed the name."""
         match operation:
             case Publish(name):
                 known = Next() if not operation.replace else self._next.get(name)
-                if refused or known is None:
+                if is_stale or known is None:
                     (known,) = self._next_of((name,), deadline)
                 signature = self._new(*known)
                 numbers = operation.size, operation.manifest_bytes, operation.piece_bytes
                 statement = signature.publication(name, operation.content, *numbers)
                 return replace(operation, signature=self._sign(signature, statement))
             case PublishMany(names):
-                if refused or operation.replaces:
+                if is_stale or operation.replaces:
                     return self._signed_batch(operation, self._next_of(names, deadline))
                 return self._signed_batch(operation, [Next()] * len(names))
             case Tag(name, tag, version):
                 lookup = commands.Lookup(f"{name}@{tag}")
-                before = self._records(lookup, deadline) if refused else ()
+                before = self._records(lookup, deadline) if is_stale else ()
                 after_ms = max((time_of(one.pointer) for one in before), default=0)
                 pointer = self._new(version, after_ms)
                 return replace(operation, pointer=self._sign(pointer, pointer.pointer(name, tag)))
@@ -184,6 +182,13 @@ class SignedWrites:
     def _value(self, text: bytes) -> bytes:
         assert self._key is not None  # loaded by `_new`
         return self._key.sign(text)
+
+
+def _contended(operation: Write) -> str:
+    """The name in whose queue ``operation`` waits."""
+    if isinstance(operation, PublishMany):
+        return min(operation.names)
+    return split_version(operation.name)[0]
 
 
 def _next_in(row: Sequence[Any]) -> Next:

@@ -56,6 +56,7 @@ from tracker_raft.protocol.commands import (
     Ping,
     Publish,
     PublishMany,
+    QueueWrite,
     ReadAgents,
     ReadAuthority,
     ReadLog,
@@ -132,6 +133,7 @@ EXAMPLES: list[Operation] = [
     Leave("p1", CONTENT),
     Renew("p1"),
     Invite(("p1", "p2"), "10.0.0.7:4711", bytes(16)),
+    QueueWrite("models/a", 7, True),
     Invitations("p1"),
     Invitations("p1", 20_000),
     Lookup(name="models/a@v999999999"),
@@ -456,7 +458,7 @@ def test_writes_reads_and_the_rest_are_told_apart() -> None:
     operators = {Status, ReadStats, Ping, TransferLeadership, TakeSnapshot, SnapshotPart, ReadLog}
     access = {ReadAuthority, Enroll, RenewCertificate, RotateAuthorities}
     access |= {SetIdentity, ObtainIdentity}
-    clients = {Renew, WatchChanges, Invite, Invitations, AwaitAssignments}
+    clients = {Renew, WatchChanges, Invite, Invitations, AwaitAssignments, QueueWrite}
     assert others == clients | {AddNode, RemoveNode} | operators | access
 
 

@@ -1,0 +1,138 @@
+"""Repeats a signed write that lost to another writer of its name, in fair turns.
+
+A signature is for one version, so writers of one name race, and the nearest would always win. So a
+writer that has met others waits in the leader's queue (``server/write_queues.py``) before it signs.
+A writer that always wins meets nobody, so it also joins the queue for every eighth write of a name.
+
+The queue is advice. A writer waits there for half of its time at most. Without a queue, as with
+trackers before release 0.5.0, it pauses for a random time after each loss.
+"""
+
+from __future__ import annotations
+
+import logging
+import random
+import secrets
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, TypeVar
+
+from tracker_raft.backoff import backoff_s
+from tracker_raft.client.transport import interruption
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.errors import (
+    LocalError,
+    NoTracker,
+    OutcomeUnknown,
+    Outdated,
+    P2PError,
+    Unavailable,
+)
+from tracker_raft.protocol.commands import INTEGER_MAX, QueueWrite
+from tracker_raft.system.cancel import Cancel
+
+STREAK: Final = 8
+"""One of this many writes of a name joins its queue. After meeting others, so many in a row do."""
+NAMES_MAX: Final = 1_000
+"""Names whose writes are counted. After that, all counts begin again."""
+ASK_S: Final = 3.0
+"""For finding the leader and getting one answer about the queue."""
+LEAVE_S: Final = 1.0
+PAUSE_MIN_S: Final = 0.01
+PAUSE_MAX_S: Final = 0.1
+"""Bounds of the longest pause after a loss without a turn."""
+REST_MIN_S: Final = 1.0
+REST_MAX_S: Final = 300.0
+"""Bounds of the time in which no queue is asked for, after the trackers offered none."""
+
+Result = TypeVar("Result")
+_log = logging.getLogger(__name__)
+
+
+class Contention:
+    """The races of one client. Thread-safe: a lost update only moves a visit to the queue."""
+
+    def __init__(self, call: Callable[..., Reply]) -> None:
+        self._call = call
+        self._streaks: dict[str, int] = {}
+        """Writes of each name since it met others, less :data:`STREAK`."""
+        self._rest: Deadline | None = None
+        self._failures = 0
+
+    def run(self, name: str, attempt: Callable[[bool], Result], deadline: Deadline) -> Result:
+        """Repeat ``attempt`` while it raises :class:`Outdated`. Its argument says that others have
+        probably changed ``name``. Raises :class:`Outdated` if others used up the time."""
+        if len(self._streaks) >= NAMES_MAX:
+            self._streaks.clear()
+        streak = self._streaks.get(name, 0)
+        self._streaks[name] = streak + 1
+        joins = streak < 0 or streak % STREAK == STREAK - 1
+        request = QueueWrite(name, 1 + secrets.randbelow(INTEGER_MAX))
+        queued, has_met, losses = False, False, 0
+        try:
+            while True:
+                is_first = False
+                if (joins or losses) and (answer := self._wait(request, deadline)) is not None:
+                    queued, is_first = True, answer.get("first") is True
+                    has_met = has_met or answer.get("alone") is not True
+                if losses and not is_first:
+                    pause_s = random.random() * backoff_s(losses - 1, PAUSE_MIN_S, PAUSE_MAX_S)
+                    interruption.sleep(min(pause_s, deadline.left_s() / 2), Cancel())
+                left_s = deadline.left_s()
+                try:
+                    return attempt(has_met or streak < 0)
+                except Outdated as error:
+                    has_met, losses = True, losses + 1
+                    # An attempt that the deadline cuts short would have an unknown outcome.
+                    if deadline.left_s() <= left_s / 2:
+                        raise Outdated(_story(name, deadline, losses)) from error
+                except (Unavailable, OutcomeUnknown) as error:
+                    if not has_met:
+                        raise
+                    if isinstance(error, NoTracker) and left_s < min(deadline.seconds / 2, ASK_S):
+                        raise Outdated(_story(name, deadline, losses)) from error
+                    error.message += f". Before that, it waited for other writers of {name!r}"
+                    error.args = (error.message,)
+                    raise
+        finally:
+            if has_met:
+                self._streaks[name] = -STREAK
+            if queued:
+                self._leave(request, deadline)
+
+    def _wait(self, request: QueueWrite, deadline: Deadline) -> dict[str, object] | None:
+        """The last answer about the place in the queue; None: there was none."""
+        answer = None
+        while self._rest is None or self._rest.over:
+            ask_s = min(ASK_S, deadline.left_s() - deadline.seconds / 2)
+            if ask_s < PAUSE_MIN_S:
+                break
+            try:
+                body = self._call(request, deadline_s=ask_s).body
+            except LocalError:
+                raise
+            except P2PError as error:
+                _log.debug("writes %s without a place in its queue: %s", request.name, error)
+                if answer is None:
+                    self._rest = Deadline(backoff_s(self._failures, REST_MIN_S, REST_MAX_S))
+                    self._failures += 1
+                break
+            self._failures = 0
+            answer = body if answer is None else {**body, "alone": False}
+            if body.get("first") is not False:
+                break
+        return answer
+
+    def _leave(self, request: QueueWrite, deadline: Deadline) -> None:
+        with suppress(P2PError):  # the place ends by itself
+            done = QueueWrite(request.name, request.writer, done=True)
+            self._call(done, deadline_s=deadline.within(LEAVE_S).rest())
+
+
+def _story(name: str, deadline: Deadline, losses: int) -> str:
+    return (
+        f"other writers of {name!r} were ahead for {deadline.seconds - deadline.left_s():.2f} s of "
+        f"the deadline of {deadline.seconds:g} s, and made {losses} of this call's signatures "
+        f"outdated; nothing was changed. Repeat it with a longer deadline"
+    )
