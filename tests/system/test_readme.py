@@ -62,7 +62,7 @@ def agent_socket():
 @pytest.mark.full
 def test_the_console_lines_run_as_written(own_machine: Path, agent_socket: Path) -> None:
     """Broken: someone who types the first commands of the README ends without a copy."""
-    (console,) = blocks("console")
+    console = "".join(blocks("console"))
     typed = [line.removeprefix("$ ") for line in console.splitlines() if line.startswith("$ ")]
     content = random.Random(1).randbytes(3_000_000)
     (own_machine / "model.bin").write_bytes(content)
