@@ -2,7 +2,7 @@
 
 ::
 
-    with Peer(["127.0.0.1:7001"]) as peer:
+    with Peer(["127.0.0.1:7000"]) as peer:
         shared = peer.share("model.bin", name="models/a")     # served until the block ends
         peer.fetch("data/b", "b.bin")
 """
@@ -91,7 +91,7 @@ class Peer:
     but only peers of its cluster.
 
     Args:
-        trackers: A list of addresses, such as ``["10.0.0.1:7001"]``. One live tracker is enough.
+        trackers: A list of addresses, such as ``["10.0.0.1:7000"]``. One live tracker is enough.
         settings: The :class:`Settings` that supply missing arguments. The default reads the
             environment and ``p2p.toml``.
         identity: The directory with the credentials, or ``"none"`` to connect without them.
@@ -124,7 +124,7 @@ class Peer:
         NotFound: ``identity`` has no credentials.
 
     Example:
-        >>> with peer.Peer(["127.0.0.1:7001"], down_bytes_s="50M") as one:
+        >>> with peer.Peer(["127.0.0.1:7000"], down_bytes_s="50M") as one:
         ...     one.share("model.bin", "models/b")
         ...     one.fetch("models/a", "copy.bin")
     """

@@ -9,7 +9,6 @@ import logging
 import math
 import os
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -61,6 +60,7 @@ from tracker_raft.errors import (
 from tracker_raft.protocol.commands import FileRecord, NewFile, Tag
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.wide_tags import check_tags_allowed
+from tracker_raft.system import real_time as time
 from tracker_raft.system.cancel import interrupting
 from tracker_raft.versions import WIDE_TAGS_SINCE
 

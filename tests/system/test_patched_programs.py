@@ -17,7 +17,7 @@ def run(*words, cwd):
 
 @pytest.mark.full
 @pytest.mark.parametrize(
-    "case", ["gevent before secure", "gevent after secure", "frozen before clear"]
+    "case", ["gevent before secure", "gevent after secure", "frozen before secure"]
 )
 def test_a_patched_program_watches_transfers_and_keeps_its_deadlines(case, tmp_path):
     ended = run(PROGRAM, *case.split(), *STEPS, cwd=tmp_path)

@@ -50,6 +50,7 @@ from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.fields import parse_content_hex
+from tracker_raft.system import real_time
 from tracker_raft.system.durable import sync_directory
 from tracker_raft.system.own_files import make_directories, write_whole
 
@@ -151,7 +152,9 @@ class Credentials:
 
     def left_s(self) -> float:
         """Time until the certificate ends by this machine's clock; below 0: it has ended."""
-        return (self.expires - datetime.datetime.now(datetime.UTC)).total_seconds()
+        return (
+            self.expires - datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
+        ).total_seconds()
 
     def has_expired(self) -> bool:
         return self.left_s() <= 0

@@ -16,6 +16,7 @@ from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.structs import dataclass
+from tracker_raft.system import real_time
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +37,7 @@ class Issuer:
     @classmethod
     def create(cls) -> Self:
         """The authorities of a new cluster."""
-        now = datetime.datetime.now(datetime.UTC)
+        now = datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
         return cls.of(
             Authority.create("trackers of a p2p-cluster", now),
             Authority.create("clients of a p2p-cluster", now),
@@ -44,7 +45,7 @@ class Issuer:
 
     def successor(self) -> Self:
         """New authorities to replace these."""
-        now = datetime.datetime.now(datetime.UTC)
+        now = datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
         return self.of(self.trackers.successor(now), self.clients.successor(now))
 
     @classmethod
@@ -80,14 +81,14 @@ class Issuer:
 
     def issue(self, request: bytes, role: AccessRole, name: str) -> bytes:
         """A certificate by the authority for ``role``, from now on: :meth:`Authority.issue`."""
-        now = datetime.datetime.now(datetime.UTC)
+        now = datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
         issuing = self.trackers if role is AccessRole.TRACKER else self.clients
         return issuing.issue(request, role, name, now)
 
     def for_https(self, hosts: Collection[str]) -> tuple[bytes, bytes]:
         """New keys with certificates for an HTTPS server: :meth:`Authority.issue_for_hosts` of the
         trackers' authority, and :func:`authority.self_signed`."""
-        now = datetime.datetime.now(datetime.UTC)
+        now = datetime.datetime.fromtimestamp(real_time.time(), datetime.UTC)
         return self.trackers.issue_for_hosts(hosts, now), authority.self_signed(hosts, now)
 
     def admit(

@@ -24,7 +24,6 @@ from __future__ import annotations
 
 import struct
 import threading
-import time
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
@@ -32,6 +31,7 @@ from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.signing import SigningKey, is_signed
 from tracker_raft.protocol.signatures import key_id
+from tracker_raft.system import real_time as time
 
 TICKET_MS: Final = 14 * 60_000
 LEEWAY_MS: Final = 60_000

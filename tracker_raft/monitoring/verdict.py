@@ -19,7 +19,7 @@ WORST_FIRST: Final = (Severity.PROBLEM, Severity.WARNING, Severity.OK)
 NO_LEADER: Final = Headline(
     Severity.PROBLEM,
     "The trackers have no leader",
-    "Publishing and rollouts stop until a majority of trackers is connected. Transfers continue.",
+    "Publishing and rollouts wait until a majority of trackers elects one. Transfers continue.",
 )
 NO_HOSTS: Final = Headline(Severity.OK, "No host is online", "To add one, run: p2p-cluster agent")
 

@@ -10,7 +10,7 @@
             shop.order("tea")
         assert shop.orders() == ["tea"]
 
-The fixture ``tracker_cluster`` comes with the package. ``docs/chaos-tests.md`` shows a whole suite.
+The fixture ``tracker_cluster`` comes with the package. ``docs/chaos-tests.md`` shows how to use it.
 The map, in the order to read it:
 
 =======================  =========================================================================
