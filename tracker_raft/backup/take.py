@@ -204,7 +204,8 @@ def _fetch(
     requester: Requester, index: int, file: BinaryIO, deadline: Deadline
 ) -> tuple[BackupHead, bytes]:
     """Write a complete backup that includes entry ``index`` to ``file``, and sync it."""
-    last: P2PError = Unavailable("no tracker was tried")
+    untried = Unavailable("no tracker was tried")
+    last: P2PError = untried
     while deadline.left_s() > 0:
         try:
             snapshot = requester.wait(
@@ -215,7 +216,8 @@ def _fetch(
             )
             return _copy(requester, snapshot, file, deadline)
         except (Unavailable, NotFound) as error:
-            last = error
+            if last is untried or not deadline.over:  # else the deadline cut this attempt short
+                last = error
             requester.pause(min(RETRY_S, max(0.0, deadline.left_s())))
     raise Unavailable(f"no backup was made within {deadline.seconds:g} s: {last.message}") from last
 

@@ -11,10 +11,9 @@ from typing import Any
 import pytest
 
 from tracker_raft.testing import NEMESES, Chaos, History
-from tracker_raft.testing.network import Network
 from tracker_raft.testing.schedule import schedule
 
-CLUSTER: Any = SimpleNamespace(network=Network, agents=SimpleNamespace(names=()))
+CLUSTER: Any = SimpleNamespace(nodes=("n1", "n2", "n3"))
 
 
 @pytest.fixture(autouse=True)
