@@ -158,6 +158,7 @@ GOOD: Final[dict[str, Any]] = {
     "wait_ms": 0,
     "with_keys": True,
     "within_ms": 0,
+    "writer": 1,
     "zone": "z",
 }
 """Of each field, by its name, a value that is right."""
@@ -206,6 +207,8 @@ def good(word: str) -> dict[str, Any]:
         del message["content"]
     if word in ("add_token", "remove_token"):
         message["token"] = bytes(32)
+    if word == "queue_write":
+        message["done"] = False
     if word == "stage":
         message["signature"] = b""
     if word == "set_quota":

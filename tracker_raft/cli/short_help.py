@@ -11,6 +11,8 @@ from typing import Final
 
 import click
 
+from tracker_raft.output.printing import echo_part
+
 HELP_ALL: Final = "--help-all"
 HELP_ALL_NAME: Final = "help_all"
 """The name under which click parses :data:`HELP_ALL`."""
@@ -71,7 +73,7 @@ def show_help(ctx: click.Context, *, whole: bool) -> None:
     """Print the help screen of the command of ``ctx``, and end the program."""
     if whole:
         ctx.meta[_SHOWS_ALL] = True
-    click.echo(ctx.get_help(), color=ctx.color)
+    echo_part(f"{ctx.get_help()}\n")
     ctx.exit()
 
 
