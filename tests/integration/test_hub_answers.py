@@ -8,8 +8,13 @@ from urllib.parse import urlencode
 import pytest
 from mirror_world import mirror_world
 
+from bench.harness import hub as fake_hub
 from peer import Peer
 from peer.gateways.hub import digests, names, xet
+from peer.gateways.hub.cache import link_snapshot
+from peer.transfer.origin.hub import HubPath
+from tracker_raft.config import Address
+from tracker_raft.errors import LocalError
 
 WEIGHTS = random.Random(1).randbytes(5_000_000)
 SHA256 = hashlib.sha256(WEIGHTS).hexdigest()
@@ -17,6 +22,8 @@ FILES = {"config.json": b"{}", "d/weights": WEIGHTS, "empty": b""}
 BOTH = pytest.mark.parametrize("repo", ["org/model", "team/a"])
 HUB, OWN = "/api/models/org/model", "/api/models/team/a"
 JSON, FORM = "application/json", "application/x-www-form-urlencoded"
+
+EXPIRED = "Invalid credentials in Authorization header"
 
 
 @pytest.fixture
@@ -107,6 +114,50 @@ def test_auth_check_refuses_who_may_not_read_or_write(world):
     assert host.ask("/api/models/org/gated", token="bob").status == 200
     world.hub.status = 503
     assert [host.ask(check, token=one).status for one in ("ann", "bob")] == [200, 503]
+
+
+def refuse_with(world, patch, status, text):
+    """The Hub answers every request with this status and text, and without a code."""
+    reply, said = fake_hub._Handler._reply, {"X-Error-Message": text}
+    patch.setattr(fake_hub._Handler, "_reply", lambda self, code, _: reply(self, code, said))
+    world.hub.status = status
+
+
+@pytest.mark.parametrize(
+    ("status", "text", "code"),
+    [
+        (401, EXPIRED, None),
+        (401, "Invalid username or password.", "RepoNotFound"),
+        (403, "Access to this resource is disabled.", None),
+    ],
+)
+def test_an_error_has_the_text_that_clients_compare(world, monkeypatch, status, text, code):
+    host = world.host()
+    refuse_with(world, monkeypatch, status, text)
+    codes = dict.fromkeys(("/org/model/resolve/main/empty", HUB, f"{HUB}/refs"), code)
+    for target, expected in {**codes, "/api/whoami-v2": None}.items():
+        reply = host.ask(target, "HEAD", token="ann")
+        assert (reply.status, reply.headers["X-Error-Message"]) == (status, text)
+        assert reply.headers.get("X-Error-Code") == expected
+
+
+def test_an_expired_token_gets_nothing_when_the_hub_goes_down(world, monkeypatch):
+    commit = world.hub.push("org/closed", FILES, private=True, token="ann")
+    host = world.host()
+    host.read("config.json", "org/closed", token="ann")
+    refuse_with(world, monkeypatch, 401, EXPIRED)
+    assert "expired" in host.ask("/api/models/org/closed", token="ann").json()["error"]
+    world.hub.status = 503
+    assert host.ask(f"/org/closed/resolve/{commit}/config.json", token="ann").status == 503
+
+
+def test_the_cache_writer_does_not_call_an_expired_token_a_missing_file(
+    world, monkeypatch, tmp_path
+):
+    mirror = Address("127.0.0.1", int(world.host().url.rpartition(":")[2]))
+    refuse_with(world, monkeypatch, 401, EXPIRED)
+    with pytest.raises(LocalError, match="has expired"):
+        link_snapshot(HubPath.parse("hf://org/model"), tmp_path / "cache", mirror, {})
 
 
 def test_an_unknown_parameter_is_passed_on_or_refused(world):

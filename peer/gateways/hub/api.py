@@ -29,6 +29,7 @@ from peer.gateways.hub.replies import (
     as_file,
     as_json,
     as_page,
+    as_refusal,
     as_stored,
     blob_id,
     lfs_pointer,
@@ -78,8 +79,7 @@ class HubApi:
         try:
             return self._answer(request)
         except HubRefusal as error:
-            more = {"X-Error-Code": error.reason, "X-Repo-Commit": error.commit}
-            return as_error(request, error.status, error.message, more)
+            return as_refusal(request, error)
         except P2PError as error:
             if isinstance(error, Unavailable) and error.retry_after_s:
                 wait = {"Retry-After": f"{error.retry_after_s:.0f}"}

@@ -24,7 +24,7 @@ from urllib.parse import quote
 
 from peer.content.manifest import check_path
 from peer.files.destination import explained
-from peer.gateways.hub.listing import Repo
+from peer.gateways.hub.listing import BAD_TOKEN, Repo
 from peer.gateways.hub.routes import STORED
 from peer.store.disk import DISK
 from peer.tasks import Scope
@@ -181,7 +181,8 @@ def _ask(mirror: Address, target: str, credentials: Mapping[str, str]) -> tuple[
         raise LocalError(
             f"no mirror answers at {mirror}: {reason}. 'p2p-cluster agent --hf' starts one"
         ) from None
-    error_type = NotFound if reply.status in (401, 404) else LocalError
+    is_missing = reply.status in (401, 404) and reply.headers["X-Error-Message"] != BAD_TOKEN
+    error_type = NotFound if is_missing else LocalError
     text = body.decode(errors="replace").strip()
     with suppress(KeyError, TypeError, ValueError):
         text = str(json.loads(text)["error"])

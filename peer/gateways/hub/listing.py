@@ -13,17 +13,28 @@ from tracker_raft.structs import dataclass
 
 COMMIT: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")
 """Also the form of a file's hash: a repository uses SHA-1 or SHA-256."""
+BAD_TOKEN: Final = "Invalid credentials in Authorization header"
+"""The Hub's ``X-Error-Message`` for a wrong or expired token. It comes with 401 and no code."""
 
 Row = Mapping[str, Any]
 """A file or folder in the reply to ``tree``."""
 
 
 class HubRefusal(P2PError):
-    """An error reply in the Hub's terms. ``reason``: its ``X-Error-Code``, or empty."""
+    """An error reply in the Hub's terms. ``reason``: its ``X-Error-Code``, or empty.
+    ``hub_text``: the ``X-Error-Message`` that the Hub sent, or empty."""
 
-    def __init__(self, message: str, status: int, reason: str = "", commit: str = "") -> None:
+    def __init__(
+        self, message: str, status: int, reason: str = "", commit: str = "", hub_text: str = ""
+    ) -> None:
         super().__init__(message)
         self.status, self.reason, self.commit = status, reason, commit
+        self.hub_text = hub_text
+
+    @property
+    def hides_repo(self) -> bool:
+        """Whether the caller may see nothing of the repository."""
+        return self.reason == "RepoNotFound" or (self.status == 401 and not self.reason)
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,13 +11,23 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from peer.gateways.http.responses import OpenedFile, Responder, Unread
-from peer.gateways.hub.listing import HubFile, Revision, Row, Tree, without_xet
+from peer.gateways.hub.listing import (
+    BAD_TOKEN,
+    HubFile,
+    HubRefusal,
+    Revision,
+    Row,
+    Tree,
+    without_xet,
+)
 from peer.gateways.hub.queries import Query
-from peer.gateways.hub.routes import FILE, Route
+from peer.gateways.hub.routes import FILE, KINDS, Route
 from tracker_raft.http.messages import JSON, Part, Request, Response, said
 
 FILE_FIELDS: Final = ("download", "noContentDisposition")
 """The query of a file. Only the first adds that header here."""
+_OF_REPO: Final = re.compile(rf"/api/({'|'.join(KINDS)})/.|/(?!api/)")
+"""Matches the paths that belong to one repository."""
 
 
 def as_json(value: Any, headers: tuple[tuple[str, str], ...] = ()) -> Response:
@@ -40,6 +50,19 @@ def as_error(request: Request, status: int, text: str, more: Mapping[str, str]) 
     plain = ((name, re.sub("[^ -~]", "?", value).strip()) for name, value in headers.items())
     body = as_json({"error": text}) if request.path.startswith("/api/") else said(status, text)
     return replace(body, status=status, headers=tuple(one for one in plain if one[1]))
+
+
+def as_refusal(request: Request, error: HubRefusal) -> Response:
+    """Clients choose their exception by the code and by the exact text of the Hub, so both are
+    passed on. They read 401 without a code as a missing repository only over HTTPS, so the mirror
+    adds that code."""
+    code = error.reason
+    if error.hides_repo and error.hub_text != BAD_TOKEN and _OF_REPO.match(request.path):
+        code = "RepoNotFound"
+    more = {"X-Error-Code": code, "X-Repo-Commit": error.commit}
+    if error.hub_text:
+        more["X-Error-Message"] = error.hub_text[:1000]
+    return as_error(request, error.status, error.message, more)
 
 
 def as_stored(file: HubFile, place: str) -> Response:

@@ -24,6 +24,7 @@ from urllib.parse import quote, urljoin, urlsplit
 
 from peer.gateways.hub.answers import Answers
 from peer.gateways.hub.listing import (
+    BAD_TOKEN,
     COMMIT,
     HubFile,
     HubRefusal,
@@ -141,7 +142,7 @@ class Hub:
             try:
                 info, _ = self._json(key(revision), authorization)
             except OriginRefused as error:
-                if getattr(refusal_of(error), "reason", "") == "RepoNotFound":
+                if isinstance(refusal := refusal_of(error), HubRefusal) and refusal.hides_repo:
                     self._answers.keep(hidden, True, authorization)
                 raise
             if not isinstance(info, dict) or not COMMIT.fullmatch(str(info.get("sha"))):
@@ -417,10 +418,16 @@ def refusal_of(error: P2PError) -> HubRefusal | Unavailable:
     if isinstance(error, HubRefusal):
         return error
     if isinstance(error, OriginRefused) and 400 <= error.status < 500:
-        reason = error.headers.get("X-Error-Code", "RepoNotFound" if error.status == 401 else "")
-        cause = _CAUSES.get(reason) or error.headers.get("X-Error-Message") or reason
+        reason = error.headers.get("X-Error-Code", "")
+        hub_text = error.headers.get("X-Error-Message", "")
+        if hub_text == BAD_TOKEN:
+            cause = "the token is wrong or has expired; set HF_TOKEN to a valid one"
+        elif error.status == 401 and not reason:
+            cause = _CAUSES["RepoNotFound"]
+        else:
+            cause = _CAUSES.get(reason) or hub_text or reason
         text = f"the Hub answers {error.status}: {cause}".removesuffix(": ")
-        return HubRefusal(text, error.status, reason)
+        return HubRefusal(text, error.status, reason, hub_text=hub_text)
     return Unavailable(error.message, retry_after_s=error.retry_after_s)
 
 
