@@ -6,7 +6,7 @@
   :mod:`shareable` refuses what cannot be shared, :mod:`shared_files` and :mod:`open_files` read
   pieces.
 * Fetching: :mod:`destination` checks the final place, :mod:`final_name` moves
-  the content there, :mod:`partial` holds the content until it is
+  the content there, :mod:`merging` a part of it, :mod:`partial` holds the content until it is
   complete, :mod:`store` writes verified pieces into it, :mod:`resume` finds existing pieces,
   :mod:`local_copy` an existing content, :mod:`equal_pieces` those that need not travel twice.
   :mod:`touches` tells which files :mod:`verification` hashes again.

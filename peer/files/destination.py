@@ -148,9 +148,10 @@ def check_destination(destination: Path, *, update: bool = False) -> None:
             _check_file_or_directory(destination)
             if not update:
                 into = "To write into it: end the path with '/'. " if destination.is_dir() else ""
+                deletes = ", deleting what this version lacks" if into else ""
                 raise LocalError(
                     f"{destination} exists; nothing was fetched. {into}"
-                    f"To replace it: --update, in Python update=True"
+                    f"To replace it{deletes}: --update, in Python update=True"
                 )
             _check_replaceable(destination)
             fills = is_filled(destination)
@@ -354,7 +355,7 @@ def _folds_case(directory: Path) -> bool:
 
 
 def is_directory(path: Path) -> bool:
-    return path.is_dir() and not path.is_symlink()
+    return not path.is_symlink() and path.is_dir()
 
 
 def _works_in(directory: Path) -> bool:

@@ -26,6 +26,7 @@ FETCH: Final = (
     "finish.cleared",  # what it replaced is gone
 )
 PIECE: Final = ("piece.verified", "piece.half", "piece.written", "piece.told")
+MERGE: Final = ("merge.moved",)  # one entry that --include selects has its final name
 STORE: Final = (
     "store.removed",  # a content has left the store, its files are there
     "store.unlinked",  # one of its files is gone
@@ -34,7 +35,7 @@ STORE: Final = (
     "store.complete",  # all were
     "store.stored",  # the content is in the store
 )
-NAMES: Final = (*FETCH, *PIECE, *STORE)
+NAMES: Final = (*FETCH, *PIECE, *MERGE, *STORE)
 
 _lock = threading.Lock()
 _name, _, _count = os.environ.get(ENVIRONMENT, "").partition(":")

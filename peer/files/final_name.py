@@ -17,7 +17,7 @@ from tracker_raft.system import syscalls
 RENAME_NOREPLACE = 1
 RENAME_EXCHANGE = 2
 _UNSUPPORTED = (errno.ENOSYS, errno.EINVAL, errno.EOPNOTSUPP)
-_KEPT = ("lost+found",)
+KEPT = ("lost+found",)
 """Entries of a mounted volume that stay."""
 
 
@@ -66,11 +66,11 @@ def _fill(part: Path, destination: Path) -> None:
     new = os.listdir(part)  # noqa: PTH208
     for name in os.listdir(destination):  # noqa: PTH208
         place = destination / name
-        if name in new or name in _KEPT or is_partial(name):
+        if name in new or name in KEPT or is_partial(name):
             continue
         if not remove(place):
             raise OSError(errno.EBUSY, "cannot be removed", str(place))
-    for name in sorted(new):
+    for name in sorted(new, reverse=True):  # replacing "a" may use the name "a.old" in the partial
         make_writable(destination / name)  # a directory that moves has its ".." rewritten
         if give_name(part / name, destination / name, update=True):
             remove(part / name)

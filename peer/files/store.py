@@ -47,8 +47,8 @@ from peer.files.destination import (
     free_bytes,
     part_path,
 )
-from peer.files.final_name import give_name
 from peer.files.holes import ZeroPieces, write_sparse
+from peer.files.merging import deliver
 from peer.files.open_files import OpenFiles, fill, sync_path, write_all
 from peer.files.partial import Partial, PartialChanged, create
 from peer.files.removal import remove
@@ -127,6 +127,7 @@ class Store:
         self._repairs = manifest_to_repair(local, content) is not None
         if self._repairs and not include:
             self._beside = Ranges(*self.selected.pieces.gaps(0, manifest.pieces.count))
+        self._include = include
         self._update = update
         self._durable = durable
         self._sparse = sparse
@@ -374,7 +375,13 @@ class Store:
             check_at_the_end(self.destination, tree=self._tree)
         self._partial.publish()
         with self._lock:
-            old_is_left = give_name(self.part, self.destination, update=self._update)
+            old_is_left = deliver(
+                self.part,
+                self.destination,
+                self._include,
+                update=self._update,
+                durable=self._durable,
+            )
             failpoints.reach("finish.moved")
             self._prefix = f"{self.destination}/" if self._tree else str(self.destination)
             self._finished_ns = time.time_ns()

@@ -28,13 +28,15 @@ from peer.files.destination import (
     free_bytes,
     part_path,
 )
-from peer.files.final_name import give_name
 from peer.files.holes import write_sparse
+from peer.files.merging import deliver
 from peer.files.open_files import sync_path, write_all
 from peer.files.partial import Partial, create
 from peer.files.removal import remove
 from peer.files.scan import Scanned
 from peer.store.checked_file import DamagedFile, PublishedFile
+from peer.store.disk import DISK
+from peer.store.file_times import date_after, state_of
 from tracker_raft.errors import LocalError
 from tracker_raft.system.descriptors import SHORT
 
@@ -84,13 +86,16 @@ def copy_out(
                     target = f"{whole}/{entry.path}" if tree else str(whole)
                     copier.create(source, target, PublishedFile(entry, manifest.piece_bytes))
             partial.add_empty_files_and_links()
+            if link and update:
+                _date_links((manifest.files[n].path for n in selected.files), destination, whole)
             if durable:
                 partial.sync()
             copier.check_created(f"{whole}/{directory}" for directory in selected.directories)
             if update:
                 check_at_the_end(destination, tree=tree)
             partial.publish()
-            if give_name(whole, destination, update=update) and not remove(whole):
+            old_is_left = deliver(whole, destination, include, update=update, durable=durable)
+            if old_is_left and not remove(whole):
                 _log.warning("cannot remove the replaced files in %s", whole)
             if whole != part:
                 partial.remove()
@@ -104,6 +109,15 @@ def copy_out(
             sync_path(destination.parent)
 
 
+def _date_links(paths: Iterable[str], old: Path, new: Path) -> None:
+    """Let the files at ``new`` look newer than those that they replace. Copies do so anyway."""
+    ends = (f"/{path}" if path else "" for path in paths)
+    try:
+        date_after(((f"{old}{end}", f"{new}{end}") for end in ends), DISK)
+    except OSError as error:
+        _log.warning("changed files in %s may not look newer than before: %s", old, error)
+
+
 class _Copier:
     """Creates files, each in the cheapest way that works here."""
 
@@ -115,7 +129,7 @@ class _Copier:
         self._links = link
         self._progress = progress
         self._done = 0
-        self._created: list[tuple[str, tuple[int, int, int]]] = []
+        self._created: list[tuple[str, tuple[int, ...]]] = []
         self._clones = True
         """Until the file system has refused it once."""
 
@@ -123,7 +137,7 @@ class _Copier:
         """Raises :class:`OSError`, :class:`DamagedFile`, and :class:`LocalError` if no link is
         possible."""
         if self._links and _linked(source, target):
-            self._created.append((target, _state(os.lstat(target))))
+            self._created.append((target, state_of(os.lstat(target))))
             self._report(file.entry.size)
             return
         try:
@@ -139,7 +153,7 @@ class _Copier:
                     file.read_all(writing, self._report)  # the source may change, the clone not
                 else:
                     self._copy(reading, writing, file)
-                self._created.append((target, _state(os.fstat(writing))))
+                self._created.append((target, state_of(os.fstat(writing))))
             finally:
                 os.close(writing)
         finally:
@@ -151,7 +165,7 @@ class _Copier:
         for directory in directories:
             os.lstat(directory)
         for target, state in self._created:
-            if _state(os.lstat(target)) != state:
+            if state_of(os.lstat(target)) != state:
                 raise LocalError(f"{target} changed during the copy; the destination is unchanged")
 
     def _cloned(self, reading: int, writing: int) -> bool:
@@ -188,10 +202,6 @@ class _Copier:
         self._done += count
         if self._progress is not None and count:
             self._progress(self._done, self._total)
-
-
-def _state(found: os.stat_result) -> tuple[int, int, int]:
-    return found.st_ino, found.st_size, found.st_mtime_ns
 
 
 def _create(target: str, *, executable: bool) -> int:

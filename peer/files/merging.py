@@ -1,0 +1,104 @@
+"""Updates the entries of a directory that ``--include`` selects, and leaves the others in place.
+
+Rules
+-----
+* An entry that no pattern matches is never moved, copied or removed, so no kill can lose it.
+* A matching entry is replaced in one step, a directory with everything in it. One that the new
+  version lacks is removed last. The update as a whole is not atomic; repeating it completes it.
+* A directory that has only matching entries is replaced as a whole, in one step.
+* Links are not followed. If an entry that must stay is in the way, nothing is changed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from peer.files import failpoints
+from peer.files.destination import exists, is_directory, is_partial
+from peer.files.final_name import KEPT, give_name
+from peer.files.open_files import sync_path
+from peer.files.removal import make_writable, remove
+from peer.files.selection import Selection
+from tracker_raft.errors import LocalError
+
+
+def deliver(
+    part: Path, destination: Path, include: Sequence[str], *, update: bool, durable: bool
+) -> bool:
+    """As :func:`give_name`, for a ``part`` that has the entries which match ``include``. Returns
+    whether something is left at ``part``. ``durable``: sync the directories that change in place.
+    """
+    if not (update and include and is_directory(destination)):
+        return give_name(part, destination, update=update)
+    selection = Selection(include)
+    old, has_others = _survey(destination, selection)
+    if not has_others:
+        return give_name(part, destination, update=True)
+    new = _arrivals(part, destination, selection)
+    gone = old.difference(new)
+    changed = {(destination / path).parent for path in (*new, *gone)}
+    for directory in changed:
+        make_writable(directory)
+    for path in sorted(new, reverse=True):  # replacing "a" may use the name "a.old" in the partial
+        make_writable(destination / path)  # a directory that moves has its ".." rewritten
+        give_name(part / path, destination / path, update=selection.takes(path))
+        failpoints.reach("merge.moved")
+    for path in sorted(gone):
+        if not remove(destination / path):
+            raise LocalError(
+                f"{destination / path} is not in this version and cannot be removed; delete it "
+                f"yourself"
+            )
+    if durable:
+        for directory in changed:
+            sync_path(directory)
+    return True
+
+
+def _survey(destination: Path, selection: Selection) -> tuple[set[str], bool]:
+    """The topmost matching paths in ``destination``, and whether it has anything else."""
+    matching: set[str] = set()
+    has_others, pending = False, [""]
+    while pending:
+        inside, entries = pending.pop(), []
+        with contextlib.suppress(PermissionError), os.scandir(destination / inside) as listed:
+            entries = list(listed)
+        if inside and not entries:
+            has_others = True  # an empty or unreadable directory
+        for entry in entries:
+            path = inside + entry.name
+            if path in KEPT or is_partial(entry.name):
+                has_others = True
+            elif selection.takes(path):
+                matching.add(path)
+            elif entry.is_dir(follow_symlinks=False) and selection.enters(path):
+                pending.append(f"{path}/")
+            else:
+                has_others = True
+    return matching, has_others or not matching
+
+
+def _arrivals(part: Path, destination: Path, selection: Selection) -> list[str]:
+    """The topmost paths in ``part`` that match, or that ``destination`` lacks.
+
+    Raises :class:`LocalError` if an entry that must stay has the name of a new directory.
+    """
+    arrivals, pending = [], [""]
+    while pending:
+        inside = pending.pop()
+        for name in os.listdir(part / inside):  # noqa: PTH208
+            path = inside + name
+            if selection.takes(path) or not exists(destination / path):
+                arrivals.append(path)
+            elif is_directory(destination / path):
+                pending.append(f"{path}/")
+            else:
+                raise LocalError(
+                    f"{destination / path} is a directory in this version, but not here, and "
+                    f"--include does not select it. Move it away and fetch again; the destination "
+                    f"is unchanged"
+                )
+    return arrivals
