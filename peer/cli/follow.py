@@ -41,10 +41,10 @@ TRACKERS_DEADLINE_S = 60.0
     Fetch NAME, then each new version as soon as it is published, until Ctrl-C. NAME@TAG follows
     the tag.
 
-    Each version replaces PATH in one step, so readers always find one whole version. If NAME is not
-    published yet, the command waits. Failed fetches are reported and retried. A removed NAME leaves
-    PATH as it is. The command fails if no tracker answers for 60 s, if PATH cannot be written, or
-    if a version has a new signer.
+    Each version replaces PATH in one step, so readers always find one whole version. Other files in
+    PATH are deleted. If NAME is not published yet, the command waits. Failed fetches are reported
+    and retried. A removed NAME leaves PATH as it is. The command fails if no tracker answers for
+    60 s, if PATH cannot be written, or if a version has a new signer.
 
     Without trackers, the command starts with the stored version that this host verified last. With
     --offline it stops after that version. If NAME is placed on this host with --at-once, the

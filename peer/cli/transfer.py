@@ -260,7 +260,12 @@ def _print_copies(copies: int, as_json: bool) -> None:
 )
 @click.argument("name_or_id", metavar="NAME|ID", callback=checked(check_name_or_id))
 @output_option
-@click.option("--update", is_flag=True, help="Replace existing files, in one step at the end.")
+@click.option(
+    "--update",
+    is_flag=True,
+    help="Replace the destination, and delete files that the version lacks. With --include, only "
+    "matching files change.",
+)
 @click.option(
     "--include",
     multiple=True,
