@@ -192,14 +192,55 @@ def test_without_the_hub_an_answer_is_whole_or_fails(world):
     assert host.ask(f"{HUB}?expand=sha").json() == {"id": "org/model", "sha": world.commit}
     assert host.ask(f"{HUB}/auth-check").status == 200
     for call in (
-        "/refs",
-        "?blobs=true",
+        "/refs?include_prs=1",
+        "?securityStatus=true",
         "?expand=gguf",
         "/tree/main?expand=1",
         "/auth-check/write",
     ):
         assert host.ask(HUB + call).status == 503, call
     assert paths_info(host, "org/model", {"paths": ["d"], "expand": True}).status == 503
+
+
+def test_without_the_hub_refs_and_sizes_follow_from_the_commit(world):
+    host = world.host()
+    rows = files_of(host, HUB)
+    host.close()
+    world.hub.status, host = 503, world.host()
+    refs = host.ask(f"{HUB}/refs")
+    main = {"name": "main", "ref": "refs/heads/main", "targetCommit": world.commit}
+    assert refs.json() == {"branches": [main], "tags": [], "converts": []}
+    assert "only the branch main" in refs.headers["X-HF-Warning"]
+    info = host.ask(f"{HUB}/revision/{world.commit}?blobs=True").json()
+    siblings = {one.pop("rfilename"): one for one in info["siblings"]}
+    lfs = {"sha256": SHA256, "size": len(WEIGHTS), "pointerSize": 130}
+    assert siblings["d/weights"].pop("lfs") == lfs
+    assert siblings == {
+        path: {"blobId": rows[path]["oid"], "size": len(data)} for path, data in FILES.items()
+    }
+    assert host.ask(f"{HUB}/tree/main/no?expand=true").headers["X-Error-Code"] == "EntryNotFound"
+    assert paths_info(host, "org/model", {"paths": ["no"], "expand": True}).json() == []
+
+
+def test_without_the_hub_its_own_refs_are_preferred_and_sizes_need_the_tree(world):
+    world.hub.push("org/model", FILES, "other")
+    host = world.host()
+    refs = host.ask(f"{HUB}/refs").json()
+    assert host.ask(HUB).status == 200
+    world.hub.status = 503
+    assert host.ask(f"{HUB}/refs").json() == refs
+    assert host.ask(f"{HUB}?blobs=true").status == 503
+
+
+@pytest.mark.parametrize("closed", ["private", "gated"])
+def test_without_the_hub_nothing_is_derived_for_another_token(world, closed):
+    world.hub.push("org/closed", FILES, token="ann", **{closed: True})
+    host, api = world.host(), "/api/models/org/closed"
+    assert host.ask(f"{api}/tree/main", token="ann").status == 200
+    world.hub.status = 503
+    for call, status in {"/refs": 200, "?blobs=true": 200, "/tree/main/no?expand=1": 404}.items():
+        statuses = [host.ask(api + call, token=one).status for one in ("ann", "bob", "")]
+        assert statuses == [status, 503, 503], call
 
 
 def test_a_name_lists_the_hashes_of_its_files(world):

@@ -6,7 +6,8 @@ other agents, and the Hub's hashes decide about them (``docs/huggingface.md``).
 * :mod:`mirror`: the port and its parts; :mod:`api`: answers requests. Read these first.
 * :mod:`routes`, :mod:`queries`: decode requests; :mod:`listing`: repositories and files. Pure.
 * :mod:`replies`: the forms of responses; :mod:`xet`: for clients that remember Xet hashes.
-* :mod:`upstream`: asks the Hub; :mod:`answers`: keeps what it said, for when it is down.
+* :mod:`upstream`: asks the Hub; :mod:`answers`: keeps what it said, for when it is down;
+  :mod:`derived`: what follows from that.
 * :mod:`files`: the Hub's files in the store; :mod:`fetch`: one on its way there; :mod:`opening`:
   chooses the source for a response; :mod:`bodies`: streams it;
   :mod:`sent`: what was streamed before it could be checked.

@@ -1,12 +1,13 @@
 """Answers the requests of the Hub's clients. The methods block, and run in any thread.
 
 A question that the mirror does not fully understand goes to the Hub. While that is down, an answer
-has all that was asked for, or the request fails.
+has all that was asked for, or the request fails. Only ``refs`` may be partial, and then says so.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -15,9 +16,10 @@ from typing import Final
 from peer.gateways.access import Access
 from peer.gateways.http.responses import OpenedFile, Responder, Unread, held_back, refusal
 from peer.gateways.hub import xet
+from peer.gateways.hub.derived import derived
 from peer.gateways.hub.fetch import FileFetch
 from peer.gateways.hub.files import HubFiles
-from peer.gateways.hub.listing import HubFile, HubRefusal, Repo, Revision
+from peer.gateways.hub.listing import HubFile, HubRefusal, Repo, Revision, Tree
 from peer.gateways.hub.names import name_of
 from peer.gateways.hub.opening import Opener
 from peer.gateways.hub.own_api import OwnApi
@@ -116,17 +118,11 @@ class HubApi:
 
     def _of_hub(self, request: Request, route: Route, repo: Repo, query: Query) -> Response:
         hub, authorization = self._hub, request.headers.get("authorization", "")
-        if route.call in (OTHER, "refs", "commits"):
+        if route.call in (OTHER, "commits"):
             return self._relayed(request, query)
         find = partial(hub.revision, repo, route.revision, authorization)
-        if route.call == AUTH or (route.call == "revision" and query.beyond()):
-            try:
-                relayed = self._relayed(request, query)
-            except Unavailable:
-                if (known := _without_hub(route, query, find())) is None:
-                    raise
-                return known
-            return said(200, "OK") if route.call == AUTH else relayed
+        if route.call in (AUTH, "refs") or (route.call == "revision" and query.beyond()):
+            return self._relayed_or_derived(request, route, query, find)
         revision = find()
         if route.call == "revision":
             return as_json(revision.info)
@@ -135,14 +131,29 @@ class HubApi:
         if route.call in (FILE, RAW, STORED):
             return self._file(request, route, revision)
         understood = "recursive" if route.call == "tree" else "paths"
-        if query.beyond(understood, "expand") or query.is_true("expand"):
-            return self._relayed(request, query)
-        if is_small(revision):
+        is_plain = not (query.beyond(understood, "expand") or query.is_true("expand"))
+        if is_plain and is_small(revision):
             return as_json(listed(route, query, revision, hub.tree(revision)))
+        return self._relayed_or_derived(request, route, query, lambda: revision)
+
+    def _relayed_or_derived(
+        self, request: Request, route: Route, query: Query, find: Callable[[], Revision]
+    ) -> Response:
         try:
-            return self._relayed(request, query)
+            relayed = self._relayed(request, query)
         except Unavailable:
-            return as_json(listed(route, query, revision, hub.tree(revision, ask=False)))
+            revision = find()
+            known = derived(route, query, revision, partial(self._known_tree, revision))
+            if known is None:
+                raise
+            return known
+        return said(200, "OK") if route.call == AUTH else relayed
+
+    def _known_tree(self, revision: Revision) -> Tree | None:
+        try:
+            return self._hub.tree(revision, ask=False)
+        except Unavailable:
+            return None
 
     def _relayed(self, request: Request, query: Query) -> Response:
         target, form = request.target, b""
@@ -190,14 +201,3 @@ class HubApi:
             if isinstance(found, FileFetch):
                 found = ends.enter_context(found.store.hold(found.stored.result()))
             return as_stored(file, found.sources[0].path)
-
-
-def _without_hub(route: Route, query: Query, revision: Revision) -> Response | None:
-    """The answer to ``auth-check``, or to ``revision`` with a query, if ``revision`` has it."""
-    if route.call == AUTH:
-        is_open = not (revision.is_restricted or route.path or query.beyond())
-        return said(200, "OK") if is_open else None
-    info, wanted = revision.info, query.all("expand")
-    if query.beyond("expand", "blobs") or query.is_true("blobs") or not info.keys() >= {*wanted}:
-        return None
-    return as_json({key: info[key] for key in ("_id", "id", *(wanted or info)) if key in info})

@@ -18,6 +18,7 @@ from peer.gateways.hub.replies import (
     as_file,
     as_json,
     as_page,
+    as_ref,
     as_stored,
     blob_id,
     lfs_pointer,
@@ -66,8 +67,8 @@ class OwnApi:
             return as_json(self._info(query, own))
         if route.call == "refs":
             query.allow("include_prs")
-            tags = [_ref("tags", *one) for one in self.names.tags(repo).items()]
-            main = _ref("heads", "main", own.revision.commit)
+            tags = [as_ref("tags", *one) for one in self.names.tags(repo).items()]
+            main = as_ref("heads", "main", own.revision.commit)
             return as_json({"branches": [main], "tags": tags, "converts": [], "pullRequests": []})
         if route.call == AUTH:
             query.allow()
@@ -145,7 +146,3 @@ class OwnApi:
         pointer = lfs_pointer(sha256, size)
         lfs = {name: sha256.hex(), "size": size, "pointerSize": len(pointer)}
         return {"size": size, "oid": blob_id(pointer, commit).hex(), "lfs": lfs}
-
-
-def _ref(kind: str, name: str, commit: str) -> dict[str, str]:
-    return {"name": name, "ref": f"refs/{kind}/{name}", "targetCommit": commit}

@@ -65,6 +65,10 @@ def as_refusal(request: Request, error: HubRefusal) -> Response:
     return as_error(request, error.status, error.message, more)
 
 
+def as_ref(kind: str, name: str, commit: str) -> dict[str, str]:
+    return {"name": name, "ref": f"refs/{kind}/{name}", "targetCommit": commit}
+
+
 def as_stored(file: HubFile, place: str) -> Response:
     return as_json({"file": place, "etag": file.digest.hex()})
 
