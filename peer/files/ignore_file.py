@@ -3,11 +3,15 @@
 Git decides about each entry of a directory by the last pattern that matches the entry itself.
 ``pathspec`` also applies a pattern to everything below a match, so ``!data/`` would bring back the
 ignored files in ``data``. Patterns and paths therefore get a last segment that no name can have.
+
+Git compares bytes, and its classes never match a slash. So the library gets a plain letter for each
+byte of a name, and each class as the list of its letters.
 """
 
 from __future__ import annotations
 
 import codecs
+import os
 import re
 from pathlib import Path
 from typing import Any, Final
@@ -18,6 +22,13 @@ from tracker_raft.errors import BadRequest, TooLarge
 
 BYTES_MAX: Final = 1024 * 1024
 _DIRECTORY, _OTHER, _EITHER = "/\0d", "/\0f", "/\0?"
+_LETTERS: Final = {byte: chr(0x100 + byte) for byte in range(256) if byte != ord("/")}
+_TOKEN: Final = re.compile(
+    r"\[(?P<negated>[!^]?+)(?P<members>(?:\\.|[^\\])(?:\\.|[^\\\]])*+)\]|\*+|\\?."
+)
+_MEMBER: Final = re.compile(r"\\?(.)(?:-\\?(.))?")
+_JOINED_STARS: Final = re.compile(r"[^*?\[\\]*[^*?\[\\/]\*{2,}(/|$)")
+"""Versions of Git differ on whether these stars, as in ``logs**/a``, match a slash."""
 
 
 class IgnoreFile:
@@ -29,19 +40,19 @@ class IgnoreFile:
     def __init__(self, place: str, inside: str) -> None:
         self._skipped = len(inside) + 1 if inside else 0
         patterns: list[Any] = []
-        for number, line in enumerate(re.split(r"\r\n?|\n", _text(place)), 1):
+        for number, line in enumerate(_lines(_text(place)), 1):
             try:
                 patterns += GitIgnoreSpec.from_lines([_exact(line)]).patterns
             except (ValueError, re.error):
                 raise BadRequest(
                     f"{place}, line {number}: cannot use the pattern {line!r}. Write '/' between "
-                    f"names, and ranges as in [0-9]; nothing was shared"
+                    f"names and around '**', and classes in ASCII, as in [0-9]; nothing was shared"
                 ) from None
         self._spec = GitIgnoreSpec(patterns)
 
     def ignores(self, path: str, is_directory: bool) -> bool | None:
         """For a path in the tree. None: no pattern matches it."""
-        below = path[self._skipped :].replace("\n", "\r")  # the library's ** stops at a newline
+        below = _letters(os.fsencode(path[self._skipped :]))
         return self._spec.check_file(below + (_DIRECTORY if is_directory else _OTHER)).include
 
 
@@ -62,6 +73,12 @@ def _text(place: str) -> str:
     return text
 
 
+def _lines(text: str) -> list[str]:
+    """A carriage return alone ends a line only in a file without line feeds, and never that of
+    ``Icon[\\r]``, which names a file of macOS."""
+    return re.split(r"\r?\n|\r\Z" if "\n" in text else r"\r(?!\])", text)
+
+
 def _exact(line: str) -> str:
     """The pattern that matches what ``line`` names, and nothing below it; empty for a comment.
     Raises :class:`ValueError`."""
@@ -72,14 +89,49 @@ def _exact(line: str) -> str:
         if body == line:
             raise ValueError("a backslash that escapes nothing")
         body += " "
-    if re.search(r"\[:[a-z]+:\]", body):
+    if re.search(r"\[:[^\]]*:\]", body):
         raise ValueError("the library has no named classes")
     sign, body = ("!", body[1:]) if body.startswith("!") else ("", body)
     end, body = (_DIRECTORY, body[:-1]) if body.endswith("/") else (_EITHER, body)
-    if not body:
-        return ""
     if "/" not in body:
         body = f"**/{body}"
+    elif (joined := _JOINED_STARS.match(body)) and (joined[1] or sign):
+        raise ValueError("two stars after a name")
+    tokens = list(_TOKEN.finditer(body))
+    body = "".join(map(_translated, tokens))
+    if "" in body.removeprefix("/").split("/") or any(token[0] == "[" for token in tokens):
+        return ""  # an empty name or an open class matches nothing
     if body.endswith("/**"):
         body += "/*"
     return sign + body + end
+
+
+def _translated(token: re.Match[str]) -> str:
+    """A class, a wildcard or a character, for the library. Raises :class:`ValueError`."""
+    text = token[0]
+    if token["members"]:
+        return _class(token["members"], is_negated=bool(token["negated"]))
+    if text in ("\\", "\\/"):
+        raise ValueError("a backslash at the end of a name")
+    if text[0] in "*?":
+        return text[:2]  # more stars mean the same as two
+    return _letters(text[-1].encode())
+
+
+def _class(members: str, *, is_negated: bool) -> str:
+    """Raises :class:`ValueError`."""
+    if not members.isascii():
+        raise ValueError("Git would match single bytes of a character")
+    named = set[int]()
+    for first, last in _MEMBER.findall(members):
+        if last and last < first:
+            raise ValueError("a range that runs backwards")
+        named.update(range(ord(first), ord(last or first) + 1))
+    letters = "".join(letter for byte, letter in _LETTERS.items() if (byte in named) != is_negated)
+    if not letters:
+        raise ValueError("a class that matches nothing")
+    return f"[{letters}]"
+
+
+def _letters(data: bytes) -> str:
+    return data.decode("latin-1").translate(_LETTERS)
