@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
+import storage_server
 from origin_world import NAME, quick_world
 from storage_server import StorageServer
 from waiting import wait_until
@@ -291,3 +292,32 @@ def test_a_password_in_the_endpoint_is_sent_and_never_shown(store, monkeypatch):
 )
 def test_a_url_is_stored_in_ascii(typed, stored):
     assert encoded_url(typed) == stored
+
+
+@every_kind
+def test_a_whole_object_that_is_sent_as_a_range_is_refused(store, monkeypatch):
+    reply = storage_server._Handler.reply
+
+    def whole(handler, status, body=b"", headers=(), sent=None):
+        if status == 206:
+            body = sent = OLD[:100]
+        reply(handler, status, body, headers, sent)
+
+    monkeypatch.setattr(storage_server._Handler, "reply", whole)
+    store.objects["a"] = OLD[:100]
+    with closing(open_origin(f"{store.top}a", [store.top])) as origin:
+        (file,) = origin.describe()
+        with pytest.raises(OriginError, match=r"contradicts itself|other bytes"):
+            next(origin.read(file, 20, 25))
+
+
+@hub
+def test_a_file_that_the_hub_lists_with_two_sizes_is_refused(store, monkeypatch):
+    row = storage_server._hub_row
+    monkeypatch.setattr(storage_server, "_hub_row", lambda *one: {**row(*one), "size": 0})
+    store.objects["a"] = OLD
+    with (
+        closing(open_origin(store.top, [store.top])) as origin,
+        pytest.raises(OriginError, match=f"lists 0 and {len(OLD)} bytes for a"),
+    ):
+        origin.describe()

@@ -16,5 +16,6 @@ reading it.
 * :mod:`session`: HTTP requests; :mod:`connections`: pools, proxies and the address guard;
   :mod:`address`: keeps a signed address; :mod:`waking`: cancels a request;
   :mod:`credentials`: passwords and tokens of this user.
+* :mod:`replies`: compares the status, headers and body of a reply with each other.
 * :mod:`lingering`: serves a complete content under the id of its draft.
 """

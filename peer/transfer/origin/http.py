@@ -6,7 +6,6 @@ compared with that, so a file that changes between two requests is noticed.
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -16,11 +15,11 @@ from urllib3 import BaseHTTPResponse as Reply
 
 from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.files import PUSH_INSTEAD, OriginChanged, OriginError, OriginFile
+from peer.transfer.origin.replies import check_codings, contradiction, extent_of, up_to
 from peer.transfer.origin.session import Session, chunks_of, is_same_server
 
 CLOCK_STEP_S: Final = 1.0
 """Of ``Last-Modified``, and of the ETags that servers make of it."""
-_RANGE: Final = re.compile(r"bytes (?:(\d+)-(\d+)|\*)/(\d+)")
 
 
 class HttpOrigin:
@@ -35,13 +34,15 @@ class HttpOrigin:
 
     def describe(self) -> Sequence[OriginFile]:
         with self._get(0, 1) as reply:
-            self.has_ranges = reply.status in (206, 416)
-            size, headers = _size_of(reply), reply.headers
-        if size is None:
-            raise OriginError(
-                f"{self._url} does not say how large it is; it cannot be read. Download the file "
-                f"and push it instead"
-            )
+            extent, headers = extent_of(self._url, reply.status, reply.headers), reply.headers
+            size = extent.size
+            self.has_ranges = reply.status in (206, 416) or extent.end < size
+            if reply.status == 416 and size:
+                raise contradiction(self._url, f"it has {size} bytes, but no first one")
+        if size == 1:  # or the server gives the size of the range as that of the file
+            with self._get(0, 2) as reply:
+                if extent_of(self._url, reply.status, reply.headers).size != size:
+                    raise contradiction(self._url, "its size depends on the range that is read")
         if headers.get("Last-Modified", "") == headers.get("Date"):
             time.sleep(CLOCK_STEP_S)  # until then, another write may keep the version
         return [OriginFile("", size, _version_of(headers))]
@@ -50,21 +51,23 @@ class HttpOrigin:
         """The version is not compared if the file has none, or a hash: servers behind one address
         often have different ETags for the same bytes."""
         with self._get(start, end, file.address) as reply:
-            version, size = _version_of(reply.headers), _size_of(reply)
             if reply.status == 416:
                 raise OriginChanged(f"{self._url} changed while it was read: it is shorter")
+            check_codings(self._url, reply.headers, has_hash=bool(file.sha256))
+            extent = extent_of(self._url, reply.status, reply.headers)
+            version, size = _version_of(reply.headers), extent.size
             if size != file.size or (file.version not in ("", version) and not file.sha256):
                 raise OriginChanged(
                     f"{self._url} changed while it was read: it has {size} bytes and version "
                     f"{version!r}, but had {file.size} and {file.version!r}"
                     + (". If its servers differ, give --sha256" if size == file.size else "")
                 )
-            at = _start_of(reply)
-            if at > start:
+            at = extent.start
+            if not at <= start < extent.end and size:
                 raise OriginError(
                     f"{self._url} sends other bytes than those asked for; not read. {PUSH_INSTEAD}"
                 )
-            for chunk in chunks_of(self._url, reply):
+            for chunk in up_to(self._url, chunks_of(self._url, reply), extent.end - at):
                 if wanted := chunk[max(start - at, 0) : end - at]:
                     yield wanted
                 at += len(chunk)
@@ -94,18 +97,3 @@ def _version_of(headers: Mapping[str, str]) -> str:
     if etag.startswith("W/"):
         return modified and f"{etag} {modified}"
     return etag or modified
-
-
-def _size_of(reply: Reply) -> int | None:
-    """The size of the whole file; None: the server does not say."""
-    if reply.status in (206, 416):
-        found = _RANGE.fullmatch(reply.headers.get("Content-Range", ""))
-        return int(found[3]) if found else None
-    length = reply.headers.get("Content-Length", "")
-    return int(length) if length.isascii() and length.isdigit() else None
-
-
-def _start_of(reply: Reply) -> int:
-    """Where the bytes of the reply begin in the file."""
-    found = _RANGE.fullmatch(reply.headers.get("Content-Range", ""))
-    return int(found[1] or 0) if reply.status == 206 and found else 0

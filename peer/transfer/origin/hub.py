@@ -17,6 +17,7 @@ from peer.transfer.origin.address import KeptAddress
 from peer.transfer.origin.draft import PART_BYTES_MIN
 from peer.transfer.origin.files import CORRECT_URL, OriginError, OriginFile, OriginRefused
 from peer.transfer.origin.http import HttpOrigin
+from peer.transfer.origin.replies import contradiction
 from peer.transfer.origin.session import Session, chunks_of
 from peer.transfer.origin.urls import WEB, in_either_spelling
 from tracker_raft.config import MIB
@@ -153,6 +154,8 @@ class HubOrigin:
         # The blob of a large file is its LFS pointer.
         git_blob = bytes.fromhex(blob) if version == blob and not row.get("lfs") else b""
         size = int(row["size"])
+        if (stored := int((row.get("lfs") or {}).get("size", size))) != size:
+            raise contradiction(self._url, f"it lists {size} and {stored} bytes for {row['path']}")
         address = KeptAddress() if size > PART_BYTES_MIN else None
         return OriginFile(
             path, size, version, sha256=sha256, place=place, git_blob=git_blob, address=address

@@ -19,6 +19,7 @@ from peer.transfer.origin.files import (
     without_markers,
 )
 from peer.transfer.origin.others import failures, file_system
+from peer.transfer.origin.replies import contradiction, up_to
 from peer.transfer.origin.urls import in_either_spelling
 
 _VERSION: Final = "?versionId="
@@ -103,10 +104,11 @@ class S3Origin:
                 raise OriginError(
                     f"{name} sends other bytes than those asked for; not read. {PUSH_INSTEAD}"
                 )
+            if (length := reply.get("ContentLength", end - start)) != end - start:
+                raise contradiction(name, f"it sends {length} bytes as the range {sent!r}")
+            chunks = iter(lambda: sync(self._files.loop, body.read, CHUNK_BYTES), b"")
             with failures(self._url, self._files):
-                while chunk := sync(self._files.loop, body.read, min(end - start, CHUNK_BYTES)):
-                    start += len(chunk)
-                    yield chunk
+                yield from up_to(name, chunks, length)
         finally:
             sync(self._files.loop, _close, body)
 

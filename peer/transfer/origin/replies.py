@@ -1,0 +1,96 @@
+"""Which bytes of a file a reply has. Its status, headers and body must agree on that."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Final
+from urllib.parse import urlsplit
+
+from peer.transfer.origin.files import PUSH_INSTEAD, Interrupted, OriginError
+from tracker_raft.structs import dataclass
+
+_RANGE: Final = re.compile(r"bytes (?:([0-9]{1,20})-([0-9]{1,20})|\*)/([0-9]{1,20})")
+_LENGTH: Final = re.compile("[0-9]{1,20}")
+_SUFFIXES: Final = {
+    "gzip": (".gz", ".tgz", ".svgz"),
+    "br": (".br",),
+    "zstd": (".zst",),
+    "deflate": (".zz",),
+    "compress": (".z",),
+}
+"""Of files that are stored in a content coding. Other values of that header compress nothing."""
+
+
+@dataclass(frozen=True, slots=True)
+class Extent:
+    """The body has the bytes from ``start`` to ``end`` of a file of ``size`` bytes."""
+
+    start: int
+    end: int
+    size: int
+
+
+def extent_of(url: str, status: int, headers: Mapping[str, str]) -> Extent:
+    """``Content-Range`` counts with any status: some servers send a part with 200. Raises
+    :class:`OriginError`."""
+    stated, length = headers.get("Content-Range", "").strip(), headers.get("Content-Length", "")
+    sent = int(length) if _LENGTH.fullmatch(length.strip()) else None
+    if not stated and status not in (206, 416) and sent is not None:
+        return Extent(0, sent, sent)
+    found = _RANGE.fullmatch(stated)
+    if found is None:
+        raise OriginError(
+            f"{url} does not say how large it is; it cannot be read. Download the file and push "
+            f"it instead"
+        )
+    size = int(found[3])
+    if status == 416:
+        return Extent(size, size, size)
+    start, end = (int(found[1]), int(found[2]) + 1) if found[1] else (0, 0)
+    if not size and not sent:  # servers name the range of an empty file in several ways
+        return Extent(0, 0, 0)
+    if not start < end <= size:
+        raise contradiction(url, f"it sends the impossible range {stated!r}")
+    if sent not in (None, end - start):
+        raise contradiction(url, f"it sends {sent} bytes as the range {stated!r}")
+    return Extent(start, end, size)
+
+
+def check_codings(url: str, headers: Mapping[str, str], *, has_hash: bool) -> None:
+    """Raises :class:`OriginError` if the body may be a compressed form of the file. A hash, or a
+    name such as ``a.gz``, shows that the compressed bytes are the file."""
+    for coding in _codings(headers.get("Transfer-Encoding", "")):
+        if coding not in ("chunked", "identity"):
+            raise contradiction(url, f"it sends the transfer coding {coding!r} unasked")
+    name = urlsplit(url).path.lower()
+    for coding in _codings(headers.get("Content-Encoding", "")):
+        if coding in _SUFFIXES and not has_hash and not name.endswith(_SUFFIXES[coding]):
+            raise OriginError(
+                f"{url} is sent with Content-Encoding {coding}, although the plain file was asked "
+                f"for; not read. To share the compressed bytes, give their --sha256. Otherwise "
+                f"download the file with 'curl --compressed' and push it"
+            )
+
+
+def up_to(url: str, chunks: Iterator[bytes], length: int) -> Iterator[bytes]:
+    """The chunks of a body that should have ``length`` bytes. The last one waits for the end of the
+    body, as its reader asks for no more. Raises :class:`OriginError` if the body is longer."""
+    left = length
+    for chunk in chunks:
+        left -= len(chunk)
+        if not left:
+            with suppress(Interrupted):  # all bytes have arrived
+                left -= len(next(chunks, b""))
+        if left < 0:
+            raise contradiction(url, f"it sends more than the {length} bytes that it announces")
+        yield chunk
+
+
+def contradiction(url: str, how: str) -> OriginError:
+    return OriginError(f"{url} contradicts itself: {how}; not read. {PUSH_INSTEAD}")
+
+
+def _codings(header: str) -> list[str]:
+    return [one.removeprefix("x-") for one in header.lower().replace(",", " ").split()]
