@@ -15,6 +15,7 @@ from waiting import LIMIT_S, wait_until
 
 from peer.gateways.s3 import bucket, holds
 from peer.gateways.s3.options import S3Options
+from peer.transfer.download.downloader import NoSource
 
 DATA = random.Random(3).randbytes(3_000_000)
 FILES = {"config": b"one", "weights": DATA}
@@ -168,7 +169,7 @@ def test_errors_have_the_codes_of_s3(site, s3):
     assert s3.error("/other/m/config") == (404, "NoSuchBucket")
     for query in ("max-keys=-1", "encoding-type=x", "list-type=2&continuation-token=%C3%A9"):
         assert s3.error(f"/p2p?{query}") == (400, "InvalidArgument")
-    for target in ("?versions", "/m/config?acl", "/m/config?partNumber=1", "/m/config?versionId=1"):
+    for target in ("?versions", "/m/config?acl", "?partNumber=1", "/m/config?versionId=1"):
         assert s3.error(f"/p2p{target}") == (501, "NotImplemented")
     for method in ("PUT", "POST", "DELETE"):
         assert s3.error("/p2p/m/config", method, bytes(100_000)) == (403, "AccessDenied")
@@ -178,6 +179,88 @@ def test_errors_have_the_codes_of_s3(site, s3):
     assert site.giver.bytes_served < 10_000
     site.trackers.away = True
     assert s3.error("/p2p") == (503, "ServiceUnavailable")
+
+
+def test_every_object_has_one_part(site, s3):
+    site.publish("m", {"config": b"one", "empty": b""})
+    for method, data in ("GET", b"one"), ("HEAD", b""):
+        reply = s3.ask("/p2p/m/config?partNumber=1", method)
+        assert (reply.status, reply.data) == (206, data)
+        assert reply.headers["Content-Range"] == "bytes 0-2/3"
+        assert reply.headers["x-amz-mp-parts-count"] == "1"
+    empty = s3.ask("/p2p/m/empty?partNumber=1")
+    assert (empty.status, empty.headers["Content-Length"]) == (200, "0")
+    assert s3.error("/p2p/m/config?partNumber=2") == (416, "InvalidPartNumber")
+    assert s3.error("/p2p/m/config?partNumber=1", Range="bytes=1-") == (400, "InvalidRequest")
+    for number in ("", "0", "-1", "x", "10001"):
+        assert s3.error(f"/p2p/m/config?partNumber={number}") == (400, "InvalidArgument")
+
+
+def test_the_refusal_of_a_range_has_the_size_of_the_object(site, s3):
+    site.publish("m", {"config": b"one", "empty": b""})
+    for path, size in ("config", "3"), ("empty", "0"):
+        reply = s3.ask(f"/p2p/m/{path}", Range=f"bytes={size}-99")
+        assert (reply.status, parsed(reply.data).findtext("ActualObjectSize")) == (416, size)
+
+
+def test_parameters_replace_the_headers_of_a_success(site, s3):
+    site.publish("m", b"one")
+    wanted = {"Content-Type": "text/html", "Cache-Control": "max-age=9", "Expires": "0"}
+    wanted |= {"Content-Disposition": 'inline; filename="a b"'}
+    wanted |= {"Content-Language": "eo", "Content-Encoding": "identity"}
+    query = urlencode({f"response-{name.lower()}": value for name, value in wanted.items()})
+    for method, data in ("GET", b"one"), ("HEAD", b""):
+        reply = s3.ask(f"/p2p/m?{query}", method)
+        assert reply.data == data
+        assert {name: ", ".join(reply.headers.get_all(name)) for name in wanted} == wanted
+        assert "sandbox" in reply.headers.get_all("Content-Security-Policy")
+    assert s3.ask(f"/p2p/m?{query}", If_Match='"x"').headers["Content-Type"] == "application/xml"
+    for value in ("a%0D%0AX:%20y", "%00", "%E2%82%AC"):
+        assert s3.error(f"/p2p/m?response-expires={value}") == (400, "InvalidArgument")
+
+
+def test_a_listing_has_the_optional_elements_of_s3(site, s3):
+    def text(query, path):
+        return parsed(s3.ask(f"/p2p?{query}").data).findtext(path)
+
+    site.publish("m", b"one")
+    queries = "", "list-type=2&fetch-owner=true", "list-type=2"
+    assert [text(one, ".//{*}Owner/{*}ID") for one in queries] == ["p2p", "p2p", None]
+    queries = "list-type=2&continuation-token=", "list-type=2"
+    assert [text(one, "{*}ContinuationToken") for one in queries] == ["", None]
+
+
+def test_a_longer_name_hides_the_files_at_its_place(site, s3):
+    hidden = "dir/both", "dir/only", "file/a", "leaf", "dir@v1/a"
+    site.publish("m", dict.fromkeys((*hidden, "dir2/a", "dir@other/a"), b"1"))
+    site.publish("m/dir", {"both": b"22"})
+    site.publish("m/file", b"22")
+    site.publish("m/leaf", {"a": b"22"})
+    keys = ["m/dir/both", "m/dir2/a", "m/dir@other/a", "m/file", "m/leaf/a"]
+    assert s3.listed() == s3.listed("m/", limit=1) == keys
+    assert [s3.read(key) for key in keys] == [b"22", b"1", b"1", b"22", b"22"]
+    assert s3.listed("m/", "/") == ["m/dir/", "m/dir2/", "m/dir@other/", "m/file", "m/leaf/"]
+    assert {f"m@v1/{path}" for path in hidden} < set(s3.listed("m@v1/"))
+
+
+def test_a_name_without_a_source_fails_only_its_own_listing(site, s3, monkeypatch, caplog):
+    def list_files(request):
+        if request.name == lost:
+            raise NoSource("no peer sent anything")
+        return real(request)
+
+    lost = site.publish("t/lost", {"a": b"1"}).record.content.hex()
+    site.publish("t/lost/below", {"a": b"2"})
+    site.publish("t/m", {"a": b"3"})
+    real = site.peer.fetcher.list_files
+    monkeypatch.setattr(site.peer.fetcher, "list_files", list_files)
+    assert s3.listed("t/") == s3.listed(limit=1) == ["t/lost/below/a", "t/m/a"]
+    assert "omits 't/lost'" in caplog.text
+    assert s3.listed("t/lost/below/") == ["t/lost/below/a"]
+    for target in ("?prefix=t/lost", "?prefix=t/lost/", "?prefix=t/lost@v1", "/t/lost/a"):
+        reply = s3.ask(f"/p2p{target}")
+        assert reply.status == 503
+        assert "'t/lost" in parsed(reply.data).findtext("{*}Message")
 
 
 def test_each_move_of_a_tag_gives_a_later_date(site, s3):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import heapq
+import logging
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
@@ -17,14 +18,19 @@ from peer.gateways.access import Access
 from peer.gateways.s3.calls import KEYS_MAX, ListObjects
 from peer.gateways.s3.holds import Hold, Holds
 from peer.gateways.s3.listing import Entry, Object, Prefix, common_prefix, in_key_order
+from peer.reading.index import Index
 from peer.reading.reader import Reader
+from peer.reading.references import divisions
 from peer.trackers import Trackers
+from peer.transfer.download.downloader import NoSource
 from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, NotFound
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text
 
 _LAST: Final = "\U0010ffff"
+
+_log = logging.getLogger(__name__)
 
 
 class Place(NamedTuple):
@@ -60,13 +66,15 @@ class Bucket:
     ) -> None:
         self._reader, self._trackers, self._holds = reader, trackers, holds
         self._load, self._access = load, access
+        self._unseeded: set[bytes] = set()
+        """Contents for whose manifest this request has already waited in vain."""
         self.held_back: Resolved | None = None
         """A reference of this request for which the host's link differs from the tag."""
 
     def find(self, key: str) -> tuple[Place, Object]:
         """Raises :class:`NotFound` and :class:`Forbidden`."""
         place = self._place(key)
-        size = self._reader.index(place.hold.content).file(place.path).size
+        size = self._index(place).file(place.path).size
         return place, place.object(place.path, size)
 
     def entries(self, call: ListObjects) -> Iterator[Entry]:
@@ -102,6 +110,19 @@ class Bucket:
             self.held_back = found
         return Place(found.asked, path, hold, found.is_local or found.record is None, record)
 
+    def _index(self, place: Place) -> Index:
+        content = place.hold.content
+        if content not in self._unseeded:
+            try:
+                return self._reader.index(content)
+            except NoSource as error:
+                _log.info("no manifest for %r: %s", place.reference, error)
+                self._unseeded.add(content)
+        raise NoSource(
+            f"no peer sent the list of files of {place.reference!r}; share it again, or check "
+            f"that this host can reach its peers"
+        )
+
     def _below(self, prefix: str, call: ListObjects) -> Iterator[Entry]:
         """A name may have files, and longer names below it."""
         directory, place = prefix.rpartition("/")[0], None
@@ -118,12 +139,48 @@ class Bucket:
         return heapq.merge(self._entered(named, call), files, key=lambda one: one.key)
 
     def _files(self, place: Place, prefix: str, call: ListObjects) -> Iterator[Entry]:
-        top, index = f"{place.reference}/", self._reader.index(place.hold.content)
-        if index.is_file or call.after[: len(top)] > top:
+        top = f"{place.reference}/"
+        if call.after[: len(top)] > top:
             return
+        try:
+            index = self._index(place)
+        except NoSource as error:
+            if f"{call.prefix}/".startswith(top):  # the caller asked for this very name
+                raise
+            _log.warning("the S3 listing of %r omits %r: %s", call.prefix, place.reference, error)
+            return
+        if index.is_file:
+            return
+        is_exact = place.is_local or "@" in place.reference
+        longer = set() if is_exact else self._names_below(prefix.rpartition("/")[0])
         after = call.after[len(top) :] if call.after.startswith(top) else ""
         for path, file in index.walk(prefix[len(top) :], after=after, delimiter=call.delimiter):
-            yield Prefix(top + path) if file is None else place.object(path, file.size)
+            if not (longer and self._is_hidden(top + path, longer)):
+                yield Prefix(top + path) if file is None else place.object(path, file.size)
+
+    def _names_below(self, directory: str) -> set[str]:
+        found, after = set[str](), ""
+        try:
+            check_text("prefix", f"{directory}/", NAME_BYTES_MAX)
+        except BadRequest:  # no name can begin so
+            return found
+        while True:
+            page = self._trackers.list(f"{directory}/", after=after, limit=KEYS_MAX)
+            found.update(record.name for record in page.files)
+            if not page.more:
+                return found
+            after = page.files[-1].name
+
+    def _is_hidden(self, key: str, longer: set[str]) -> bool:
+        """Whether a read of ``key`` would go to one of the ``longer`` names."""
+        for reference, _ in divisions(key):
+            if reference in longer:
+                return True
+            if reference.partition("@")[0] in longer:
+                with suppress(NotFound, BadRequest):
+                    self._reader.look_up(reference)
+                    return True
+        return False
 
     def _entered(self, entries: Iterator[Entry], call: ListObjects) -> Iterator[Entry]:
         for entry in entries:
@@ -137,7 +194,7 @@ class Bucket:
         if place.record is not None:  # no peer may have the manifest of an old version
             size, is_file = place.record.size, is_one_file(place.record)
         else:
-            index = self._reader.index(place.hold.content)
+            index = self._index(place)
             size, is_file = index.manifest.size, index.is_file
         return place.object("", size) if is_file else Prefix(f"{reference}/")
 

@@ -15,20 +15,34 @@ from tracker_raft.structs import dataclass
 
 KEYS_MAX: Final = 1000
 """On one page, as at S3."""
+PARTS_MAX: Final = 10_000
+"""Of one object, as at S3."""
 _SIGNING: Final = re.compile(r"x-id|x-amz-.*|awsaccesskeyid|signature|expires", re.IGNORECASE)
 _LISTING: Final = frozenset(
     ("list-type", "prefix", "delimiter", "max-keys", "encoding-type", "fetch-owner")
 ) | {"marker", "start-after", "continuation-token"}
+_OVERRIDES: Final = {
+    f"response-{header.lower()}": header
+    for header in (
+        "Cache-Control",
+        "Content-Disposition",
+        "Content-Encoding",
+        "Content-Language",
+        "Content-Type",
+        "Expires",
+    )
+}
+_OF_OBJECTS: Final = frozenset(("partNumber", *_OVERRIDES))
 _OF_BUCKETS: Final = frozenset(("bucket-region", "continuation-token", "max-buckets", "prefix"))
 _ACCESS_KEY: Final = re.compile(r"(?:Credential=|^AWS )([^/:,\s]{1,128})")
 
 
 class S3Error(P2PError):
-    """``reason``: one of S3's error codes."""
+    """``reason``: one of S3's error codes. ``elements``: further elements of its document."""
 
-    def __init__(self, status: int, reason: str, message: str) -> None:
+    def __init__(self, status: int, reason: str, message: str, **elements: object) -> None:
         super().__init__(message)
-        self.status, self.reason = status, reason
+        self.status, self.reason, self.elements = status, reason, elements
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +57,10 @@ class GetObject:
     """Also HeadObject."""
 
     key: str
+    part: int | None = None
+    """The ``partNumber``. Every object has one part."""
+    overrides: tuple[tuple[str, str], ...] = ()
+    """The headers that the ``response-*`` parameters ask for."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,10 +69,11 @@ class ListObjects:
     delimiter: str = ""
     start: str = ""
     """The ``marker`` or ``start-after``."""
-    token: str = ""
+    token: str | None = None
     limit: int = KEYS_MAX
     is_v2: bool = True
     is_encoded: bool = False
+    shows_owner: bool = False
 
     @property
     def after(self) -> str:
@@ -85,12 +104,33 @@ def call_of(request: Request) -> Call | GetObject | ListObjects:
         del query["versionId"]
     if not key and query.keys() == {"location"}:
         return Call("GetBucketLocation")
-    if unknown := sorted(query.keys() - (() if key else _LISTING)):
+    if unknown := sorted(query.keys() - (_OF_OBJECTS if key else _LISTING)):
         text = f"{unknown[0]!r} is not supported; the gateway lists and reads whole keys or ranges"
         raise S3Error(501, "NotImplemented", text)
     if key:
-        return GetObject(key)
+        return GetObject(key, part=_part(query, request), overrides=_overrides(query))
     return Call("HeadBucket") if request.method == "HEAD" else _listing(query)
+
+
+def _part(query: Mapping[str, str], request: Request) -> int | None:
+    if (number := query.get("partNumber")) is None:
+        return None
+    if not re.fullmatch("[0-9]{1,5}", number) or not 1 <= int(number) <= PARTS_MAX:
+        raise _invalid(f"partNumber is {number!r}, expected a number from 1 to {PARTS_MAX}")
+    if request.range:
+        raise S3Error(400, "InvalidRequest", "send either partNumber or Range, not both")
+    return int(number)
+
+
+def _overrides(query: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+    asked = [name for name in _OVERRIDES if name in query]
+    for name in asked:
+        if not re.fullmatch("[ -~]*", query[name]):
+            raise _invalid(
+                f"{name} is {query[name]!a}, expected printable ASCII; encode other characters "
+                f"as in filename*=UTF-8''%C3%A9"
+            )
+    return tuple((_OVERRIDES[name], query[name].strip()) for name in asked)
 
 
 def _listing(query: Mapping[str, str]) -> ListObjects:
@@ -104,10 +144,11 @@ def _listing(query: Mapping[str, str]) -> ListObjects:
         prefix=query.get("prefix", ""),
         delimiter=query.get("delimiter", ""),
         start=query.get("start-after" if is_v2 else "marker", ""),
-        token=query.get("continuation-token", "") if is_v2 else "",
+        token=query.get("continuation-token") if is_v2 else None,
         limit=min(int(limit), KEYS_MAX),
         is_v2=is_v2,
         is_encoded="encoding-type" in query,
+        shows_owner=not is_v2 or query.get("fetch-owner", "").lower() == "true",
     )
 
 

@@ -13,6 +13,7 @@ from peer.gateways.s3.options import BUCKET, REGION
 from tracker_raft.http.messages import Response
 
 _NAMESPACE: Final = ' xmlns="http://s3.amazonaws.com/doc/2006-03-01/"'
+_OWNER: Final = f"<Owner><ID>{BUCKET}</ID><DisplayName>{BUCKET}</DisplayName></Owner>"
 _SPECIAL: Final = re.compile("[&<>\x00-\x1f\ufffe\uffff]")
 _NOT_XML: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 _ENTITIES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;"}
@@ -23,14 +24,14 @@ def error(found: S3Error, resource: str = "", *headers: tuple[str, str]) -> Resp
         Code=found.reason,
         Message=_NOT_XML.sub("\ufffd", found.message),
         Resource=_NOT_XML.sub("\ufffd", resource) or None,
+        **found.elements,
     )
     return _document(found.status, f"<Error>{fields}</Error>", *headers)
 
 
 def buckets() -> Response:
     bucket = _fields(Name=BUCKET, CreationDate=_date(0), BucketRegion=REGION)
-    owner = _fields(ID=BUCKET, DisplayName=BUCKET)
-    body = f"<Owner>{owner}</Owner><Buckets><Bucket>{bucket}</Bucket></Buckets>"
+    body = f"{_OWNER}<Buckets><Bucket>{bucket}</Bucket></Buckets>"
     return _result("ListAllMyBucketsResult", body)
 
 
@@ -49,7 +50,7 @@ def objects(call: ListObjects, page: Page) -> Response:
         paging = _fields(
             KeyCount=len(page.entries),
             StartAfter=shown(call.start) or None,
-            ContinuationToken=call.token or None,
+            ContinuationToken=call.token,
             NextContinuationToken=token_after(last) or None,
         )
     else:
@@ -63,11 +64,12 @@ def objects(call: ListObjects, page: Page) -> Response:
         IsTruncated="true" if page.is_truncated else "false",
     )
     files, prefixes = [], []
+    owner = _OWNER if call.shows_owner else ""
     for one in page.entries:
         if isinstance(one, Object):
             about = _fields(LastModified=_date(one.modified_s), ETag=one.tag, Size=one.size)
             fields = _fields(Key=shown(one.key)) + about + _fields(StorageClass="STANDARD")
-            files.append(f"<Contents>{fields}</Contents>")
+            files.append(f"<Contents>{fields}{owner}</Contents>")
         else:
             prefixes.append(f"<CommonPrefixes>{_fields(Prefix=shown(one.key))}</CommonPrefixes>")
     return _result("ListBucketResult", "".join((head, paging, *files, *prefixes)))

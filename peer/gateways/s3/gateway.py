@@ -17,6 +17,7 @@ from peer.gateways.s3.calls import Call, GetObject, ListObjects, S3Error
 from peer.gateways.s3.holds import Holds
 from peer.gateways.s3.listing import page
 from peer.gateways.s3.options import S3Options
+from peer.gateways.s3.overrides import overridden
 from peer.http_thread import HttpThread
 from peer.reading.reader import Reader
 from peer.tasks import Scope
@@ -93,8 +94,9 @@ class S3Gateway:
         load = calls.access_key(request)
         bucket = Bucket(self._reader, self._trackers, self._holds, load, access)
         match calls.call_of(request):
-            case GetObject(key):
-                return held_back(self._object(request, bucket, key), bucket.held_back)
+            case GetObject() as call:
+                response = held_back(self._object(request, bucket, call), bucket.held_back)
+                return overridden(response, call.overrides)
             case ListObjects() as call:
                 listing = documents.objects(call, page(bucket.entries(call), call))
                 return held_back(listing, bucket.held_back)
@@ -103,16 +105,23 @@ class S3Gateway:
             case _:  # HeadBucket gets its headers
                 return documents.location()
 
-    def _object(self, request: Request, bucket: Bucket, key: str) -> Response:
-        place, found = bucket.find(key)
+    def _object(self, request: Request, bucket: Bucket, call: GetObject) -> Response:
+        place, found = bucket.find(call.key)
         conditions = calls.as_etag_conditions(request.headers, found.tag, found.modified_s)
         request = replace(request, headers=conditions)
         headers = [("Last-Modified", formatdate(found.modified_s, usegmt=True))]
+        if call.part is not None:
+            _check_part(call.part)
+            request = replace(request, range="bytes=0-" if found.size else "")
+            headers.append(("x-amz-mp-parts-count", "1"))
         # First without the file, so that a request that gets no bytes starts no fetch.
         response = self._responder.file(request, Unread(found.size), tag=found.tag, headers=headers)
         if response.status in _UNMET:
+            # Amazon's CRT client recognizes an empty object by this element.
+            size = found.size if response.status == 416 else None
+            message = response.body.decode().strip()
             error = S3Error(
-                response.status, _UNMET[response.status], response.body.decode().strip()
+                response.status, _UNMET[response.status], message, ActualObjectSize=size
             )
             return documents.error(error, request.path, *response.headers)
         if request.method == "HEAD" or not response.length:
@@ -125,3 +134,11 @@ class S3Gateway:
             response = self._responder.file(request, file, tag=found.tag, headers=headers)
             ends.callback(response.end)
             return replace(response, end=ends.pop_all().close)
+
+
+def _check_part(number: int) -> None:
+    if number != 1:
+        message = f"partNumber is {number}, but every object has one part; ask for part 1"
+        raise S3Error(
+            416, "InvalidPartNumber", message, PartNumberRequested=number, ActualPartCount=1
+        )

@@ -27,6 +27,7 @@ def environment(endpoint: str) -> dict[str, str]:
         "AWS_ACCESS_KEY_ID": "p2p",
         "AWS_SECRET_ACCESS_KEY": "unchecked",
         "AWS_REGION": REGION,
+        "AWS_ALLOW_HTTP": "true",  # for Rust's object_store
         "AWS_EC2_METADATA_DISABLED": "true",
         "RUNAI_STREAMER_S3_USE_VIRTUAL_ADDRESSING": "0",
     }
