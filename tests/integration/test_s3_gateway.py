@@ -230,6 +230,15 @@ def test_a_listing_has_the_optional_elements_of_s3(site, s3):
     assert [text(one, "{*}ContinuationToken") for one in queries] == ["", None]
 
 
+def test_any_text_is_a_marker(site, s3):
+    site.publish("a", {"f": b"1"})
+    site.publish("b", b"2")
+    for after in ("\n", "a", "a\n", "a-" + "é" * 400):
+        assert s3.listed(after=after) == ["a/f", "b"]
+        assert s3.listed("a", after=after, v2=False) == ["a/f"]
+    assert s3.listed(after="a" * 900) == ["b"]
+
+
 def test_a_longer_name_hides_the_files_at_its_place(site, s3):
     hidden = "dir/both", "dir/only", "file/a", "leaf", "dir@v1/a"
     site.publish("m", dict.fromkeys((*hidden, "dir2/a", "dir@other/a"), b"1"))

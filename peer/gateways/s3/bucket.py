@@ -52,6 +52,14 @@ def _tag(content: bytes, path: str) -> str:
     return f'"{hashlib.sha256(content + path.encode()).hexdigest()[:32]}-1"'
 
 
+def _may_begin_name(text: str) -> bool:
+    try:
+        check_text("prefix", text, NAME_BYTES_MAX)
+    except BadRequest:
+        return False
+    return True
+
+
 class Bucket:
     """As one request sees it. ``load``: see :mod:`holds`. ``access``: what limits the caller;
     None for the agent's user. The methods raise what trackers and fetches raise."""
@@ -160,9 +168,7 @@ class Bucket:
 
     def _names_below(self, directory: str) -> set[str]:
         found, after = set[str](), ""
-        try:
-            check_text("prefix", f"{directory}/", NAME_BYTES_MAX)
-        except BadRequest:  # no name can begin so
+        if not _may_begin_name(f"{directory}/"):
             return found
         while True:
             page = self._trackers.list(f"{directory}/", after=after, limit=KEYS_MAX)
@@ -225,11 +231,12 @@ class Bucket:
 
     def _records(self, prefix: str, after: str) -> Iterator[FileRecord]:
         """In order: all names with keys past ``after``, but only some of each subdirectory."""
-        try:
-            check_text("prefix", prefix, NAME_BYTES_MAX)
-        except BadRequest:  # no name can begin so
+        if not _may_begin_name(prefix):
             return
-        if after.startswith(prefix) and after != prefix:
+        after = after[:NAME_BYTES_MAX]
+        while after and not _may_begin_name(after):  # the trackers refuse such a marker
+            after = after[:-1]
+        if after.startswith(prefix):
             after = prefix + after[len(prefix) :].partition("/")[0]
             for end in range(max(len(prefix), 1), len(after) + 1):
                 if after[end : end + 1] < "/":  # the keys of the name 'a' follow 'a.txt'
