@@ -271,6 +271,7 @@ WALL_CLOCK = {
     "peer/store/local/bindings.py": "the age of a binding, also after a reboot",
     "peer/cli/display.py": "how long ago, for people",
     "peer/store/upkeep.py": "the age of verifications, also after a restart",
+    "peer/store/disk.py": "stored files are dated by it",
     "peer/agent/heartbeat.py": "orders the starts of an agent",
     "peer/files/hash_cache.py": "stamps of files are compared with it",
     "peer/files/store.py": "so are those of a file that was fetched",

@@ -160,7 +160,10 @@ class PlacedPaths:
         link, turn = link_of(reference), object()
         with self._lock:
             self._turns[link] = turn
+            before = self._shown.get(link)
         self.prepare(reference, record)
+        if before is not None and before != record.content:
+            self._versions.date_after(record.content, before)
         with self._lock, explained(f"switch the path of {reference}"):
             if self._turns.get(link) is not turn:
                 raise LocalError(f"{reference} has changed while v{record.version} was prepared")

@@ -30,6 +30,7 @@ from typing import Final, NamedTuple
 
 from peer.files import removal
 from peer.store.under_way import watched
+from tracker_raft.system import real_time as time
 from tracker_raft.system.disk_traffic import bytes_written
 from tracker_raft.system.syscalls import sync_file_system
 from tracker_raft.system.this_machine import boot_id
@@ -252,6 +253,10 @@ class Disk:
     @watched
     def set_group(self, place: Place, group: int) -> None:
         os.chown(place, -1, group)
+
+    def now_ns(self) -> int:
+        """The wall clock, for the times of files."""
+        return time.time_ns()
 
     @watched
     def set_time(self, place: Place, mtime_ns: int | None = None) -> None:

@@ -17,9 +17,10 @@ from typing import Final
 from peer.files.scan import Scanned
 from peer.store.changes import Changes
 from peer.store.checked_file import PublishedFile
+from peer.store.file_times import is_marked
 from peer.store.files import file_key, file_keys
 from peer.store.inventory import Inventory, StoredFile
-from peer.store.layout import STORED_NS, ContentDirectory, StoreLayout
+from peer.store.layout import ContentDirectory, StoreLayout
 from peer.store.verification import VerificationPass, confirm, restore
 from peer.throttle import Throttle
 from tracker_raft.errors import LocalError
@@ -147,7 +148,7 @@ class Integrity:
                 damaged[key] = source
                 continue
             self._inventory.accept([key])
-            if source.mtime_ns != STORED_NS:
+            if not is_marked(source.mtime_ns):
                 try:
                     restore(source, file, self._disk)
                 except OSError as error:

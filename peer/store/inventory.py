@@ -9,8 +9,9 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from peer.content.manifest import Manifest, content_id, decode
 from peer.files.hash_cache import same_but_change_time, stamps_of
 from peer.files.scan import Scanned, SourceFile
+from peer.store.file_times import is_marked, state_of
 from peer.store.files import ContentFiles, file_keys, files_of
-from peer.store.layout import STORED_NS, ContentDirectory, StoreLayout
+from peer.store.layout import ContentDirectory, StoreLayout
 from tracker_raft.structs import dataclass
 
 
@@ -32,11 +33,18 @@ class StoredContent:
 
 
 class StoredFile(SourceFile):
-    """A file of the store. A hard link to it changes its change time, and only that."""
+    """A file of the store. A hard link to it changes its change time, and the store may date it
+    again. Neither makes it another file."""
 
-    __slots__ = ()
+    __slots__ = ("state",)
+
+    def __init__(self, path: str, found: os.stat_result) -> None:
+        super().__init__(path, found.st_size, found.st_mtime_ns, stamps_of(found))
+        self.state = state_of(found)
 
     def check(self, found: os.stat_result) -> None:
+        if state_of(found) == self.state:
+            return
         if self.stamps is None or not same_but_change_time(stamps_of(found), self.stamps):
             super().check(found)
 
@@ -51,10 +59,10 @@ class Inventory:
         self._last: tuple[bytes, Manifest, Sequence[bytes]] | None = None
         """The manifest that was used last, with its content id and the keys of its files. A fetch
         needs them many times, and decoding takes a second for 100,000 files."""
-        self._refused: dict[bytes, bytes | None] = {}
-        """The stamps of damaged files that could not be set aside; None for a missing one."""
-        self._vouched: dict[bytes, bytes | None] = {}
-        """The stamps of intact files whose time could not be set back."""
+        self._refused: dict[bytes, tuple[int, ...] | None] = {}
+        """The states of damaged files that could not be set aside; None for a missing one."""
+        self._vouched: dict[bytes, tuple[int, ...] | None] = {}
+        """The states of intact files whose time could not be set back."""
 
     def describe(self, entry: ContentDirectory, placed: Container[bytes]) -> StoredContent:
         used_s = entry.used_s()
@@ -124,9 +132,9 @@ class Inventory:
     def file(self, key: bytes, size: int) -> StoredFile | None:
         """A file, as it was stored; None if it is missing, or may have been written to."""
         found = self.candidate(key, size)
-        if found is None or _is_same(found, self._refused.get(key)):
+        if found is None or found.state == self._refused.get(key):
             return None
-        if found.mtime_ns != STORED_NS and not _is_same(found, self._vouched.get(key)):
+        if not is_marked(found.mtime_ns) and found.state != self._vouched.get(key):
             return None
         self._refused.pop(key, None)  # another process has repaired it
         return found
@@ -135,9 +143,7 @@ class Inventory:
         """A file of the right size, whatever its time."""
         path = self._layout.file(key)
         found = self.look(path, size)
-        return (
-            None if found is None else StoredFile(path, size, found.st_mtime_ns, stamps_of(found))
-        )
+        return None if found is None else StoredFile(path, found)
 
     def look(self, path: str, size: int) -> os.stat_result | None:
         """The status of a regular file of this size, if there is one."""
@@ -152,12 +158,12 @@ class Inventory:
         if key in self._refused or key in self._vouched:
             return self.file(key, size) is not None
         found = self.look(self._layout.file(key), size)
-        return found is not None and found.st_mtime_ns == STORED_NS
+        return found is not None and is_marked(found.st_mtime_ns)
 
     def refuse(self, damaged: Mapping[bytes, StoredFile | None]) -> None:
         """Do not use these files, although they stay on disk."""
         for key, one in damaged.items():  # one that is refused already looks missing
-            self._refused[key] = one.stamps if one else self._refused.get(key)
+            self._refused[key] = one.state if one else self._refused.get(key)
 
     def accept(self, keys: Iterable[bytes]) -> None:
         """The disk tells the truth about these files again."""
@@ -169,7 +175,7 @@ class Inventory:
 
     def vouch(self, key: bytes, file: StoredFile) -> None:
         """Use this file, although it has another time."""
-        self._vouched[key] = file.stamps
+        self._vouched[key] = file.state
 
     def missing_bytes(self, files: ContentFiles) -> int:
         """Bytes of the files that are not here."""
@@ -181,7 +187,3 @@ class Inventory:
         return {
             key: size for key, size in sizes.items() if key not in absent and self.has(key, size)
         }
-
-
-def _is_same(file: StoredFile, stamps: bytes | None) -> bool:
-    return stamps is not None and same_but_change_time(file.stamps or stamps, stamps)

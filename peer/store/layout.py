@@ -3,8 +3,8 @@
 ::
 
     format                   the number of this layout, in a line. A store without it has format 1
-    files/ab/abcd...         each different file once, read-only, named by its key, and of the year
-                             2000: one with another time is hashed before it is used
+    files/ab/abcd...         each different file once, read-only, named by its key, with a marked
+                             time (:mod:`peer.store.file_times`); else it is hashed before its use
     contents/ID/             a stored content. All of its files are in files/
         manifest             the time of its last use is that of this file
         names                the names it was asked for by, one in a line
@@ -45,15 +45,13 @@ from dataclasses import field
 from pathlib import Path
 
 from peer.store.disk import DISK, Disk
+from peer.store.file_times import mark
 from tracker_raft.errors import LocalError
 from tracker_raft.structs import dataclass
 from tracker_raft.system.own_files import require_own_directory
 
 FORMAT = 1
 """Raised when an older release would misread or damage a store."""
-STORED_NS = 946_684_800 * 10**9
-"""The modification time of every file in ``files``, the start of the year 2000. Root can write to a
-read-only file, for example through a hard link. Another time hints at that."""
 LISTED_MIN, LISTED_BYTES = 8, 1024
 """A directory is listed in place of looking up at least so many files, if it has at most so many
 bytes, about ten entries, for each of them."""
@@ -404,7 +402,7 @@ class StoreLayout:
         """Move a file into the store."""
         target = self.file(key)
         self.disk.chmod(source, mode)
-        self.disk.set_time(source, STORED_NS)
+        mark(source, self.disk)
         try:
             self.disk.rename(source, target)
         except FileNotFoundError:

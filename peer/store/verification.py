@@ -12,7 +12,7 @@ from peer.files.partial import current_umask
 from peer.files.scan import SourceFile
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.store.disk import Disk
-from peer.store.layout import STORED_NS
+from peer.store.file_times import is_marked, mark
 from tracker_raft.structs import dataclass
 from tracker_raft.system.descriptors import SHORT
 
@@ -35,7 +35,8 @@ def confirm(
     try:
         before = os.fstat(fd)
         file.read_all(fd, progress)
-        return os.fstat(fd).st_mtime_ns in (STORED_NS, before.st_mtime_ns)  # else it is written to
+        after_ns = os.fstat(fd).st_mtime_ns
+        return is_marked(after_ns) or after_ns == before.st_mtime_ns  # else it is written to
     except DamagedFile:
         return False
     finally:
@@ -45,7 +46,7 @@ def confirm(
 def restore(source: SourceFile, file: PublishedFile, disk: Disk) -> None:
     """Give a confirmed file the mode and time of a stored one. Raises :class:`OSError`."""
     disk.chmod(source.path, stored_mode(executable=file.entry.executable, umask=current_umask()))
-    disk.set_time(source.path, STORED_NS)
+    mark(source.path, disk)
 
 
 def _open(source: SourceFile, disk: Disk) -> int | None:

@@ -242,6 +242,10 @@ class FaultyDisk(Disk):
         self.enter("set_group", place)
         super().set_group(place, group)
 
+    def now_ns(self):
+        """Without a clock, time stands still, so that each run makes the same calls."""
+        return self._now_ns() if self._now_ns else 1_700_000_000 * 10**9
+
     def set_time(self, place, mtime_ns=None):
         self.enter("set_time", place)
         super().set_time(place, self._now_ns() if mtime_ns is None and self._now_ns else mtime_ns)

@@ -35,7 +35,7 @@ from peer.gateways.host import HostAgent
 from peer.gateways.http import responses
 from peer.http_thread import HttpThread
 from peer.store import ContentStore
-from peer.store.layout import STORED_NS
+from peer.store.file_times import STORED_NS
 from peer.tasks import Scope
 from peer.transfer.download.arriving import AHEAD_PIECES
 from peer.transfer.download.downloader import Download

@@ -535,3 +535,12 @@ def test_an_agent_keeps_the_path_of_what_is_placed(tmp_path: Path) -> None:
         trackers.away = True
         with running_agent(tmp_path / "store", trackers, directory / "s"):
             assert link.read_text() == "two"
+
+
+def test_each_switch_gives_the_link_a_later_time(host: Host) -> None:
+    one, two = host.stored("one"), replace(host.stored("two"), version=2)
+    times = []
+    for record, back in ((one, False), (two, False), (one, True)):
+        host.paths.switch("m@stable", record, back=back)
+        times.append(int((host.top / "m@stable/in/weights").stat().st_mtime))
+    assert times[0] < times[1] < times[2]

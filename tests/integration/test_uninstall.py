@@ -16,7 +16,7 @@ from peer.cli.uninstalling import command, survey
 from peer.files import removal
 from peer.store import ContentStore
 from peer.store.disk import DISK
-from peer.store.layout import STORED_NS
+from peer.store.file_times import STORED_NS
 from peer.store.local.directory import Readers, prepare
 from peer.store.local.links import Links
 from peer.store.local.places import Kind, record

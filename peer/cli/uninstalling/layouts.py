@@ -12,7 +12,7 @@ from peer.cli.uninstalling.items import Item, Shape, entries, is_directory
 from peer.content.manifest import parents_of
 from peer.files.removal import directories_below, files_below
 from peer.store.disk import DISK
-from peer.store.layout import STORED_NS
+from peer.store.file_times import is_marked
 from peer.store.local.directory import OWNER, PATHS
 from peer.store.local.links import VERSIONS, Links
 from peer.store.local.trees import inside
@@ -169,7 +169,7 @@ def _collect_repository(item: Item, top: Path) -> None:
     if not (is_directory(top / "blobs") and is_directory(top / "snapshots")):
         return
     blobs = {one.path: one.stat(follow_symlinks=False) for one in entries(top / "blobs")}
-    ours = {p for p, s in blobs.items() if s.st_mtime_ns == STORED_NS and not s.st_mode & 0o222}
+    ours = {p for p, s in blobs.items() if is_marked(s.st_mtime_ns) and not s.st_mode & 0o222}
     if not ours:
         return
     if not any(found.st_size for path, found in blobs.items() if path not in ours):

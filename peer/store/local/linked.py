@@ -15,7 +15,7 @@ from peer.files.removal import directories_below, files_below
 from peer.files.scan import Scanned
 from peer.progress import Fetched
 from peer.store import ContentStore
-from peer.store.layout import STORED_NS
+from peer.store.file_times import is_marked
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import ContentId
 from tracker_raft.system import real_time as time
@@ -50,7 +50,7 @@ def looks_linked(destination: Path) -> bool:
         files = files_below(str(destination)) if destination.is_dir() else [destination]
         for file in files:
             if stat.S_ISREG((found := os.lstat(file)).st_mode) and found.st_size:
-                return found.st_mtime_ns == STORED_NS
+                return is_marked(found.st_mtime_ns)
     return False
 
 

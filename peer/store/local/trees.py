@@ -3,7 +3,7 @@
 Rules
 -----
 * A look follows no symbolic link, and writes nothing.
-* A finished directory is read-only and has the time of a stored file. So each entry that is added,
+* A finished directory is read-only and has a fixed time in the past. So each entry that is added,
   removed or replaced changes the directory's times, however soon that happens.
 """
 
@@ -22,7 +22,7 @@ from peer.content.manifest import FileEntry, Kind, parents_of
 from peer.files.scan import Scanned
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.store.disk import Disk
-from peer.store.layout import STORED_NS
+from peer.store.file_times import STORED_NS, is_marked
 
 NEW: Final = ".new"
 """So ends the name of what is being made beside a version."""
@@ -114,7 +114,7 @@ class VersionTree:
             return False
         if not file.size or os.path.samestat(found, self._disk.stat(source)):
             return True
-        is_copy = found.st_mtime_ns == STORED_NS
+        is_copy = is_marked(found.st_mtime_ns)
         return is_copy and not is_damaged(target, file, self._piece_bytes, self._disk)
 
     def is_finished(self, look: Look) -> bool:

@@ -24,6 +24,7 @@ import msgpack
 
 from peer.files.destination import explained
 from peer.store import ContentStore
+from peer.store.file_times import date_after
 from peer.store.inventory import Inventory
 from peer.store.layout import ContentDirectory, StoreLayout
 from peer.store.local.directory import Readers, top_of
@@ -103,6 +104,19 @@ class VersionPaths:
                 self._disk.sync_all(place.parent)
                 self._durable[content] = stamp
         return len(stamp.watched)
+
+    def date_after(self, content: bytes, before: bytes) -> None:
+        """A link is about to move from the path of ``before`` to the secured path of ``content``.
+        Let the files that change look newer. A disk that refuses this does not stop the link."""
+        try:
+            old, new = self._place(before), self._place(content)
+            manifest = self._store.manifest(content)
+            paths = [] if manifest is None else [file.path for file in manifest.files]
+            if date_after(((inside(old, one), inside(new, one)) for one in paths), self._disk):
+                self._durable.pop(content, None)
+                self.secure(content)
+        except (OSError, LocalError) as error:
+            _log.warning("changed files of %s may not look newer: %s", content.hex(), error)
 
     def tend(self, content: bytes) -> int:
         """Bring an existing path in line with the store. Returns as :meth:`secure`. Raises

@@ -1,0 +1,69 @@
+"""The modification times of stored files.
+
+Rules
+-----
+* The seconds say when a file arrived, or when it last replaced another one. Programs such as rsync
+  and web servers compare them.
+* The fraction of the second is a mark, which a write removes. Root can write to a read-only file,
+  for example through a hard link. The mark is part of the inode, so it needs no other record.
+* :data:`STORED_NS` counts as marked. Releases up to 0.4.0 gave that time to every file.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterable
+from typing import Final
+
+from peer.store.disk import Disk
+
+SECOND_NS: Final = 10**9
+STORED_NS: Final = 946_684_800 * SECOND_NS
+"""The start of the year 2000: the time of a version's directories, and of files whose file system
+cannot keep the mark."""
+MARK_NS: Final = 2000
+_COARSE_NS: Final = 10**6
+
+
+def is_marked(mtime_ns: int | None) -> bool:
+    """Whether the store has set this time. Pure."""
+    return mtime_ns is not None and (mtime_ns == STORED_NS or mtime_ns % SECOND_NS == MARK_NS)
+
+
+def state_of(found: os.stat_result) -> tuple[int, int, int, int]:
+    """It changes when a file is written to or replaced, but not when the store dates it. Pure."""
+    mtime_ns = STORED_NS if is_marked(found.st_mtime_ns) else found.st_mtime_ns
+    return found.st_dev, found.st_ino, found.st_size, mtime_ns
+
+
+def mark(path: str, disk: Disk, earliest_s: int = 0) -> None:
+    """Date an intact file now, or at ``earliest_s`` if that is later. Raises :class:`OSError`."""
+    wanted_ns = max(disk.now_ns() // SECOND_NS, earliest_s) * SECOND_NS + MARK_NS
+    disk.set_time(path, wanted_ns)
+    kept_ns = disk.stat(path).st_mtime_ns
+    if kept_ns < wanted_ns and kept_ns % _COARSE_NS == 0:
+        disk.set_time(path, STORED_NS)
+
+
+def date_after(replacements: Iterable[tuple[str, str]], disk: Disk) -> bool:
+    """Each pair has the path of an old file, and of the stored file that is about to replace it.
+    The new one gets a later second than the old one, unless it has that already or is the same
+    file. Returns whether a time has changed. Raises :class:`OSError`."""
+    has_changed = False
+    for old_path, new_path in replacements:
+        try:
+            old, new = disk.stat(old_path), disk.stat(new_path)
+        except (FileNotFoundError, NotADirectoryError):
+            continue
+        if not stat.S_ISREG(new.st_mode) or not is_marked(new.st_mtime_ns):
+            continue  # a new mark would hide a write
+        if os.path.samestat(old, new) or old.st_size == new.st_size == 0:
+            continue
+        old_ns = old.st_mtime_ns
+        if not is_marked(old_ns):  # a user's file does not move a shared one far into the future
+            old_ns = min(old_ns, disk.now_ns())
+        if new.st_mtime_ns // SECOND_NS <= old_ns // SECOND_NS:
+            mark(new_path, disk, earliest_s=old_ns // SECOND_NS + 1)
+            has_changed = True
+    return has_changed
