@@ -91,7 +91,7 @@ def removes_link_first(real, links, link, content):
     real(links, link, content)
 
 
-def has_whatever_is_stored(real, progress, agent, due):
+def has_whatever_is_stored(real, progress, agent, due, view):
     return agent.peer in progress._holders.of(due.content)
 
 
