@@ -138,7 +138,7 @@ _BY_PROMISE = {
     },
     Promise.KNOWN: {
         "first-host-completes-it": (
-            Review, "_is_awaited", returns(False), stories.a_rollback_goes_past_a_crashed_server),
+            Review, "_is_awaited", returns(False), stories.a_host_is_lost_while_it_waits),
     },
     Promise.PREHEAT: {
         "preheat-is-a-placement": (
