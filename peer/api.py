@@ -158,7 +158,8 @@ def fetch(
         offline: Ask no tracker, and use only the store of this host. None uses the setting.
         include: Take only the matching files of a directory. One pattern or a list, such as
             ``"*.json"``.
-        update: Replace other files at ``dest`` once the download is complete.
+        update: Replace other files at ``dest`` once the download is complete. With ``include``,
+            only matching files change.
         link: Make read-only hard links to the agent's store instead of copies.
         verify: Hash all written or linked files again, even without a sign of change.
         progress: Receives a :class:`Progress` about ten times a second.

@@ -446,7 +446,8 @@ class Peer:
             offline: Ask no tracker, and use only the store of this host. None uses the setting.
             include: Take only the matching files of a directory. One pattern or a list, such as
                 ``"*.json"``.
-            update: Replace other files at ``dest`` once the download is complete.
+            update: Replace other files at ``dest`` once the download is complete. With ``include``,
+                only matching files change.
             sequential: Fetch the pieces in order.
             seed: Serve the files to other peers until this peer closes.
             progress: Receives a :class:`Progress` about ten times a second.
