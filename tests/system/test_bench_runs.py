@@ -44,6 +44,7 @@ RUNS = [
         "sources: rate",
     ),
     run("compare --starts 1 --pairs 1 --seconds 0.2 --clients 2", "this / other, 2 clients"),
+    run("contention --runs 1 --seconds 0.3 --writers 2", "signed"),
     run("delta --model {model} --runs 1 --agents 0", "resharded"),
     slow("delta --model {model} --runs 0 --agents 2", "agents step", needs_namespaces),
     run("download --mib 2 --runs 1 --trackers 1 --rival none --shape 1to1", "peer_to_copy 1to1"),
