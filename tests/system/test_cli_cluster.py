@@ -150,7 +150,8 @@ def test_the_life_of_a_detached_cluster(p2p: Command, detached: dict[str, Any]) 
     nobody = p2p("kill", "leader")
     assert (nobody.returncode, nobody.stderr) == (
         1,
-        "error: no leader: n1: down; n2: down; n3: down\n",
+        "error: no leader: n1: down; n2: down; n3: down. Restart or resume trackers by their ids "
+        "until a majority runs\n",
     )
 
     other_size = p2p("up", 5, "--data-dir", detached["data_dir"])
