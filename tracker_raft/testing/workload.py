@@ -13,9 +13,9 @@ from tracker_raft.arguments import (
     checked_methods,
     in_seconds,
 )
-from tracker_raft.client import TrackerClient
+from tracker_raft.client import Reply, TrackerClient
 from tracker_raft.cluster import Cluster
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import P2PError, Unsupported
 from tracker_raft.protocol.changes import (
     NOWHERE,
     PUBLISHED,
@@ -24,7 +24,7 @@ from tracker_raft.protocol.changes import (
     TAGGED,
     UNTAGGED,
 )
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.commands import Level, Operation, QueueWrite
 from tracker_raft.system import real_time as time
 from tracker_raft.testing.evidence import Observations, judge
 from tracker_raft.testing.linearizability import History
@@ -61,6 +61,16 @@ OWN_ROUNDS = 250
 minute."""
 SETTLES_S = 60.0
 POLL_S = 0.05
+
+
+class _StayingClient(TrackerClient):
+    """Joins no queue of writers. That would move it to the leader, and then no client of the load
+    would notice a follower's stale answer."""
+
+    def call(self, operation: Operation, **how: Any) -> Reply:
+        if isinstance(operation, QueueWrite):
+            raise Unsupported("the clients of a workload race each other")
+        return super().call(operation, **how)
 
 
 @checked_methods
@@ -225,7 +235,7 @@ class Workload:
                 self._record.changed.notify_all()
 
     def _run(self, me: str) -> None:
-        with TrackerClient(self._endpoints) as tracker:
+        with _StayingClient(self._endpoints) as tracker:
             client = RecordedClient(tracker, me, self._record, self._deadline_s)
             for number in count():
                 begun_s = time.monotonic()
