@@ -30,7 +30,7 @@ def load(server: Server, path: str) -> None:
 
 
 def resume_at_last(server: Server) -> None:
-    """A busy engine runs this request after its load, even if nobody awaits the answer."""
+    """Ask vLLM to resume. If it is still loading, it does so afterwards, even if we have left."""
     with suppress(Failure):
         server.call("POST", "/resume", limit_s=LAST_RESUME_S)
 

@@ -23,7 +23,7 @@ ANSWER_S = 30.0
 POLL_S = 1.0
 REASON_CHARS_MAX = 300
 NO_SERVER = (None, HTTPStatus.BAD_GATEWAY, HTTPStatus.GATEWAY_TIMEOUT)
-"""Nothing answered, or a proxy answered that nothing is behind it."""
+"""The statuses of a server that is not running: no reply, or the error of a proxy for it."""
 
 
 class Failure(Exception):
