@@ -159,7 +159,7 @@ def fetch(
         include: Take only the matching files of a directory. One pattern or a list, such as
             ``"*.json"``.
         update: Replace other files at ``dest`` once the download is complete. With ``include``,
-            only matching files change.
+            only matching files change. The call logs a warning if it deletes files.
         link: Make read-only hard links to the agent's store instead of copies.
         verify: Hash all written or linked files again, even without a sign of change.
         progress: Receives a :class:`Progress` about ten times a second.

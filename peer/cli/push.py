@@ -14,6 +14,7 @@ import click
 
 from peer.cli.checks import check_path_names_it, check_shared_name, checked
 from peer.cli.display import JSON_INTERVAL_S, LINE_INTERVAL_S, Update, progress
+from peer.cli.dropped_versions import announcing_dropped
 from peer.cli.options import make_peer, peer_options
 from peer.cli.publishing import print_dry_run, selection_options
 from peer.files.scan import share_name
@@ -141,7 +142,7 @@ def push(
     with stopped_by_signals(), make_peer(trackers, **settings) as peer:
         job = Push(peer, request, agent, timeout_s)
         try:
-            with ExitStack() as ends:
+            with announcing_dropped(peer.client, name), ExitStack() as ends:
                 display = _Display(ends, path, as_json)
                 pushed = job.run(display.hashed, display.copies)
         except KeyboardInterrupt:

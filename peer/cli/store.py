@@ -28,7 +28,7 @@ from tracker_raft.cli.value_types import Parsed
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import duration, size
+from tracker_raft.output.units import duration, first_few, size
 from tracker_raft.system.stopping import stopped_by_signals
 from tracker_raft.system.streams import as_text
 from tracker_raft.values import hex_digits, size_of, text_of
@@ -244,7 +244,13 @@ def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: boo
         if limit is not None and opened.used_bytes() > limit and holders_of(opened.directory):
             client = ends.enter_context(TrackerClient(settings=cluster_meant(trackers)))
             opened.guard_by(TrackerGuard(opened.directory, client))
+        known, before = _Versions(opened), opened.contents()
         freed, staying, excess = opened.collect(limit)
+    evicted = [one for one in before if one.content not in staying]
+    if evicted:
+        shown = [known.shown(one) or one.content.hex()[:ID_CHARS] for one in evicted]
+        count = "1 version" if len(evicted) == 1 else f"{len(evicted)} versions"
+        echo(f"evicted {count}: {first_few(shown)}", err=True)
     if as_json:
         reasons = {content.hex(): why.value for content, why in staying.items()}
         emit_json({"freed_bytes": freed, "used_bytes": opened.used_bytes(), "staying": reasons})

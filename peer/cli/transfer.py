@@ -3,6 +3,7 @@ ones."""
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,7 @@ from peer.cli.checks import (
     checked,
 )
 from peer.cli.display import ProgressDisplay, print_fetched, progress
+from peer.cli.dropped_versions import announcing_dropped
 from peer.cli.options import (
     agent_option,
     deadline_option,
@@ -35,6 +37,7 @@ from peer.content.file_filter import PATTERNS_MAX, compile_patterns
 from peer.files.destination import partials_of_others
 from peer.files.listing import list_path
 from peer.files.partial import is_held
+from peer.files.scan import share_name
 from peer.files.selection import Selection
 from peer.files.shareable import check_each
 from peer.node import Peer
@@ -146,7 +149,12 @@ def share(
         return
     served = ServedContents(BATCH_FILES_MAX + 1)  # until the number of shared files is known
     with stopped_by_signals(), make_peer(trackers, **settings) as peer:
-        with progress(f"hashing {path}", quiet=as_json) as update:
+        with (
+            announcing_dropped(peer.client, name or share_name(path))
+            if replace and not each
+            else nullcontext(),
+            progress(f"hashing {path}", quiet=as_json) as update,
+        ):
             options: dict[str, Any] = {
                 "replace": replace,
                 "follow_links": follow_links,

@@ -10,7 +10,7 @@
   complete, :mod:`store` writes verified pieces into it, :mod:`resume` finds existing pieces,
   :mod:`local_copy` an existing content, :mod:`equal_pieces` those that need not travel twice.
   :mod:`touches` tells which files :mod:`verification` hashes again.
-  :mod:`writeback` shortens the last sync.
+  :mod:`writeback` shortens the last sync. :mod:`deletions` reports what an update deletes.
 * Both: :mod:`holes` of sparse files, :mod:`mounts`, :mod:`removal` of trees. :mod:`failpoints` are
   for tests.
 """

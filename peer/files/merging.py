@@ -17,6 +17,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from peer.files import failpoints
+from peer.files.deletions import announce, deleted_by
 from peer.files.destination import exists, is_directory, is_partial
 from peer.files.final_name import KEPT, give_name
 from peer.files.open_files import sync_path
@@ -30,15 +31,19 @@ def deliver(
 ) -> bool:
     """As :func:`give_name`, for a ``part`` that has the entries which match ``include``. Returns
     whether something is left at ``part``. ``durable``: sync the directories that change in place.
+    A warning names the files that were deleted.
     """
-    if not (update and include and is_directory(destination)):
+    if not (update and is_directory(destination)):
         return give_name(part, destination, update=update)
+    if not include:
+        return _replace_whole(part, destination)
     selection = Selection(include)
     old, has_others = _survey(destination, selection)
     if not has_others:
-        return give_name(part, destination, update=True)
+        return _replace_whole(part, destination)
     new = _arrivals(part, destination, selection)
     gone = old.difference(new)
+    deleted = deleted_by(part, destination, only=old)
     changed = {(destination / path).parent for path in (*new, *gone)}
     for directory in changed:
         make_writable(directory)
@@ -52,10 +57,18 @@ def deliver(
                 f"{destination / path} is not in this version and cannot be removed; delete it "
                 f"yourself"
             )
+    announce(destination, deleted)
     if durable:
         for directory in changed:
             sync_path(directory)
     return True
+
+
+def _replace_whole(part: Path, destination: Path) -> bool:
+    deleted = deleted_by(part, destination)
+    old_is_left = give_name(part, destination, update=True)
+    announce(destination, deleted)
+    return old_is_left
 
 
 def _survey(destination: Path, selection: Selection) -> tuple[set[str], bool]:

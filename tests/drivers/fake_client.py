@@ -111,7 +111,9 @@ class FakeClient:
             names = [name for name in sorted(self.records) if name.startswith(prefix)]
             return iter([self.records[name][-1] for name in names])
 
-    def versions(self, name: str, *, level: Level = Level.LINEARIZABLE) -> tuple[FileRecord, ...]:
+    def versions(
+        self, name: str, *, level: Level = Level.LINEARIZABLE, deadline_s: float | None = None
+    ) -> tuple[FileRecord, ...]:
         self._here()
         with self._lock:
             if name not in self.records:

@@ -343,12 +343,17 @@ def _hosts(count: int) -> str:
 @trackers_option
 def unplace(name: str, on: str, trackers: str | None) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
+        unnamed = [] if on else _placements_of(client, name)
         client.unplace(name, on)
         if is_repo(name) and all(one.name != name for one in client.placements(name)):
             with suppress(NotFound):
                 client.unbind_origin(name)
         left = _placements_of(client, name) if on else []
     echo(f"{repo_url(name)} is not placed{f' on {on}' if on else ''} any more")
+    if any(one.on for one in unnamed):
+        count = "1 placement" if len(unnamed) == 1 else f"{len(unnamed)} placements"
+        where = first_few([f"on {one.on or 'all hosts'}" for one in unnamed], NAMED_MAX)
+        echo(f"ended {count}: {where}", err=True)
     if limit := next((one.at_once for one in left if one.at_once), None):
         echo(f"it stays placed elsewhere, with --at-once {limit}", err=True)
 

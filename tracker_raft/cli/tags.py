@@ -10,8 +10,8 @@ from tracker_raft.cli.common import check_no_path, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.colon_names import colon_hint
-from tracker_raft.errors import BadRequest
-from tracker_raft.output.hints import command_line
+from tracker_raft.errors import BadRequest, P2PError
+from tracker_raft.output.hints import command_line, quoted_command
 from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import VERSION_MAX, Untag, check_tag, split_reference
 from tracker_raft.system.streams import as_text
@@ -100,7 +100,23 @@ def untag(reference: str, trackers: str | None, as_json: bool) -> None:
         raise click.UsageError(str(error)) from None
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         record = client.untag(name, tag_name)
+        _warn_if_placed(client, name, tag_name)
     if as_json:
         emit_json({**record.to_wire(), "tag": tag_name})
         return
     echo(f"removed {name}@{tag_name}, which was v{record.version}")
+
+
+def _warn_if_placed(client: TrackerClient, name: str, tag_name: str) -> None:
+    reference = f"{name}@{tag_name}"
+    try:
+        placed = [one for one in client.placements(name) if one.name == reference]
+    except P2PError:  # the tag is removed, so the command has succeeded
+        return
+    for one in placed:
+        now = "keep their link" if one.at_once else "may now evict its version"
+        echo(
+            f"warning: {reference} is placed on {one.on or 'all hosts'}; its hosts {now}. "
+            f"{quoted_command('unplace', reference)} ends that placement",
+            err=True,
+        )

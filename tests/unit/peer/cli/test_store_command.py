@@ -161,6 +161,7 @@ def test_gc_frees_what_may_go_and_explains_the_rest(run, store, tmp_path):
         done = run("gc", "--limit", "1")
         staying = json.loads(run("gc", "--json").stdout)["staying"]
     assert done.exit_code == 1
+    assert done.stderr.startswith("evicted 1 version: d\n")
     assert f"1 version stays: pinned; see 'store unpin'\n  {pinned.hex()[:16]}" in done.stdout
     assert staying == {pinned.hex(): "pinned", placed.hex(): "placed", read.hex(): "in_use"}
 

@@ -126,3 +126,24 @@ def test_an_interrupted_update_keeps_the_others_and_can_be_repeated(
     assert all(OTHERS.items() <= files.items() for files in seen)
     update(data, "*.txt")
     assert read(data) == {**OTHERS, **TEXTS}
+
+
+@pytest.mark.parametrize(
+    ("include", "count", "names"),
+    [
+        ((), "5 files", "a, empty/, images/1.jpg/x, labels/2.txt, notes"),
+        (("labels",), "1 file", "labels/2.txt"),
+        (("*.txt",), "1 file", "labels/2.txt"),
+    ],
+)
+def test_an_update_names_the_files_that_it_deletes(update, tmp_path, caplog, include, count, names):
+    old = {"a": "", "images/1.jpg/x": "", "labels/1.txt": "", "labels/2.txt": "", "notes": ""}
+    if include:
+        del old["a"]
+    destination = write(tmp_path / "copy", old)
+    (destination / "empty").mkdir()
+    for _ in range(2):  # the second update deletes nothing
+        update(destination, *include)
+    assert caplog.messages == [
+        f"deleted {count} from {destination} that this version lacks: {names}"
+    ]

@@ -11,8 +11,9 @@ from click.testing import CliRunner
 from machine_driver import Driver, content, publish
 
 from peer.cli import group, names
+from peer.cli.dropped_versions import announcing_dropped
 from tracker_raft import Conflict, TrackerClient, TurnStep, errors
-from tracker_raft.cli import placements, rollout
+from tracker_raft.cli import placements, rollout, tags
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.copies import ready_mark
 
@@ -74,7 +75,7 @@ def start(monkeypatch):
 
     def start(version=6):
         fleets.append(Fleet(version))
-        for module in names, placements, rollout:
+        for module in names, placements, rollout, tags:
             monkeypatch.setattr(module, "TrackerClient", lambda **_: nullcontext(fleets[-1]))
         return fleets[-1]
 
@@ -188,6 +189,36 @@ def test_preheat_only_fetches_where_the_cluster_can(start, version, warning, at_
     (placed,) = fleet.placements()
     assert (placed.fetch_only, placed.at_once) == (version == 6, at_once)
     assert ("preheat" in run("placements").stdout) == placed.fetch_only
+
+
+def test_unplace_names_the_placements_that_the_user_did_not_name(start):
+    start().release("1")
+    run("place", "m")
+    assert run("unplace", "m").stderr == ""
+    for on in (), ("--on", "host=a"), ("--on", "host=b"):
+        run("place", "m", *on)
+    assert run("unplace", "m", "--on", "host=b").stderr == ""
+    assert run("unplace", "m").stderr == "ended 2 placements: on all hosts, on host=a\n"
+
+
+@pytest.mark.parametrize(("at_once", "effect"), [(None, "may now evict"), (1, "keep their link")])
+def test_untag_warns_if_the_tag_is_placed(start, at_once, effect):
+    fleet = start()
+    fleet.release("1")
+    fleet.tag("m", "other", 1)
+    fleet.place("m@stable", at_once=at_once)
+    assert run("untag", "m@other").stderr == ""
+    warning = f"m@stable is placed on all hosts; its hosts {effect}"
+    assert warning in run("untag", "m@stable").stderr
+
+
+def test_a_publisher_learns_which_versions_retention_drops(start, capsys):
+    fleet = start()
+    fleet.set_retention(versions_kept=2)
+    for letter, says in ("1", False), ("2", False), ("3", True):
+        with announcing_dropped(fleet, "m"):
+            fleet.release(letter)
+        assert ("dropped 1 old version: m@v1." in capsys.readouterr().err) == says
 
 
 def test_place_and_unplace_report_the_limit_in_force(start):

@@ -1,0 +1,39 @@
+"""Tells the publisher which old versions the retention policy has dropped for a new one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from tracker_raft.client import TrackerClient
+from tracker_raft.errors import P2PError
+from tracker_raft.output.hints import quoted_command
+from tracker_raft.output.printing import echo
+from tracker_raft.output.units import first_few
+
+ASK_S = 2.0
+"""Trackers that do not answer delay the command by no more than this."""
+
+
+@contextmanager
+def announcing_dropped(client: TrackerClient, name: str) -> Iterator[None]:
+    """Print the versions of ``name`` that the trackers kept before the block, but not after it."""
+    before = None if "@" in name else _kept(client, name)  # NAME@vN publishes no new version
+    yield
+    if not before or (after := _kept(client, name)) is None:
+        return
+    if dropped := [one for one in before if one not in after]:
+        count = "1 old version" if len(dropped) == 1 else f"{len(dropped)} old versions"
+        echo(
+            f"the trackers dropped {count}: {first_few(dropped)}. Tagged versions stay; "
+            f"{quoted_command('retention')} shows the policy",
+            err=True,
+        )
+
+
+def _kept(client: TrackerClient, name: str) -> list[str] | None:
+    """None if the name is new or the trackers do not answer."""
+    try:
+        return [record.versioned for record in client.versions(name, deadline_s=ASK_S)]
+    except P2PError:
+        return None
