@@ -195,11 +195,23 @@ def test_without_the_hub_an_answer_is_whole_or_fails(world):
         "/refs?include_prs=1",
         "?securityStatus=true",
         "?expand=gguf",
-        "/tree/main?expand=1",
+        "/tree/main?expand=1&sort=size",
         "/auth-check/write",
     ):
         assert host.ask(HUB + call).status == 503, call
-    assert paths_info(host, "org/model", {"paths": ["d"], "expand": True}).status == 503
+
+
+def test_without_the_hub_expanded_rows_lack_their_history_and_say_so(world):
+    host = world.host()
+    plain = host.ask(f"{HUB}/tree/main")
+    world.hub.status = 503
+    tree = host.ask(f"{HUB}/tree/main?expand=true")
+    paths = paths_info(host, "org/model", {"paths": ["d"], "expand": True})
+    assert tree.json() == plain.json()
+    assert paths.json() == [row for row in plain.json() if row["path"] == "d"]
+    for reply in tree, paths:
+        assert "without their last commits" in reply.headers["X-HF-Warning"]
+    assert "X-HF-Warning" not in host.ask(f"{HUB}/tree/main").headers
 
 
 def test_without_the_hub_refs_and_sizes_follow_from_the_commit(world):

@@ -164,7 +164,7 @@ def test_without_the_hub_only_a_file_that_is_known_to_be_absent_is_reported_so(w
 
 @pytest.mark.parametrize(
     "target",
-    ["/api/models/org/model/tree/main?expand=true", "/api/models?search=a", "/api/whoami-v2"],
+    ["/api/models/org/model/tree/main?sort=size", "/api/models?search=a", "/api/whoami-v2"],
 )
 def test_a_question_to_a_silent_hub_fails_soon(world, monkeypatch, target):
     host = world.host()

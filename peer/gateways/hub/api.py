@@ -1,7 +1,8 @@
 """Answers the requests of the Hub's clients. The methods block, and run in any thread.
 
 A question that the mirror does not fully understand goes to the Hub. While that is down, an answer
-has all that was asked for, or the request fails. Only ``refs`` may be partial, and then says so.
+has all that was asked for, or the request fails. Only ``refs`` and expanded rows may be partial,
+and then carry a warning.
 """
 
 from __future__ import annotations

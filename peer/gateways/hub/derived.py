@@ -20,6 +20,11 @@ _ONLY_MAIN: Final = (
     "mirror-refs; The Hub is down, so the mirror lists only the branch main, and no tags.",
 )
 """Clients log it."""
+_NO_HISTORY: Final = (
+    "X-HF-Warning",
+    "mirror-expand; The Hub is down, so the mirror lists files without their last commits and "
+    "security scans.",
+)
 
 
 def derived(
@@ -68,9 +73,9 @@ def _sibling(row: Row) -> dict[str, Any]:
 def _rows(
     route: Route, query: Query, revision: Revision, tree: Callable[[], Tree | None]
 ) -> Response | None:
-    """An expanded row has its last commit, which no tree tells. A missing path needs none."""
+    """No tree tells the last commit or the scan of a file. Clients take both as optional."""
     understood = "recursive" if route.call == "tree" else "paths"
     if query.beyond(understood, "expand") or (known := tree()) is None:
         return None
     rows = listed(route, query, revision, known)
-    return None if rows and query.is_true("expand") else as_json(rows)
+    return as_json(rows, (_NO_HISTORY,) if rows and query.is_true("expand") else ())
