@@ -8,8 +8,10 @@ from contextlib import closing
 import pytest
 from origin_server import OriginServer
 
-from peer.transfer.origin.files import OriginError, describe_all, read_all
+from peer.transfer.origin.files import OriginError, OriginFile, describe_all, read_all
+from peer.transfer.origin.http import HttpOrigin
 from peer.transfer.origin.opening import open_origin
+from peer.transfer.origin.session import Session
 
 DATA = random.Random(1).randbytes(100)
 PACKED = gzip.compress(DATA, mtime=0)
@@ -82,6 +84,49 @@ def test_a_name_or_a_hash_shows_that_the_compressed_bytes_are_the_file(server):
     answer_with(server, lambda a, b: (200, {"Content-Encoding": "gzip"}, PACKED))
     assert read(f"{server.url}.gz") == PACKED
     assert read(server.url, sha256=hashlib.sha256(PACKED).digest()) == PACKED
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {"Content-Type": "application/x-gzip"},
+        {"Content-Disposition": 'attachment; filename="a.tar.gz"'},
+        {"x-amz-request-id": "1"},
+        {"x-ms-blob-type": "BlockBlob"},
+        {"x-goog-stored-content-encoding": "gzip"},
+    ],
+)
+def test_a_header_shows_that_the_compressed_bytes_are_the_file(server, headers):
+    answer_with(server, lambda a, b: (200, {"Content-Encoding": "gzip", **headers}, PACKED))
+    assert read(server.url) == PACKED
+
+
+def test_the_name_of_a_compressed_file_may_be_in_the_query_or_behind_a_redirect(server):
+    def answer(handler, number):
+        if ".gz" in handler.path:
+            return packed(handler, number)
+        handler.reply(302, {"Location": f"{server.url}.gz", "Content-Length": 0})
+        return True
+
+    answer_with(server, lambda a, b: (200, {"Content-Encoding": "gzip"}, PACKED))
+    assert read(f"{server.url}?file=a.gz&b=1") == PACKED
+    packed, server.answer_first = server.answer_first, answer
+    assert read(server.url) == PACKED
+
+
+def test_a_proxy_that_compresses_an_object_is_refused(server):
+    headers = {"Content-Encoding": "gzip", "x-amz-request-id": "1", "Vary": "Accept-Encoding"}
+    answer_with(server, lambda a, b: (200, headers, PACKED))
+    with pytest.raises(OriginError, match="Content-Encoding gzip"):
+        read(server.url)
+
+
+def test_a_listed_size_shows_whether_the_compressed_bytes_are_the_file(server):
+    answer_with(server, lambda a, b: (200, {"Content-Encoding": "gzip"}, PACKED))
+    with closing(HttpOrigin(server.url, Session(guarded=False), is_listed=True)) as origin:
+        assert b"".join(origin.read(OriginFile("", len(PACKED), ""), 0, len(PACKED))) == PACKED
+        with pytest.raises(OriginError, match="Content-Encoding gzip"):
+            next(origin.read(OriginFile("", len(DATA), ""), 0, len(DATA)))
 
 
 @pytest.mark.parametrize("ranges", [True, False])

@@ -252,7 +252,7 @@ class Hub:
     def origin(self, revision: Revision, file: HubFile) -> HttpOrigin:
         """Shares the connections of this object: do not close it."""
         url = self.endpoint + revision.target(file.path)
-        return HttpOrigin(url, self._session, self._headers(revision.authorization))
+        return HttpOrigin(url, self._session, self._headers(revision.authorization), is_listed=True)
 
     def address(self, revision: Revision, path: str) -> KeptAddress:
         """Where the Hub has sent this caller for the file."""

@@ -24,12 +24,18 @@ CLOCK_STEP_S: Final = 1.0
 
 class HttpOrigin:
     """One file. ``credentials``: headers for its server (:meth:`Session.request`). :meth:`close`
-    closes the session; whoever shares one closes that instead."""
+    closes the session; whoever shares one closes that instead. ``is_listed``: the size of the
+    file comes from a listing, not from :meth:`describe`."""
 
     def __init__(
-        self, url: str, session: Session, credentials: Mapping[str, str] | None = None
+        self,
+        url: str,
+        session: Session,
+        credentials: Mapping[str, str] | None = None,
+        *,
+        is_listed: bool = False,
     ) -> None:
-        self.has_ranges = True
+        self.has_ranges, self._is_listed = True, is_listed
         self._url, self._session, self._credentials = url, session, credentials
 
     def describe(self) -> Sequence[OriginFile]:
@@ -53,9 +59,10 @@ class HttpOrigin:
         with self._get(start, end, file.address) as reply:
             if reply.status == 416:
                 raise OriginChanged(f"{self._url} changed while it was read: it is shorter")
-            check_codings(self._url, reply.headers, has_hash=bool(file.sha256))
             extent = extent_of(self._url, reply.status, reply.headers)
             version, size = _version_of(reply.headers), extent.size
+            is_known = bool(file.sha256) or (self._is_listed and size == file.size)
+            check_codings(self._url, reply.headers, target=reply.url or "", is_known=is_known)
             if size != file.size or (file.version not in ("", version) and not file.sha256):
                 raise OriginChanged(
                     f"{self._url} changed while it was read: it has {size} bytes and version "

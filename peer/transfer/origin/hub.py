@@ -107,7 +107,7 @@ class HubOrigin:
 
     def read(self, file: OriginFile, start: int, end: int) -> Iterator[bytes]:
         # The commit pins it. The ETag is that of whichever server the Hub redirects to.
-        one = HttpOrigin(file.place, self._session, self._credentials)
+        one = HttpOrigin(file.place, self._session, self._credentials, is_listed=True)
         return one.read(replace(file, version=""), start, end)
 
     def close(self) -> None:

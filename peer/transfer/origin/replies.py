@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final
-from urllib.parse import urlsplit
+from urllib.parse import unquote
 
 from peer.transfer.origin.files import PUSH_INSTEAD, Interrupted, OriginError
 from tracker_raft.structs import dataclass
@@ -14,13 +14,15 @@ from tracker_raft.structs import dataclass
 _RANGE: Final = re.compile(r"bytes (?:([0-9]{1,20})-([0-9]{1,20})|\*)/([0-9]{1,20})")
 _LENGTH: Final = re.compile("[0-9]{1,20}")
 _SUFFIXES: Final = {
-    "gzip": (".gz", ".tgz", ".svgz"),
+    "gzip": (".gz", ".tgz", ".svgz", ".gzip", ".bgz"),
     "br": (".br",),
-    "zstd": (".zst",),
+    "zstd": (".zst", ".zstd", ".tzst"),
     "deflate": (".zz",),
     "compress": (".z",),
 }
 """Of files that are stored in a content coding. Other values of that header compress nothing."""
+_OF_STORAGE: Final = ("x-amz-request-id", "x-ms-blob-type")
+"""S3 and Azure send these headers. They compress nothing, and repeat the uploader's label."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,15 +60,18 @@ def extent_of(url: str, status: int, headers: Mapping[str, str]) -> Extent:
     return Extent(start, end, size)
 
 
-def check_codings(url: str, headers: Mapping[str, str], *, has_hash: bool) -> None:
-    """Raises :class:`OriginError` if the body may be a compressed form of the file. A hash, or a
-    name such as ``a.gz``, shows that the compressed bytes are the file."""
+def check_codings(url: str, headers: Mapping[str, str], *, target: str, is_known: bool) -> None:
+    """Raises :class:`OriginError` if the body may be a compressed form of the file. ``target``:
+    where redirects led. ``is_known``: a hash or a listed size would expose such a form."""
     for coding in _codings(headers.get("Transfer-Encoding", "")):
         if coding not in ("chunked", "identity"):
             raise contradiction(url, f"it sends the transfer coding {coding!r} unasked")
-    name = urlsplit(url).path.lower()
     for coding in _codings(headers.get("Content-Encoding", "")):
-        if coding in _SUFFIXES and not has_hash and not name.endswith(_SUFFIXES[coding]):
+        if (
+            coding in _SUFFIXES
+            and not is_known
+            and not _is_stored_in(coding, (url, target), headers)
+        ):
             raise OriginError(
                 f"{url} is sent with Content-Encoding {coding}, although the plain file was asked "
                 f"for; not read. To share the compressed bytes, give their --sha256. Otherwise "
@@ -90,6 +95,19 @@ def up_to(url: str, chunks: Iterator[bytes], length: int) -> Iterator[bytes]:
 
 def contradiction(url: str, how: str) -> OriginError:
     return OriginError(f"{url} contradicts itself: {how}; not read. {PUSH_INSTEAD}")
+
+
+def _is_stored_in(coding: str, urls: tuple[str, ...], headers: Mapping[str, str]) -> bool:
+    """Whether a name, the media type or an object store shows that the file is compressed."""
+    named = unquote(" ".join((*urls, headers.get("Content-Disposition", "")))).lower()
+    media_type = headers.get("Content-Type", "").partition(";")[0].strip().lower()
+    is_negotiated = "accept-encoding" in headers.get("Vary", "").lower()
+    return (
+        any(name.endswith(_SUFFIXES[coding]) for name in re.split('[?&#;" ]', named))
+        or media_type in (f"application/{coding}", f"application/x-{coding}")
+        or coding in _codings(headers.get("x-goog-stored-content-encoding", ""))
+        or (not is_negotiated and any(name in headers for name in _OF_STORAGE))
+    )
 
 
 def _codings(header: str) -> list[str]:
