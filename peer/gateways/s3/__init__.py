@@ -4,5 +4,6 @@
   settings.
 * :mod:`calls` decodes requests, and :mod:`documents` encodes listings and errors.
 * :mod:`bucket`: the cluster's names as keys. :mod:`listing` makes pages of them.
+* :mod:`manifests`: gets the manifests for a listing of several names.
 * :mod:`holds`: keeps a load on one version while its tag moves.
 """

@@ -18,6 +18,7 @@ from peer.gateways.access import Access
 from peer.gateways.s3.calls import KEYS_MAX, ListObjects
 from peer.gateways.s3.holds import Hold, Holds
 from peer.gateways.s3.listing import Entry, Object, Prefix, common_prefix, in_key_order
+from peer.gateways.s3.manifests import Manifests
 from peer.reading.index import Index
 from peer.reading.reader import Reader
 from peer.reading.references import divisions
@@ -69,13 +70,13 @@ class Bucket:
         reader: Reader,
         trackers: Trackers,
         holds: Holds,
+        manifests: Manifests,
         load: str,
         access: Access | None,
     ) -> None:
         self._reader, self._trackers, self._holds = reader, trackers, holds
         self._load, self._access = load, access
-        self._unseeded: set[bytes] = set()
-        """Contents for whose manifest this request has already waited in vain."""
+        self._manifests = manifests
         self.held_back: Resolved | None = None
         """A reference of this request for which the host's link differs from the tag."""
 
@@ -119,17 +120,36 @@ class Bucket:
         return Place(found.asked, path, hold, found.is_local or found.record is None, record)
 
     def _index(self, place: Place) -> Index:
-        content = place.hold.content
-        if content not in self._unseeded:
-            try:
-                return self._reader.index(content)
-            except NoSource as error:
-                _log.info("no manifest for %r: %s", place.reference, error)
-                self._unseeded.add(content)
+        try:
+            return self._reader.index(place.hold.content)
+        except NoSource as error:
+            _log.info("no manifest for %r: %s", place.reference, error)
         raise NoSource(
             f"no peer sent the list of files of {place.reference!r}; share it again, or check "
             f"that this host can reach its peers"
         )
+
+    def _listed_index(self, place: Place, call: ListObjects) -> Index | None:
+        """None: the name has no source, and is only one of those that ``call`` lists."""
+        if f"{call.prefix}/".startswith(f"{place.reference}/"):
+            return self._index(place)
+        try:
+            return self._manifests.index(place.hold.content, self._following(place, call))
+        except NoSource as error:
+            _log.warning("the S3 listing of %r omits %r: %s", call.prefix, place.reference, error)
+            return None
+
+    def _following(self, place: Place, call: ListObjects) -> Iterator[bytes]:
+        """The contents of the directories that ``call`` may list after ``place``."""
+        name, at, _ = call.prefix.partition("@")
+        if at:
+            records = list(self._trackers.versions(name))
+        else:
+            page = self._trackers.list(name, after=place.reference, limit=KEYS_MAX)
+            records = list(self._reader.as_linked(page.files))
+        for record in records:
+            if self._may_read(record.name) and not is_one_file(record):
+                yield record.content
 
     def _below(self, prefix: str, call: ListObjects) -> Iterator[Entry]:
         """A name may have files, and longer names below it."""
@@ -141,23 +161,17 @@ class Bucket:
         if "@" in directory or (place is not None and place.is_local):
             return files
         if "@" in prefix:
-            named = self._references(prefix)
+            named = self._references(prefix, call)
         else:
-            named = in_key_order(self._names(prefix, call.after))
+            named = in_key_order(self._names(prefix, call))
         return heapq.merge(self._entered(named, call), files, key=lambda one: one.key)
 
     def _files(self, place: Place, prefix: str, call: ListObjects) -> Iterator[Entry]:
         top = f"{place.reference}/"
         if call.after[: len(top)] > top:
             return
-        try:
-            index = self._index(place)
-        except NoSource as error:
-            if f"{call.prefix}/".startswith(top):  # the caller asked for this very name
-                raise
-            _log.warning("the S3 listing of %r omits %r: %s", call.prefix, place.reference, error)
-            return
-        if index.is_file:
+        index = self._listed_index(place, call)
+        if index is None or index.is_file:
             return
         is_exact = place.is_local or "@" in place.reference
         longer = set() if is_exact else self._names_below(prefix.rpartition("/")[0])
@@ -195,34 +209,35 @@ class Bucket:
             elif entry.key >= call.after[: len(entry.key)]:
                 yield from self._below(entry.key, call)
 
-    def _top(self, reference: str) -> Entry:
+    def _top(self, reference: str, call: ListObjects) -> Entry:
         place = self._place(reference)
         if place.record is not None:  # no peer may have the manifest of an old version
             size, is_file = place.record.size, is_one_file(place.record)
-        else:
-            index = self._index(place)
+        elif (index := self._listed_index(place, call)) is not None:
             size, is_file = index.manifest.size, index.is_file
+        else:
+            return Prefix(f"{reference}/")
         return place.object("", size) if is_file else Prefix(f"{reference}/")
 
-    def _references(self, prefix: str) -> Iterator[Entry]:
+    def _references(self, prefix: str, call: ListObjects) -> Iterator[Entry]:
         name, found = prefix.partition("@")[0], set[str]()
         with suppress(NotFound, BadRequest):
             for record in self._trackers.versions(name):
                 found |= {record.versioned, *(f"{name}@{tag}" for tag, _ in record.tags)}
         return in_key_order(
-            (one, self._top(one)) for one in sorted(found) if one.startswith(prefix)
+            (one, self._top(one, call)) for one in sorted(found) if one.startswith(prefix)
         )
 
-    def _names(self, prefix: str, after: str) -> Iterator[tuple[str, Entry]]:
+    def _names(self, prefix: str, call: ListObjects) -> Iterator[tuple[str, Entry]]:
         """The entry of each name in the directory in which ``prefix`` ends."""
-        for record in self._reader.as_linked(self._records(prefix, after)):
+        for record in self._reader.as_linked(self._records(prefix, call.after)):
             name = record.name
             if not self._may_read(name):
                 continue
             if (slash := name.find("/", len(prefix))) >= 0:
                 yield name, Prefix(name[: slash + 1])
             elif self._holds.find(self._load, name):
-                yield name, self._top(name)
+                yield name, self._top(name, call)
             elif is_one_file(record):  # no hold begins: nothing has checked its signature
                 modified_s = self._holds.modified_s(name, record.content)
                 yield name, Object(name, record.size, _tag(record.content, ""), modified_s)

@@ -16,6 +16,7 @@ from peer.gateways.s3.bucket import Bucket
 from peer.gateways.s3.calls import Call, GetObject, ListObjects, S3Error
 from peer.gateways.s3.holds import Holds
 from peer.gateways.s3.listing import page
+from peer.gateways.s3.manifests import Manifests
 from peer.gateways.s3.options import S3Options
 from peer.gateways.s3.overrides import overridden
 from peer.http_thread import HttpThread
@@ -64,7 +65,7 @@ class S3Gateway:
         trackers: Trackers,
         responder: Responder,
     ) -> None:
-        bind = options.bind
+        bind, self._scope = options.bind, scope
         self._reader, self._trackers, self._responder = reader, trackers, responder
         hosts = socket.gethostname().lower(), bind.host.lower()
         self._access = Access(hosts, options.names, is_local=is_loopback(bind.host))
@@ -92,7 +93,8 @@ class S3Gateway:
         self._access.check(request)
         access = None if self._access.is_owner(request) else self._access
         load = calls.access_key(request)
-        bucket = Bucket(self._reader, self._trackers, self._holds, load, access)
+        manifests = Manifests(self._reader, self._trackers, self._scope)
+        bucket = Bucket(self._reader, self._trackers, self._holds, manifests, load, access)
         match calls.call_of(request):
             case GetObject() as call:
                 response = held_back(self._object(request, bucket, call), bucket.held_back)
