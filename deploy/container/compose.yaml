@@ -1,19 +1,35 @@
-# Three trackers and a peer on one machine, to try them. docs/deploy.md explains it.
+# Three trackers, two agents and a publisher on one machine, to try them. docs/deploy.md explains it.
+name: p2p-cluster
+
 x-tracker: &tracker
   image: p2p-cluster
   pull_policy: never # tracker-1 builds it; no registry has it
   restart: unless-stopped
   stop_grace_period: 30s
   # Joins with the line that the service 'invite' has written.
-  entrypoint: [sh, -c, 'P2P_NODE_JOIN="$$(cat /join/tracker)" exec p2p-cluster node']
+  entrypoint: [sh, -c, 'P2P_NODE_JOIN="$$(cat /join/tracker)" exec run-tracker']
   depends_on: {invite: {condition: service_completed_successfully}}
+
+x-host: &host
+  image: p2p-cluster
+  pull_policy: never
+  restart: unless-stopped
+  working_dir: /data
+  depends_on: {invite: {condition: service_completed_successfully}}
+
+x-agent: &agent
+  <<: *host
+  entrypoint:
+    - sh
+    - -c
+    - p2p-cluster join - < /join/agent && exec p2p-cluster agent --paths /data/paths
 
 services:
   tracker-1:
     <<: *tracker
     pull_policy: build
     build: {context: ../.., dockerfile: deploy/container/Containerfile}
-    entrypoint: [p2p-cluster, node]
+    entrypoint: [run-tracker]
     depends_on: []
     hostname: tracker-1
     environment: &settings
@@ -35,7 +51,7 @@ services:
     environment: {<<: *settings, P2P_NODE_ID: tracker-3, P2P_NODE_ADVERTISE: "tracker-3:7000"}
     volumes: [tracker-3:/data, join:/join]
 
-  # Writes a line for trackers and one for peers, once.
+  # Writes the join lines, once.
   invite:
     image: p2p-cluster
     pull_policy: never
@@ -43,24 +59,37 @@ services:
       - sh
       - -c
       - |
-        test -s /join/peer && exit
-        invite() { until p2p-cluster invite --data-dir /data/node --for 1h "$$@"; do sleep 1; done; }
+        set -e
+        test ! -s /join/peer || exit 0
+        try() { p2p-cluster invite --data-dir /data/node --for 1h "$$@"; }
+        invite() { # Attempts fail while tracker-1 starts, so only the last one shows its error.
+          for _ in $$(seq 120); do try "$$@" 2> /dev/null && return; sleep 1; done
+          try "$$@"
+        }
         invite --as tracker --uses 2 > /join/tracker
+        invite --as reader --uses 100 > /join/agent
         invite --as publisher --uses 100 > /join/peer
     depends_on: {tracker-1: {condition: service_started}}
     volumes: [tracker-1:/data, join:/join]
 
-  # Fetches 'demo' once it is published, and serves it.
+  agent-1:
+    <<: *agent
+    hostname: agent-1
+    volumes: [agent-1:/data, join:/join]
+
+  agent-2:
+    <<: *agent
+    hostname: agent-2
+    volumes: [agent-2:/data, join:/join]
+
+  # The publisher: run commands here. It also fetches 'demo' once that is published, and serves it.
   peer:
-    image: p2p-cluster
-    pull_policy: never
-    restart: unless-stopped
+    <<: *host
     hostname: peer
     entrypoint:
       - sh
       - -c
       - p2p-cluster join - < /join/peer && exec p2p-cluster follow demo --seed --output /data/demo
-    depends_on: {invite: {condition: service_completed_successfully}}
     volumes: [peer:/data, join:/join]
 
-volumes: {tracker-1: {}, tracker-2: {}, tracker-3: {}, peer: {}, join: {}}
+volumes: {tracker-1: {}, tracker-2: {}, tracker-3: {}, agent-1: {}, agent-2: {}, peer: {}, join: {}}
