@@ -27,6 +27,12 @@ def image_environment() -> dict[str, str]:
     return dict(word.split("=", 1) for word in line.split())
 
 
+def install_scripts(machine: Machine) -> None:
+    """Give a machine the scripts that the image has in /usr/local/bin."""
+    (patterns,) = re.findall(r"^COPY (.+) /scripts/$", IMAGE, re.MULTILINE)
+    machine.run(f"cd {ROOT} && install -m 755 {patterns} /usr/local/bin")
+
+
 class Container:
     """One container. ``command``: with its arguments. ``capabilities``: the only ones that it may
     have; None: no limit."""
