@@ -15,7 +15,7 @@ import secrets
 import signal
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
@@ -226,16 +226,20 @@ def tune_garbage_collection() -> None:
 
 
 def report_when_ready(
-    replica: Replica, protection: Protection, loop: asyncio.AbstractEventLoop
+    replica: Replica,
+    protection: Protection,
+    loop: asyncio.AbstractEventLoop,
+    is_in_step: Callable[[], bool] = lambda: True,
 ) -> None:
-    """Notify systemd once this tracker votes, knows a leader, and finds its key in the log."""
+    """Notify systemd once this tracker votes, knows a leader, finds its key in the log, and
+    ``is_in_step`` with the others."""
 
     def is_ready() -> bool:
         own = protection.credentials
         is_known = own is None or replica.machine.key_left_ms(own.principal.key) > 0
-        return is_known and replica.membership.votes and replica.leader is not None
+        return is_known and replica.membership.votes and replica.leader is not None and is_in_step()
 
-    pauses = readiness.pauses_until_ready(is_ready, "a majority of the trackers")
+    pauses = readiness.pauses_until_ready(is_ready, "a majority of the trackers and its links")
 
     def look() -> None:
         if (pause_s := next(pauses, None)) is not None:
@@ -301,7 +305,7 @@ class Tracker:
             monitoring.start()
             control.stats = monitoring.stats_for
             self._serves(writer, loop)
-            report_when_ready(replica, protection, loop)
+            report_when_ready(replica, protection, loop, monitoring.is_in_step)
             await self._stop.wait()
             await self._leave(control, server)
         finally:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from tracker_raft.http.messages import Response, said
@@ -11,6 +11,32 @@ Checks = Mapping[str, str]
 """By name, why the check failed; empty: it passed."""
 WITHHELD: Final = "reason withheld"
 """What strangers are told."""
+STALE_NAME_S: Final = 40.0
+"""For so long a name may lead to an old address: the 30 s of Kubernetes' DNS cache, and a dial."""
+
+
+def missing_links(
+    unlinked: Collection[str],
+    *,
+    leader: str,
+    leader_links: Collection[str] | None,
+    met: Collection[str],
+    uptime_s: float,
+) -> str:
+    """Why the loss of ``leader`` could leave this tracker without a majority; empty: it could not.
+
+    ``unlinked``: the other members that have no link with it. Those that the leader does not reach
+    either are down, and do not count. ``leader_links`` is None for a leader before 0.5.0, which
+    does not say. Then a member counts until this run has ``met`` it, or no name can be stale.
+    """
+    if leader_links is not None:
+        missing = [node for node in unlinked if node in leader_links or node == leader]
+        why = f"which the leader {leader} reaches"
+    else:
+        is_new = uptime_s < STALE_NAME_S
+        missing = [node for node in unlinked if is_new and node not in met]
+        why = f"which the leader {leader} may reach; it waits up to {STALE_NAME_S:.0f} s"
+    return f"it has no link with {', '.join(missing)}, {why}" if missing else ""
 
 
 def respond(checks: Checks, *, excluded: Sequence[str] = (), reasons: bool = True) -> Response:

@@ -80,6 +80,16 @@ class _LastPing:
     sent_us: int = 0
     """Its time when it sent it."""
     round_trip_s: float | None = None
+    links: tuple[str, ...] | None = None
+
+
+def _links_in(ping: Message) -> tuple[str, ...] | None:
+    links = ping.get("links")
+    if links is None:
+        return None
+    if not isinstance(links, tuple | list) or not all(isinstance(one, str) for one in links):
+        raise BadRequest(f"links is {brief(links)}, expected a list of node ids")
+    return tuple(links)
 
 
 class MemberReports:
@@ -110,7 +120,9 @@ class MemberReports:
             return
         now_s = self._clock()
         report = MemberReport.from_wire(message["report"])
+        links = _links_in(message)
         last = self._pings.setdefault(node, _LastPing())
+        last.links = links
         last.report, last.at_s = report, now_s
         last.lag = max(0, self._own().commit - report.applied)
         last.sent_us = check_int("sent_us", message.get("sent_us", 0), 0, INTEGER_MAX)
@@ -122,6 +134,11 @@ class MemberReports:
     def of(self, node: str) -> MemberReport | None:
         last = self._pings.get(node)
         return None if last is None else last.report
+
+    def links(self, node: str) -> tuple[str, ...] | None:
+        """The trackers that ``node`` is linked with; None: it does not say, as before 0.5.0."""
+        last = self._pings.get(node)
+        return None if last is None else last.links
 
     def lag(self, node: str) -> int | None:
         """Entries that were committed and not applied by ``node`` when it reported; None: it never

@@ -106,6 +106,11 @@ class Monitor:
             return await self.stats.get()
         return await self._fleet.get(actor)
 
+    def is_in_step(self) -> bool:
+        """Whether this tracker has caught up, and is linked with all that the leader reaches."""
+        source = self.source
+        return source.has_caught_up(self.reports) and not source.missing_links(self.reports)
+
     def start(self) -> None:
         """Watch from now on, and serve HTTP soon."""
         loop = asyncio.get_running_loop()
@@ -122,7 +127,7 @@ class Monitor:
     def _report_to(self, node: str) -> Message:
         """What a ping to ``node`` has. An error here must not cost the link."""
         try:
-            return self.reports.ping(node)
+            return {**self.reports.ping(node), "links": self.source.links.connected}
         except Exception as error:  # noqa: BLE001 the boundary
             self._boundary.met("a report to a tracker", error)
             return {}

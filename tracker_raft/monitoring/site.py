@@ -299,6 +299,7 @@ class Site:
             "member": "" if replica.membership.votes else "it is not a voter yet",
             "disk": "it has no file descriptors left" if status.lacks_descriptors else full,
             "read": await self._read(),
+            "links": self._source.missing_links(self._measured.reports),
         }
 
     async def _read(self) -> str:

@@ -11,7 +11,8 @@ from pathlib import Path
 from tracker_raft.config import NodeConfig
 from tracker_raft.histogram import Histogram
 from tracker_raft.monitoring.events import ClusterEvents, ClusterView
-from tracker_raft.monitoring.members import MemberReport
+from tracker_raft.monitoring.health import missing_links
+from tracker_raft.monitoring.members import MemberReport, MemberReports
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.snapshot import file as snapshots
 from tracker_raft.raft.transport.links import TcpLinks
@@ -89,6 +90,28 @@ class Source:
             members=tuple(one.node for one in links.allowed.in_force.configuration.members),
             reason="" if election is None else election.reason,
         )
+
+    def missing_links(self, reports: MemberReports) -> str:
+        """Names the members that the leader reaches and this tracker does not; empty: there are
+        none, or there is no leader."""
+        view, own = self.view(), self.config.node
+        if view.leader is None or view.leader == own:
+            return ""
+        return missing_links(
+            [node for node in view.members if node != own and node not in view.linked],
+            leader=view.leader,
+            leader_links=reports.links(view.leader),
+            met=self.links.met,
+            uptime_s=self.uptime_ms() / 1000,
+        )
+
+    def has_caught_up(self, reports: MemberReports) -> bool:
+        """Whether it has applied what the leader last reported as committed."""
+        leader = self.replica.leader
+        if leader is None:
+            return False
+        report = reports.of(leader)
+        return report is None or report.commit <= self.replica.status().applied
 
     def report(self) -> MemberReport:
         """What this tracker reports to the others."""

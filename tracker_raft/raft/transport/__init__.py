@@ -2,6 +2,7 @@
 
 * :mod:`links`: all links of one tracker; :mod:`link`: one of them
 * :mod:`port`: incoming connections; :mod:`probes`: short conversations beside the links
+* :mod:`precedence`: which of two connections becomes the link. Pure
 * :mod:`outgoing`: what the engine sends, and when it may leave
 * :mod:`durability_gate`, :mod:`append_epochs`: the bookkeeping of that. Pure
 """

@@ -77,6 +77,8 @@ class LinkHost(ProbeHost, Protocol):
     """Takes the pings of linked trackers."""
 
     def judge(self, hello: NodeHello, *, dialled: bool = False) -> Refusal | None: ...
+    def linked(self, node: str) -> bool: ...
+    def gives_way(self, hello: NodeHello, *, dialled: bool) -> bool: ...
     def adopt(self, link: TrackerLink) -> None: ...
     def gone(self, link: TrackerLink) -> None: ...
     def probed_by(self, hello: NodeHello) -> None: ...
@@ -122,6 +124,9 @@ class TrackerLink(asyncio.BufferedProtocol):
             self.place.holder = self
         if self.expected is None:
             self.links.accepted(self)
+            return
+        if self.links.linked(self.expected):  # a hello would replace a link that works
+            self.close("the member has dialled meanwhile")
             return
         try:
             self.links.tls.require(transport, self.expected)
@@ -219,6 +224,9 @@ class TrackerLink(asyncio.BufferedProtocol):
             self.links.tls.require(self._transport, hello.node)
         if (refusal := self.links.judge(hello, dialled=self.expected is not None)) is not None:
             self._refuse(hello, refusal)
+            return
+        if not hello.probe and self.links.gives_way(hello, dialled=self.expected is not None):
+            self.close(f"the link with {hello.node} has precedence")
             return
         self.hello = hello
         if self.expected is None:

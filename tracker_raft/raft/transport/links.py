@@ -1,7 +1,8 @@
 """The connections between trackers: dialling, identity, keeping them up. No PySyncObj here.
 
-Each pair of members has one link. The member with the greater id dials, with exponential back-off.
-The other one listens, and sends a probe when it starts. The first frame in both directions is a
+Each pair of members has one link. While it is missing both dial, with exponential back-off, so one
+stale name does not keep them apart. :mod:`tracker_raft.raft.transport.precedence` decides between
+connections that cross. The first frame in both directions is a
 ``hello`` that names the cluster, the node and its *boot*, a random id of this run of the process. A
 member that answers with another boot is not the process that was known.
 
@@ -19,7 +20,7 @@ import contextlib
 import logging
 import random
 import ssl
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Collection, Coroutine
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -43,7 +44,7 @@ from tracker_raft.raft.membership.members import (
     TrustedNodes,
     lost_memory,
 )
-from tracker_raft.raft.transport import probes
+from tracker_raft.raft.transport import precedence, probes
 from tracker_raft.raft.transport.link import LinkOwner, TrackerLink
 from tracker_raft.raft.transport.link_tls import LinkTls
 from tracker_raft.raft.transport.port import RaftPort
@@ -116,8 +117,7 @@ class TcpLinks:
         self._strangers: set[TrackerLink] = set()
         self._tasks: set[asyncio.Task[None]] = set()
         self._wanted: dict[str, asyncio.Event] = {}
-        """For each member that this node dials: set when that member shows that it runs, to dial it
-        now."""
+        """For each member: set when it shows that it runs, to dial it now."""
         self.on_authorities: Callable[[Message], None] = lambda message: None
         """Takes the keys of new authorities from a linked tracker."""
         self.pings: Callable[[str], Message] = lambda node: {}
@@ -136,8 +136,7 @@ class TcpLinks:
         self._run_forever("keeping links alive", self._keep_alive)
 
     def _keep_all_dialled(self) -> None:
-        """Of each pair the node with the greater id dials."""
-        wanted = {node for node in self.others if node < self.config.node}
+        wanted = self.others.keys()
         for node in wanted - self._dialling.keys():
             self._wanted[node] = asyncio.Event()
             self._dialling[node] = self._run_forever("dialling", partial(self._keep_dialling, node))
@@ -146,7 +145,7 @@ class TcpLinks:
             self._wanted.pop(node)
 
     def _announce_self(self) -> None:
-        """Probe the nodes that should dial this one and are not linked. They learn that it runs,
+        """Probe the unlinked nodes whose dial has precedence. They learn that it runs,
         and where, and dial now. All known addresses are tried: both may have moved."""
         for node in self.others:
             if node > self.config.node and node not in self._live:
@@ -183,6 +182,11 @@ class TcpLinks:
 
     def linked(self, node: str) -> bool:
         return node in self._live
+
+    @property
+    def met(self) -> Collection[str]:
+        """Ids of the nodes that this run has been linked with."""
+        return self._boots.keys()
 
     def newest_version(self, node: str) -> int:
         link = self._live.get(node)
@@ -306,8 +310,19 @@ class TcpLinks:
     def accepted(self, link: TrackerLink) -> None:
         self._strangers.add(link)
 
+    def gives_way(self, hello: NodeHello, *, dialled: bool) -> bool:
+        """Whether the connection that brought ``hello`` loses to the link with its sender."""
+        own, held = self.config.node, self._live.get(hello.node)
+        if held is None or held.hello is None:
+            return False
+        return not precedence.replaces(
+            new=precedence.Contender(own if dialled else hello.node, hello.boot),
+            held=precedence.Contender(own if held.expected else hello.node, held.hello.boot),
+        )
+
     def adopt(self, link: TrackerLink) -> None:
-        """A member sent its hello. Its link replaces an older one, which is broken at best."""
+        """A member sent its hello, and its link replaces an older one. That one delivers nothing
+        more, and the owner drops what waited for it before it learns of the new one."""
         assert link.hello is not None
         self._port.adopted(link.place)
         node = link.hello.node
@@ -325,9 +340,15 @@ class TcpLinks:
         self._said_addresses[node] = link.hello.raft
         self._update_trusted()
         self.owner.link_up(node, other_run=other_run)
-        if said := self.pings(node):  # so each knows the state of the other from the start
-            link.send({**said, "type": "ping"})
-            link.flush()
+        self._report_links()
+
+    def _report_links(self) -> None:
+        """Ping at once when a link comes or goes: the readiness of the others depends on it, and a
+        new member knows the state of this one from the start."""
+        for node, link in list(self._live.items()):
+            if said := self.pings(node):
+                link.send({**said, "type": "ping"})
+                link.flush()
 
     def judge(self, hello: NodeHello, *, dialled: bool = False) -> Refusal | None:
         """Why the node that sent ``hello`` is not to be linked. Remembers the storage id of a
@@ -411,9 +432,16 @@ class TcpLinks:
             else member.storage_id
         )
         is_it = known in ("", hello.storage_id) or self.allowed.is_shown(node, hello.storage_id)
+        has_moved = False
         if hello.raft and is_it:
-            self._said_addresses[node] = hello.raft  # it may have moved
-        if node in self._wanted and node not in self._live:
+            has_moved = hello.raft not in map(str, self._addresses(node)[:1])
+            self._said_addresses[node] = hello.raft
+        if node not in self._dialling or node in self._live:
+            return
+        if has_moved:  # a dial to its old address may hang
+            self._dialling.pop(node).cancel()
+            self._keep_all_dialled()
+        else:
             self._wanted[node].set()
 
     def gone(self, link: TrackerLink) -> None:
@@ -423,6 +451,7 @@ class TcpLinks:
             del self._live[link.hello.node]
             self._connected = tuple(sorted(self._live))
             self.owner.link_down(link.hello.node)
+            self._report_links()
 
     # -- dialling --------------------------------------------------------------------------------
 
@@ -439,7 +468,14 @@ class TcpLinks:
 
     async def _keep_dialling(self, node: str) -> None:
         timing, attempts, failures, retries = self.config.timing, 0, 0, 0
+        head_start_s = precedence.head_start_s(self.config.node, node)
         while True:
+            await asyncio.sleep(head_start_s)
+            if (held := self._live.get(node)) is not None:
+                await asyncio.wait([held.done])
+                await asyncio.sleep(timing.reconnect_min_s)
+                failures = retries = 0
+                continue
             if not (addresses := self._addresses(node)):
                 await asyncio.sleep(timing.reconnect_max_s)
                 continue
