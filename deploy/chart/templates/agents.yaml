@@ -1,0 +1,221 @@
+{{- $agents := .Values.agents }}
+{{- $gateways := include "p2p.gateways" . | fromJson }}
+{{- $settings := include "p2p.settings" . }}
+{{- $annotations := deepCopy $agents.podAnnotations }}
+{{- if $settings }}
+{{- $_ := set $annotations "checksum/settings" (sha256sum $settings) }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: p2p-agent
+  namespace: {{ quote .Release.Namespace }}
+data:
+  p2p.toml: {{ toJson $settings }}
+---
+{{- end }}
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: p2p-agent
+  namespace: {{ quote .Release.Namespace }}
+spec:
+  selector:
+    matchLabels: {app: p2p-agent}
+  updateStrategy:
+    # No surge: a store has one agent at a time.
+    rollingUpdate: {maxUnavailable: {{ toJson $agents.maxUnavailable }}}
+  template:
+    metadata:
+      labels: {app: p2p-agent}
+      {{- with $annotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      terminationGracePeriodSeconds: 10
+      {{- if $agents.nodeLabels }}
+      serviceAccountName: p2p-agent
+      {{- end }}
+      automountServiceAccountToken: {{ not (empty $agents.nodeLabels) }}
+      enableServiceLinks: false
+      {{- include "p2p.scheduling" (list . $agents) | indent 6 }}
+      {{- with $agents.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
+      securityContext:
+        runAsUser: 10001
+        runAsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
+      initContainers:
+        # The kubelet creates host directories for root, and fsGroup does not apply to them.
+        - name: directories
+          {{- include "p2p.image" . | nindent 10 }}
+          command:
+            - sh
+            - -c
+            - |
+              install -d -o 10001 -g 10001 -m 755 /data /data/paths &&
+              install -d -o 10001 -g 10001 -m 700 /home/p2p
+          resources: {{ toJson $agents.resources }}
+          securityContext:
+            runAsUser: 0
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL], add: [CHOWN, DAC_OVERRIDE, FOWNER]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: home, mountPath: /home/p2p}
+        # The kubelet starts it once the trackers have written the line.
+        - name: join
+          {{- include "p2p.image" . | nindent 10 }}
+          command: [python3, -m, tracker_raft.kubernetes, join]
+          env:
+            - {name: HOME, value: /home/p2p}
+            - name: P2P_HOST_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: P2P_JOIN
+              valueFrom: {secretKeyRef: {name: p2p-join-peers, key: line}}
+            - name: P2P_JOIN_AUTHORITIES
+              valueFrom: {secretKeyRef: {name: p2p-join-peers, key: authorities, optional: true}}
+          resources: {{ toJson $agents.resources }}
+          securityContext:
+            runAsNonRoot: true
+            {{- include "p2p.confined" . | nindent 12 }}
+          volumeMounts:
+            - {name: home, mountPath: /home/p2p}
+      containers:
+        - name: agent
+          {{- include "p2p.image" . | nindent 10 }}
+          {{- with $agents.nodeLabels }}
+          command:
+            - python3
+            - -m
+            - tracker_raft.kubernetes
+            - labelled
+            {{- range $key, $label := . }}
+            - --node-label
+            - {{ quote $key }}
+            - {{ quote $label }}
+            {{- end }}
+            - --
+          {{- end }}
+          # Store and paths are in one mount, because they share files by hard links. Addresses have
+          # brackets, which IPv6 needs and IPv4 may have.
+          args:
+            - agent
+            - --store=/data/store
+            - --limit={{ $agents.limit }}
+            - --paths=/data/paths
+            - --readable-by=all
+            - --listen=[$(POD_IP)]:7100
+            - --http=[$(POD_IP)]:7180
+            {{- range $name, $port := $gateways }}
+            - --{{ $name }}=[$(POD_IP)]:{{ $port }}
+            {{- range (get $.Values.gateways $name).names }}
+            - {{ printf "--%s-names=%s" $name . | quote }}
+            {{- end }}
+            {{- end }}
+            {{- range $key, $value := $agents.labels }}
+            - {{ printf "--label=%s=%s" $key $value | quote }}
+            {{- end }}
+            {{- if $settings }}
+            - --config=/etc/p2p/p2p.toml
+            {{- end }}
+          env:
+            - {name: HOME, value: /home/p2p}
+            - name: P2P_HOST_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            {{- range $agents.env }}
+            - {{ toJson . }}
+            {{- end }}
+          ports:
+            - {name: peers, containerPort: 7100}
+            - {name: http, containerPort: 7180}
+            {{- range $name, $port := $gateways }}
+            - {name: {{ $name }}, containerPort: {{ $port }}}
+            {{- end }}
+          readinessProbe: # /readyz needs a certificate, which the kubelet lacks
+            tcpSocket: {port: {{ keys $gateways | sortAlpha | first | default "http" }}}
+            periodSeconds: 5
+          resources: {{ toJson $agents.resources }}
+          securityContext:
+            runAsNonRoot: true
+            {{- include "p2p.confined" . | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: home, mountPath: /home/p2p}
+            - {name: tmp, mountPath: /tmp}
+            {{- if $settings }}
+            - {name: settings, mountPath: /etc/p2p, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: data
+          hostPath: {path: {{ printf "%s/data" $agents.hostPath | clean | quote }}, type: DirectoryOrCreate}
+        - name: home
+          hostPath: {path: {{ printf "%s/home" $agents.hostPath | clean | quote }}, type: DirectoryOrCreate}
+        - name: tmp
+          emptyDir: {}
+        {{- if $settings }}
+        - name: settings
+          configMap: {name: p2p-agent}
+        {{- end }}
+{{- range $name, $port := $gateways }}
+---
+# The gateway of the caller's own node.
+apiVersion: v1
+kind: Service
+metadata:
+  name: p2p-{{ $name }}
+  namespace: {{ quote $.Release.Namespace }}
+spec:
+  internalTrafficPolicy: Local
+  selector: {app: p2p-agent}
+  ports:
+    - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}}
+{{- end }}
+---
+# Gateways ask for no certificate, so only chosen pods may reach them.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: p2p-agent
+  namespace: {{ quote .Release.Namespace }}
+spec:
+  podSelector:
+    matchLabels: {app: p2p-agent}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 7100}, {port: 7180}]
+    {{- range $gateways }}
+    - ports: [{port: {{ . }}}]
+      from:
+        - podSelector: {}
+        {{- range $.Values.gateways.namespaces }}
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: {{ quote . }}}
+        {{- end }}
+    {{- end }}
+{{- if $agents.nodeLabels }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: p2p-agent
+  namespace: {{ quote .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: p2p-agent.{{ .Release.Namespace }}
+rules:
+  - {apiGroups: [""], resources: [nodes], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: p2p-agent.{{ .Release.Namespace }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: p2p-agent.{{ .Release.Namespace }}}
+subjects:
+  - {kind: ServiceAccount, name: p2p-agent, namespace: {{ quote .Release.Namespace }}}
+{{- end }}
