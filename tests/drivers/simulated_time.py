@@ -43,7 +43,7 @@ class SimulatedTime:
             init(requester, *args, **more)
             requester._closed = Pause()
 
-        def dial_in_no_time(address: Any, deadline: Deadline, tls: Any, silence_s: float) -> Any:
+        def dial_in_no_time(address: Any, deadline: Deadline, tls: Any, *limits_s: float) -> Any:
             return dial(address, Deadline(LIMIT_S), tls)[0], 0.0
 
         def read_or_pass(own: TrackerConnection, wait_s: float, heard: bool) -> bool:

@@ -34,6 +34,7 @@ from tracker_raft.server.watches import Watches
 SEGMENT_BYTES = 16 * 1024
 CLUSTER = "sim"
 STOPS_FOR_S = 0.05
+REPLACED_IN_S = 0.3
 RENEW_PERIOD_S = 1.0
 SPARES = ("m1", "m2", "m3")
 """Nodes that are no members at first."""
@@ -227,6 +228,12 @@ class SimNode:
         self.port += 1
         self.start()
 
+    def replace(self, stale_s: float) -> None:
+        """Started again at a new address, as a pod is. Its name is stale for ``stale_s``."""
+        self.kill()
+        self.cluster.network.stale_until_s[self.node] = self.cluster.world.now_s + stale_s
+        self.cluster.world.after(REPLACED_IN_S, None, self.start)
+
     def join_anew(self) -> None:
         """An empty directory, and a process that waits to be made a member."""
         self.kill()
@@ -322,6 +329,7 @@ class SimCluster:
         network = self.network
         for pair in sorted(network.cut):
             network.heal(pair)
+        network.stale_until_s.clear()
         network.delay_s = (0.0001, 0.0005)
         for node in self.nodes.values():
             if node.node in dead:

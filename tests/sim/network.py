@@ -59,6 +59,8 @@ class Network:
         self.delay_s = (0.0001, 0.0005)
         self.cut: set[tuple[str, str]] = set()
         """(from, to): nothing sent that way arrives."""
+        self.stale_until_s: dict[str, float] = {}
+        """Until then a node's name leads to a dead address: it dials, but nobody dials it."""
         self.nodes: dict[str, SimLinks] = {}
         self.frames = 0
         self.votes: dict[tuple[str, int], str] = {}
@@ -111,6 +113,13 @@ class Network:
     def reachable(self, a: str, b: str) -> bool:
         return (a, b) not in self.cut and (b, a) not in self.cut
 
+    def is_stale(self, node: str) -> bool:
+        return self.world.now_s < self.stale_until_s.get(node, 0.0)
+
+    def can_connect(self, a: str, b: str) -> bool:
+        """Both members dial, so one good name is enough."""
+        return self.reachable(a, b) and not (self.is_stale(a) and self.is_stale(b))
+
     def _dial(self, a: str, b: str) -> None:
         """Connect a pair if both run, neither stands still, and no cut is between them."""
         one, two = self.nodes.get(a), self.nodes.get(b)
@@ -120,7 +129,7 @@ class Network:
             if not (b in one.live and one.live[b].open):
                 self.world.after(self._pause_s(), None, self._dial, a, b)
             return
-        if one.process.paused or two.process.paused or not self.reachable(a, b):
+        if one.process.paused or two.process.paused or not self.can_connect(a, b):
             self.world.after(self._pause_s(), None, self._dial, a, b)
             return
         if (b not in one.others and a not in two.others) or self._refused(one, two):
@@ -366,7 +375,7 @@ class SimLinks:
 
     def reconnect(self, node: str, done: Callable[[Reconnect], None]) -> None:
         there = self.network.nodes.get(node)
-        if not self.network.reachable(self.node, node):
+        if not self.network.reachable(self.node, node) or self.network.is_stale(node):
             answer, delay_s = Reconnect.NO_ANSWER, 0.25
         elif there is None:
             answer, delay_s = Reconnect.REFUSED, 2 * self.network.latency_s()

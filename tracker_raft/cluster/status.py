@@ -66,7 +66,7 @@ class NodeReport:
 
     place: NodePlace
     pid: int | None
-    """None if it does not run."""
+    """None if it does not run, or is unreachable."""
     paused: bool = False
     said: Mapping[str, Any] | None = None
     """Its ``status``; None if it did not answer."""
@@ -74,6 +74,8 @@ class NodeReport:
     """Why it did not answer."""
     shut_out: str | None = None
     """Why the leader refuses it, although it runs and answers."""
+    linked_with: tuple[str, ...] = ()
+    """For a remote tracker that did not answer: the members that have a link with it."""
 
     @property
     def node(self) -> str:
@@ -81,7 +83,7 @@ class NodeReport:
 
     @property
     def alive(self) -> bool:
-        return self.pid is not None
+        return self.pid is not None or bool(self.linked_with)
 
     @property
     def reachable(self) -> bool:
@@ -100,7 +102,10 @@ class NodeReport:
 
     @property
     def condition(self) -> str:
-        """``serving``, ``paused``, ``silent`` (it runs and does not answer) or ``down``."""
+        """``serving``, ``paused``, ``silent`` (it runs and does not answer), ``unreachable`` (it
+        answers other members, but not this machine) or ``down``."""
+        if self.linked_with:
+            return "unreachable"
         if not self.alive:
             return "down"
         if self.paused:
@@ -220,7 +225,23 @@ def leader_of(reports: Sequence[NodeReport]) -> str | None:
             ]
             if 2 * sum(one.node in voters for one in follows) > len(voters):
                 return report.node
-    return None
+    return next((one.node for one in reports if _leads_unseen(one, reports)), None)
+
+
+def _leads_unseen(report: NodeReport, reports: Sequence[NodeReport]) -> bool:
+    """Whether an unreachable node has a majority with the members that are linked with it and
+    follow it in the newest term."""
+    term = max(one.get("term") or 0 for one in reports)
+    follows = [
+        one
+        for one in reports
+        if one.node in report.linked_with
+        and (one.get("term"), one.get("leader")) == (term, report.node)
+    ]
+    if not follows:
+        return False
+    voters = _voters(follows[0], reports)
+    return 2 * sum(one.node in voters for one in (report, *follows)) > len(voters)
 
 
 def majority_runs(reports: Sequence[NodeReport]) -> bool:
@@ -254,7 +275,8 @@ def with_all_members(
             continue  # a member that never announced its client address
         if node not in found:
             why = silent.get(endpoint, "it is not known at this address")
-            found[node] = NodeReport(place, None, problem=why)
+            linked = tuple(one.node for one in reports if node in (one.get("links") or ()))
+            found[node] = NodeReport(place, None, problem=why, linked_with=linked)
     return [found[node] for node in sorted(found)]
 
 
@@ -273,7 +295,12 @@ def degraded(reports: Sequence[NodeReport]) -> dict[str, str]:
     """The impaired nodes, with the reason; empty if there is none."""
     found = {}
     for report in reports:
-        if report.condition != "serving":
+        if report.linked_with:
+            found[report.node] = (
+                f"is linked with {', '.join(report.linked_with)}, but unreachable from here at "
+                f"{report.place.endpoint} ({report.problem})"
+            )
+        elif report.condition != "serving":
             why = f" ({report.problem})" if report.problem else ""
             found[report.node] = f"is {report.condition}{why}"
         elif report.shut_out is not None:

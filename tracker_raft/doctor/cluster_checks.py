@@ -15,8 +15,9 @@ from tracker_raft.cluster.status import (
     majority_runs,
     version_of,
 )
-from tracker_raft.config import is_loopback
+from tracker_raft.config import Address, is_loopback
 from tracker_raft.doctor.diagnosis import Diagnosis, ok, problem, warning
+from tracker_raft.net.dialling import is_number
 from tracker_raft.output.units import duration
 from tracker_raft.structs import dataclass
 from tracker_raft.versions import NEWEST, SOFTWARE
@@ -64,10 +65,20 @@ def check_cluster(facts: ClusterFacts) -> list[Diagnosis]:
 
 
 def _unreachable(reports: Sequence[NodeReport]) -> list[NodeReport]:
-    """Trackers that run, since the leader is connected with them, and do not answer here."""
-    leader = leader_of(reports)
-    linked = next((report.get("links") for report in reports if report.node == leader), None) or ()
+    """Trackers that run, since a member is connected with them, and do not answer here."""
+    linked = {node for report in reports for node in report.get("links") or ()}
     return [one for one in reports if not one.reachable and not one.paused and one.node in linked]
+
+
+def _advice(addresses: Sequence[Address], for_numbers: str) -> str:
+    """What to do about addresses of running trackers that accept no connection."""
+    names = [address.host for address in addresses if not is_number(address.host)]
+    if not names:
+        return for_numbers
+    return (
+        f"A replaced tracker's name may lead to its old address for a while, so try again in a "
+        f"minute. If this lasts, check 'getent hosts {' '.join(names)}', then the way to the port"
+    )
 
 
 def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
@@ -117,21 +128,26 @@ def _links(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
             if other in refused or pair not in missing:
                 why = refused.get(other, "the reason is unknown")
                 missing[pair] = f"{report.node} is not connected to {other}: {why}"
-    for found in missing.values():
-        advice = "Open the trackers' port (7001) in the firewalls between them"
+    for pair, found in missing.items():
+        advice = _advice(
+            [report.place.raft for report in running if report.node in pair],
+            "Open the trackers' port (7001) in the firewalls between them",
+        )
         yield problem("links", found, "a connection between all trackers", advice)
     if not missing:
         yield ok("links", "all running trackers are connected")
 
 
 def _addresses(facts: ClusterFacts) -> Iterator[Diagnosis]:
-    advice = "Open the port in the firewalls, or restart the tracker with another --advertise"
+    firewall = "Open the port in the firewalls, or restart the tracker with another --advertise"
     unreachable = _unreachable(facts.reports)
     for report in unreachable:
         found = f"{report.node} runs, but this machine cannot reach it at {report.place.endpoint}"
+        advice = _advice([report.place.endpoint], firewall)
         yield problem("addresses", f"{found}: {report.problem}", "an answer", advice)
     for node, why in facts.closed.items():
         found = f"this machine cannot reach the Raft port of {node}: {why}"
+        advice = _advice([one.place.raft for one in facts.reports if one.node == node], firewall)
         yield problem("addresses", found, "a connection", advice)
     members = {str(report.place.endpoint) for report in facts.reports}
     for address in facts.silent:

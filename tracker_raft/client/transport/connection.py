@@ -278,11 +278,15 @@ class ConnectionPool:
             self.give_back(connection)
 
     def connect(
-        self, address: Address, deadline: Deadline, silence_s: float = math.inf
+        self,
+        address: Address,
+        deadline: Deadline,
+        silence_s: float = math.inf,
+        accept_s: float = math.inf,
     ) -> TrackerConnection:
-        """A new connection; ``silence_s`` as for :func:`dial`. Raises :class:`ConnectionLost`.
-        Return it by :meth:`give_back`."""
-        sock, round_trip_s = dial(address, deadline, self._tls, silence_s)
+        """A new connection; ``silence_s`` and ``accept_s`` as for :func:`dial`. Raises
+        :class:`ConnectionLost`. Return it by :meth:`give_back`."""
+        sock, round_trip_s = dial(address, deadline, self._tls, silence_s, accept_s)
         connection = TrackerConnection(
             address, sock, self._config.frame_bytes_max, self._on_hello, round_trip_s
         )

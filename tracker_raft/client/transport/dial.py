@@ -83,16 +83,18 @@ def dial(
     deadline: Deadline,
     tls: TlsClient | None = None,
     silence_s: float = math.inf,
+    accept_s: float = math.inf,
 ) -> tuple[socket.socket, float]:
     """A connected socket, and the round trip in seconds. Raises :class:`ConnectionLost`.
 
     The system accepts connections for a tracker that is paused, so only the TLS handshake shows
-    whether it is alive. That has :data:`HANDSHAKE_SILENCES` times ``silence_s``.
+    whether it is alive. That has :data:`HANDSHAKE_SILENCES` times ``silence_s``. Each address of
+    the name has ``accept_s`` to accept the connection.
     """
     if tls is not None:
         tls.check_time()
     left_s = deadline.left_s()
-    connected = _connect(address, deadline)
+    connected = _connect(address, deadline, accept_s)
     round_trip_s = left_s - deadline.left_s()
     if tls is None:
         return connected, round_trip_s
@@ -124,14 +126,15 @@ def _client_port(raft: Address, deadline: Deadline) -> int | None:
     return None
 
 
-def _connect(address: Address, deadline: Deadline) -> socket.socket:
+def _connect(address: Address, deadline: Deadline, accept_s: float = math.inf) -> socket.socket:
     try:
         found = dialling.places(address, deadline.left_s(), interrupting())
     except OSError as error:
         raise ConnectionLost(f"has no known address ({error})") from error
+    limit_s = min(deadline.left_s(), accept_s + dialling.STAGGER_S * (len(found) - 1))
     try:
         return dialling.connect_first(
-            found, deadline.left_s(), lambda sock, place: tcp.prompt(sock), interrupting()
+            found, limit_s, lambda sock, place: tcp.prompt(sock), interrupting()
         )
     except TimeoutError as error:
         raise ConnectionLost("accepted no connection in time") from error

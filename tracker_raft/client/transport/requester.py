@@ -41,6 +41,7 @@ What to re-check when you change it: the table above against ``docs/internals/pr
 from __future__ import annotations
 
 import logging
+import math
 import os
 import random as random_module
 import secrets
@@ -88,6 +89,8 @@ LAST_ATTEMPT_S = 0.05
 """No attempt of a write starts with less time than this, unless an earlier one may have run. A
 write sent too late for a reply would turn "it did not happen" into "unknown"."""
 DIAL_FACTOR_MAX = 8
+ACCEPT_SILENCES = 4.0
+ACCEPT_AGE_SHARE = 0.5
 SILENCE_FACTOR_MAX = 64
 RENEWALS_MAX = 3
 """Renewals of the certificate for one call: the authorities may change again meanwhile."""
@@ -363,12 +366,26 @@ class Requester:
             backoff_s(call.slow_dials, limit_s, limit_s * DIAL_FACTOR_MAX)
         )
         try:
-            connection = self._pool.connect(address, dialling, self._silence_s(call))
+            connection = self._pool.connect(
+                address, dialling, self._silence_s(call), self._accept_s(call)
+            )
         except ConnectionLost as lost:
             call.silences += lost.silent
             call.slow_dials += lost.silent and dialling.left_s() <= 0
             raise
         return self._request(connection, call)
+
+    def _accept_s(self, call: Call) -> float:
+        """Time for an address to accept a connection while there are other trackers to try.
+
+        The old address of a replaced tracker swallows packets, so this starts short. It grows with
+        the age of the call, in case all trackers are far away.
+        """
+        if len(self.rotation.addresses) == 1:
+            return math.inf
+        silence_s = call.silence_s or self._config.silence_s
+        age_s = call.had_s - call.deadline.left_s()
+        return max(ACCEPT_SILENCES * silence_s, ACCEPT_AGE_SHARE * age_s)
 
     def _silence_s(self, call: Call) -> float:
         """After this silence a tracker is probably not alive. Doubles with each silent attempt, in

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tracker_raft.cluster.state import NodePlace
-from tracker_raft.cluster.status import NodeReport, judged
+from tracker_raft.cluster.status import NodeReport, judged, to_json, with_all_members
 from tracker_raft.config import Address
 from tracker_raft.doctor.cluster_checks import ClusterFacts, check_cluster
 from tracker_raft.doctor.diagnosis import Diagnosis, Severity
@@ -171,3 +171,20 @@ def test_two_trackers_are_one_too_few() -> None:
     given = facts(lambda node: {"links": ["n1", "n2"]})
     (found,) = complaints(replace(given, reports=tuple(judged(given.reports[:2]))))
     assert "two tolerate no failure" in str(found)
+
+
+@pytest.mark.parametrize("stale", ["n1", "n2"])
+def test_a_tracker_whose_name_is_stale_here_is_not_down(stale: str) -> None:
+    """Broken: the operator restarts a healthy tracker, or searches the firewalls."""
+    rows = [
+        {"node": node, "endpoint": f"{node}.svc:7000", "raft": f"{node}.svc:7001", "votes": True}
+        for node in NODES
+    ]
+    answers = [report(node, members=rows) for node in NODES if node != stale]
+    reports = judged(with_all_members(answers, {Address(f"{stale}.svc", 7000): "timed out"}))
+    shown = to_json(reports)
+    assert shown["leader"] == "n1"
+    assert "but unreachable from here" in shown["degraded"][stale]
+    assert [one.condition for one in reports if one.node == stale] == ["unreachable"]
+    (found,) = complaints(replace(facts(), reports=tuple(reports)))
+    assert f"getent hosts {stale}.svc" in str(found) and "firewall" not in str(found)
