@@ -14,6 +14,7 @@ x-host: &host
   image: p2p-cluster
   pull_policy: never
   restart: unless-stopped
+  stop_grace_period: 10s # through podman's API, the default is an immediate kill
   working_dir: /data
   depends_on: {invite: {condition: service_completed_successfully}}
 
