@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
@@ -23,9 +24,9 @@ from tracker_raft.client.calls.access import JOIN_LINE_S
 from tracker_raft.client.calls.authorities import ROTATE_S
 from tracker_raft.client.calls.users import invited_by, joined_like, keys_of
 from tracker_raft.client.trust.joining import Joined, ensure_joined, join_cluster
-from tracker_raft.config import NODE_ID, MachineLimits
+from tracker_raft.config import NODE_ID, Address, MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LocalError
-from tracker_raft.identity.join_line import TEXT_CHARS_MAX, JoinLine, secret_in
+from tracker_raft.identity.join_line import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.output.hints import command_line
@@ -104,6 +105,12 @@ ID_CHARS_MIN = 8
     help="Whose signatures the new members accept; see 'trust'. Release 0.3 can use only lines "
     "with pinned. Default: your own choice.",
 )
+@click.option(
+    "--via",
+    metavar="HOST:PORT,...",
+    help="Put these addresses into the line, such as that of a load balancer in front of the "
+    "trackers. Default: the trackers' own addresses.",
+)
 @trackers_option
 def invite(
     role: str,
@@ -111,19 +118,34 @@ def invite(
     uses: int,
     valid_s: float,
     trust: str | None,
+    via: str | None,
     trackers: str | None,
 ) -> None:
+    addresses = () if via is None else _addresses_in(via)
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         if name and not NODE_ID.fullmatch(name):
             raise BadRequest(f"--name {name!r}: expected {ID_RULE}")
         if valid_s > (most_s := TOKEN_TTL_MAX_MS / 1000):
             raise BadRequest(f"--for {duration(valid_s)}: expected at most {duration(most_s)}")
         line = client.join_line(role, name=name, uses=uses, valid_s=valid_s, trust=trust)
+    if addresses:
+        line = str(dataclasses.replace(JoinLine.parse(line), trackers=addresses))
     echo(line)
     who = f"up to {uses} machines" if uses > 1 else name or "one machine"
     how = f"{APP} node --join LINE" if role == AccessRole.TRACKER else f"{APP} join LINE"
     named = f" under the name {name}" if name and uses > 1 else ""
     echo(f"{who} can join as {role}{named} within {duration(valid_s)}, with '{how}'", err=True)
+
+
+def _addresses_in(via: str) -> tuple[Address, ...]:
+    """The addresses of ``--via``. Raises :class:`click.UsageError`."""
+    try:
+        found = tuple(map(Address.parse, via.replace(",", " ").split()))
+    except BadRequest as error:
+        raise click.UsageError(f"--via: {error}") from None
+    if not 1 <= len(found) <= ADDRESSES_MAX:
+        raise click.UsageError(f"--via has {len(found)} addresses, expected 1 to {ADDRESSES_MAX}")
+    return found
 
 
 @click.command(

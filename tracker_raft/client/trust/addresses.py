@@ -31,3 +31,17 @@ def keep_learned(own: Credentials, given: Sequence[Address], known: Sequence[Add
             own.keep_trackers(map(str, merged))
     except (P2PError, OSError) as error:
         _log.debug("cannot save the addresses of the trackers: %s", error)
+
+
+def after_renewal(
+    saved: Sequence[Address], announced: Sequence[str], answered: Address | None
+) -> list[str]:
+    """The addresses to save after a renewal through ``answered``.
+
+    The announced ones replace the saved ones. But a client that came through a saved address which
+    no tracker announces, such as a load balancer's, may reach no others, so it keeps those.
+    """
+    others = [str(one) for one in saved if str(one) not in announced]
+    if str(answered) not in others:
+        return [*announced]
+    return [*dict.fromkeys([str(answered), *others, *announced])][:ADDRESSES_MAX]

@@ -19,6 +19,7 @@ from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import PinnedTls
 from tracker_raft.client.transport.requester import Requester
+from tracker_raft.client.trust.addresses import after_renewal
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import P2PError
 from tracker_raft.identity import credentials, own_clusters
@@ -139,7 +140,7 @@ def _renew(own: Credentials, requester: Requester, deadline: Deadline) -> None:
     reply = requester.call(operation, deadline)
     certificate, authorities, trackers = read_reply(operation, reply, _read)
     own.renewed(certificate, authorities)
-    own.keep_trackers(trackers)
+    own.keep_trackers(after_renewal(own.trackers(), trackers, requester.rotation.in_use))
 
 
 def _read(body: Mapping[str, Any]) -> tuple[bytes, dict[Trust, bytes], list[str]]:
