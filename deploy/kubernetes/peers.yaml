@@ -1,6 +1,6 @@
 # Instead of agents.yaml, a peer on each node: it fetches team/a and each new version of it,
 # and serves them. Pods of the same node mount /var/lib/p2p-peer/files, and never its parent, which
-# has the private key. docs/deploy.md explains it.
+# has the private key. Name your image here, or list this file in kustomization.yaml.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -18,7 +18,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: directory
-          image: p2p-cluster
+          image: registry.example.com/p2p-cluster:0.5.0
           # Releases before 0.3.0 kept the key among the files.
           command:
             - sh
@@ -32,7 +32,7 @@ spec:
             - {name: data, mountPath: /data}
       containers:
         - name: peer
-          image: p2p-cluster
+          image: registry.example.com/p2p-cluster:0.5.0
           # Joining again only renews an expired certificate.
           command:
             - sh
@@ -40,6 +40,8 @@ spec:
             - p2p-cluster join && exec p2p-cluster follow team/a --seed --output /data/files/a
           env:
             - {name: HOME, value: /data/home}
+            - name: P2P_HOST_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: P2P_JOIN
               valueFrom: {secretKeyRef: {name: p2p-join-peers, key: line}}
             - name: POD_IP

@@ -1,4 +1,4 @@
-"""deploy/kubernetes: the manifests are valid, and the commands of the page make a fleet."""
+"""deploy/kubernetes: the manifests are valid, and they make a fleet."""
 
 from __future__ import annotations
 
@@ -20,7 +20,6 @@ from tracker_raft.config import Address
 
 pytestmark = pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is missing")
 needs_machines = pytest.mark.skipif(why_no_machines() is not None, reason=str(why_no_machines()))
-PAGE = (ROOT / "docs" / "deploy.md").read_text(encoding="utf-8")
 GET = """\
 import ssl, sys, urllib.request
 anyone = ssl._create_unverified_context()
@@ -39,32 +38,29 @@ def test_kubernetes_takes_the_manifests() -> None:
     """Broken: ``kubectl apply`` refuses a file, ignores a misspelt field, or lacks an image."""
     schemas = pytest.importorskip("kubernetes_validate", reason="pip install -e '.[deploy]'")
     others = [MANIFESTS / "peers.yaml", *(MANIFESTS / "examples").iterdir()]
-    for document in (*rendered(), *(yaml.safe_load(one.read_bytes()) for one in others)):
+    others.remove(MANIFESTS / "examples" / "values.yaml")  # the chart's
+    loaded = [document for one in others for document in yaml.safe_load_all(one.read_bytes())]
+    for document in (*rendered(), *loaded):
         schemas.validate(document, "1.31", strict=True)
-    assert len(set(re.findall(r"image: (\S+)", yaml.safe_dump(rendered())))) == 1
+    images = set(re.findall(r"image: (\S*p2p-cluster\S*)", yaml.safe_dump([*rendered(), *loaded])))
+    assert images == {template("StatefulSet", "p2p-tracker")["containers"][0]["image"]}
 
 
-def type_the_page(kubelet: Kubelet, operator: Machine) -> str:
-    """Type its kubectl commands but 'apply', which the test does itself. Returns their output."""
-    files, said = dict[str, bytes](), ""
-    for line in re.findall(r"^    (kubectl (?!apply).+)$", PAGE, re.MULTILINE):
-        if match := re.fullmatch(r"kubectl exec p2p-tracker-0 -- (.+?)(?: > (\w+))?", line):
-            first = kubelet.running[TRACKERS[0]]
-            if " doctor " in line:
-                wait_until(lambda at=first: voters(status_of(at)) == 3, "all have joined", 60)
-            said += (printed := first.execute(*shlex.split(match[1])))
-            files[match[2]] = printed.encode()
-            continue
-        match = re.fullmatch(r"kubectl create secret generic (\S+) --from-file=(\S+)", line)
-        assert match is not None, line
-        if match[2] in files:
-            kubelet.create_secret(match[1], {match[2]: files[match[2]]})
-        else:
-            (join,) = re.findall(r"^    (XDG_CONFIG_HOME=.+)$", PAGE, re.MULTILINE)
-            operator.run(f"cd && echo '{files['line'].decode()}' > line && {join}")
-            place = operator.files / "root" / match[2]
-            kubelet.create_secret(match[1], {one.name: one.read_bytes() for one in place.iterdir()})
-    return said
+def invite_all(kubelet: Kubelet, operator: Machine) -> None:
+    """Make the Secrets as invite.sh does, and as the comment in secret-identity.yaml says."""
+    first = kubelet.running[TRACKERS[0]]
+    script = (MANIFESTS / "invite.sh").read_text(encoding="utf-8")
+    (command,) = re.findall(r'-- (p2p-cluster invite .+) "\$@"', script)
+    for secret, options in re.findall(r"^invite (\S+) (.+)$", script, re.MULTILINE):
+        line = first.execute(*shlex.split(f"{command} {options}")).strip()
+        kubelet.create_secret(secret, {"line": line.encode()})
+    example = (MANIFESTS / "examples" / "secret-identity.yaml").read_text(encoding="utf-8")
+    (join,) = re.findall(r"^#   (XDG_CONFIG_HOME=.+)$", example, re.MULTILINE)
+    (created,) = re.finditer(r"create secret generic (\S+) --from-file=(\S+)", example)
+    wait_until(lambda: voters(status_of(first)) == 3, "all have joined", 60)
+    operator.run(f"cd && echo '{line}' > line && {join}")
+    place = operator.files / "root" / created[2]
+    kubelet.create_secret(created[1], {one.name: one.read_bytes() for one in place.iterdir()})
 
 
 def require_scraped(machine: Machine, line: str) -> None:
@@ -123,8 +119,10 @@ def test_the_manifests_make_a_fleet(installed: Path, tmp_path: Path, net: str) -
         ends.callback(lambda: [one.stop() for one in kubelet.running.values()])
         tracker = template("StatefulSet", "p2p-tracker")
         first, _, last = (kubelet.start(name, tracker) for name in TRACKERS)
-        said = type_the_page(kubelet, user)
+        invite_all(kubelet, user)
+        said = first.execute("p2p-cluster", "doctor", "--data-dir=/data/node")
         assert "p2p-tracker-2 are running" in said
+        said = first.execute("p2p-cluster", "page", "--data-dir=/data/node")
         assert f"https://{TRACKERS[0]}:7080/link/" in said
 
         (container,) = tracker["containers"]

@@ -5,11 +5,18 @@ metadata:
   name: hf-endpoint
 spec:
   restartPolicy: Never
-  securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000}
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 1000
+    runAsGroup: 1000
+    seccompProfile: {type: RuntimeDefault}
   initContainers:
     # On a new node this pod may start before the agent, and clients do not wait for their endpoint.
     - name: wait-for-agent
       image: docker.io/library/python:3.12-slim
+      securityContext:
+        allowPrivilegeEscalation: false
+        capabilities: {drop: [ALL]}
       command:
         - python3
         - -c
@@ -25,6 +32,9 @@ spec:
   containers:
     - name: job
       image: registry.example.com/your-image-with-huggingface-hub
+      securityContext:
+        allowPrivilegeEscalation: false
+        capabilities: {drop: [ALL]}
       command:
         - python3
         - -c

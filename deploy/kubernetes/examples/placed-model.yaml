@@ -1,15 +1,22 @@
 # Reads a model that 'p2p-cluster place team/a' has put on its node. It needs no identity, and may
-# run as any user.
+# run as any user. Its namespace must allow hostPath volumes; model-server.yaml uses a claim instead.
 apiVersion: v1
 kind: Pod
 metadata:
   name: placed-model
 spec:
   restartPolicy: Never
-  securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000}
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 1000
+    runAsGroup: 1000
+    seccompProfile: {type: RuntimeDefault}
   containers:
     - name: job
       image: docker.io/library/python:3.12-slim
+      securityContext:
+        allowPrivilegeEscalation: false
+        capabilities: {drop: [ALL]}
       # The path appears once the whole version is there.
       command:
         - sh

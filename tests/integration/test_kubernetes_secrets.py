@@ -1,0 +1,223 @@
+"""The pods of the chart join by themselves: with a real tracker, and a stand-in for the API."""
+
+from __future__ import annotations
+
+import json
+import threading
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import pytest
+from click.testing import CliRunner
+from test_joining import aged, founded, host, works  # noqa: F401 host is a fixture
+
+from tracker_raft.cli.access import invite
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.trust.addresses import after_renewal
+from tracker_raft.client.trust.joining import join_cluster
+from tracker_raft.client.trust.renewing import renew_by_key
+from tracker_raft.config import Address, ClientConfig
+from tracker_raft.errors import Conflict, Forbidden, Unavailable
+from tracker_raft.identity import credentials
+from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.principal import AccessRole
+from tracker_raft.kubernetes import decisions
+from tracker_raft.kubernetes.admission import admit_node, admit_tracker
+from tracker_raft.kubernetes.api import KubernetesApi
+from tracker_raft.kubernetes.decisions import LINE_S, NODES_SECRET, TRACKERS_SECRET, LineChange
+from tracker_raft.kubernetes.keeper import Keeper, KeptIdentity
+
+NAMES = ["n1", "n2", "n3"]
+METRICS = KeptIdentity("p2p-metrics", AccessRole.READER)
+
+
+class Secrets(BaseHTTPRequestHandler):
+    """Answers as the API server does for GET and for a merge patch."""
+
+    def do_GET(self):
+        found = self.server.secrets.get(self.path.removeprefix("/api/v1/namespaces/a/secrets/"))
+        if self.command == "PATCH":
+            patch = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            if self.server.is_read_only:
+                return self.answer(403, {})
+            if patch["metadata"] != found["metadata"]:
+                return self.answer(409, {})
+            merged = {**found.get("data", {}), **patch["data"]}
+            found["data"] = {key: value for key, value in merged.items() if value is not None}
+            found["metadata"]["resourceVersion"] += "1"
+        return self.answer(404 if found is None else 200, found)
+
+    do_PATCH = do_GET
+
+    def answer(self, status, body):
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(json.dumps(body).encode())
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def server():
+    with HTTPServer(("127.0.0.1", 0), Secrets) as made:
+        names = TRACKERS_SECRET, NODES_SECRET, METRICS.secret
+        made.secrets = {name: {"metadata": {"resourceVersion": "1"}} for name in names}
+        made.is_read_only = False
+        thread = threading.Thread(target=made.serve_forever, args=(0.01,))
+        thread.start()
+        yield made
+        made.shutdown()
+        thread.join()
+
+
+@pytest.fixture
+def api(server, tmp_path, monkeypatch):
+    monkeypatch.setattr("tracker_raft.kubernetes.api.REQUEST_S", 60.0)
+    (tmp_path / "token").write_text("token")
+    (tmp_path / "namespace").write_text("a")
+    return KubernetesApi(f"http://127.0.0.1:{server.server_port}", tmp_path)
+
+
+def look(api, tracker, names=NAMES, days=0):
+    directory = tracker.data_dir / credentials.DIRECTORY
+    local = Credentials(directory).trackers()[0]
+    keeper = Keeper(api, local, directory, dict.fromkeys(names, local), [METRICS])
+    return keeper.look(datetime.now(UTC) + timedelta(days=days))
+
+
+def line_of(api, secret):
+    return decisions.line_in(api.secret(secret).data)
+
+
+def open_roles(tracker):
+    return sorted(one.role for one in tracker.operator.open_join_lines())
+
+
+def admit(api, directory):
+    hashes = api.secret(NODES_SECRET).data[decisions.AUTHORITIES].decode().split()
+    return admit_node(line_of(api, NODES_SECRET), [*map(bytes.fromhex, hashes)], directory, "gpu1")
+
+
+def test_the_first_tracker_bootstraps_only_when_all_volumes_are_empty(api, tmp_path):
+    """Broken: after a reinstall, a first tracker without its volume begins a second cluster."""
+    for other, missing in (("n2", "n2, n3 to start"), ("n3", "for n3 to start")):
+        with pytest.raises(Unavailable, match=missing):
+            admit_tracker(api, "n1", NAMES, tmp_path / "n1")
+        with pytest.raises(Unavailable, match="waiting for a join line"):
+            admit_tracker(api, other, NAMES, tmp_path / other)
+    assert admit_tracker(api, "n1", NAMES, tmp_path / "n1") is None
+    api.change(api.secret(TRACKERS_SECRET), {"line": b"damaged"})
+    with pytest.raises(Unavailable, match="valid join line"):
+        admit_tracker(api, "n1", NAMES, tmp_path / "n1")
+
+
+def test_a_change_of_a_secret_that_somebody_else_changed_is_refused(api):
+    before = api.secret(NODES_SECRET)
+    api.change(before, {"line": b"first"})
+    with pytest.raises(Conflict):
+        api.change(before, {"line": b"second"})
+    assert "first" not in repr(api.secret(NODES_SECRET))
+
+
+@pytest.mark.parametrize(
+    ("left_s", "is_needed", "change"),
+    [
+        (LINE_S, True, LineChange.KEEP),
+        (LINE_S / 2, True, LineChange.REPLACE),
+        (None, True, LineChange.REPLACE),
+        (LINE_S, False, LineChange.END),
+        (None, False, LineChange.KEEP),
+    ],
+)
+def test_a_line_is_replaced_at_half_of_its_time(left_s, is_needed, change):
+    line = JoinLine((), b"authority", b"secret")
+    lines = {} if left_s is None else {line.token: left_s}
+    assert decisions.line_change(line, lines, b"authority", is_needed=is_needed) is change
+    assert decisions.line_change(line, lines, b"new", is_needed=is_needed) is LineChange.REPLACE
+
+
+@pytest.mark.full
+def test_lines_are_open_only_while_they_are_needed(api, server, host, tmp_path):  # noqa: F811
+    server.is_read_only = True
+    assert len(look(api, host)) == 3
+    assert open_roles(host) == []
+    assert [one.name for one in host.operator.certificates() if one.role != "tracker"] == []
+    server.is_read_only = False
+    api.change(api.secret(TRACKERS_SECRET), {"empty.n2": b"1"})
+    assert look(api, host) == look(api, host) == []
+    assert open_roles(host) == ["reader", "tracker"]
+    assert [*api.secret(TRACKERS_SECRET).data] == ["line"]
+    assert admit_tracker(api, "n2", NAMES, tmp_path / "n2") == line_of(api, TRACKERS_SECRET)
+
+    assert look(api, host, names=["n1"]) == []
+    assert open_roles(host) == ["reader"]
+    with pytest.raises(Unavailable, match="remove-node n1"):
+        admit_tracker(api, "n1", NAMES, tmp_path / "lost")
+    server.secrets.clear()
+    assert admit_tracker(api, "n1", NAMES, host.data_dir / credentials.DIRECTORY) is None
+
+
+@pytest.mark.full
+def test_a_node_replaces_only_a_key_of_another_cluster(api, host, tmp_path):  # noqa: F811
+    """Broken: no agent starts after a reinstall, or a revoked node takes the next line."""
+    place = tmp_path / "node"
+    with founded(tmp_path) as former:
+        old = join_cluster(former.line(), place, "gpu1").principal.key
+    assert look(api, host) == []
+    own = admit(api, place)
+    assert own.principal.key != old
+    aged(host, own, 8)
+    assert admit(api, place).principal == own.principal
+    assert works(place)
+
+    host.operator.revoke(own.principal.key)
+    aged(host, own, 8)
+    assert look(api, host) == []
+    with pytest.raises(Forbidden, match="no new key by itself"):
+        admit(api, place)
+    assert admit(api, tmp_path / "new-node").principal.role is AccessRole.READER
+
+
+@pytest.mark.full
+def test_a_kept_identity_is_renewed_until_it_is_revoked(api, host, tmp_path):  # noqa: F811
+    """Broken: Prometheus stops scraping after a week."""
+    assert look(api, host) == []
+    first = api.secret(METRICS.secret)
+    assert look(api, host, days=3) == []
+    assert api.secret(METRICS.secret) == first
+    assert look(api, host, days=5) == []
+    second = api.secret(METRICS.secret).data
+    assert second["key.pem"] == first.data["key.pem"]
+    assert second["certificate.pem"] != first.data["certificate.pem"]
+    credentials.install(tmp_path / "mounted", second)
+    assert works(tmp_path / "mounted")
+    host.operator.revoke(Credentials(tmp_path / "mounted").principal.key)
+    (problem,) = look(api, host, days=5)
+    assert "p2p-metrics was not renewed" in problem
+
+
+@pytest.mark.full
+def test_a_client_keeps_the_address_through_which_it_joined(host, tmp_path):  # noqa: F811
+    """Broken: after its first renewal, a publisher outside knows only the pods' names."""
+    via = replace(host.line().trackers[0], host="localhost")
+    done = CliRunner().invoke(invite, ["--via", str(via), "--data-dir", str(host.data_dir)])
+    line = JoinLine.parse(done.stdout)
+    assert line.trackers == (via,)
+    own = join_cluster(line, tmp_path / "ann", "ann")
+    renew_by_key(own, [via], Deadline(60), ClientConfig())
+    assert via in own.trackers()
+
+
+def test_a_renewal_through_a_member_drops_former_members():
+    member, former = Address("a", 1), Address("b", 1)
+    assert after_renewal([member, former], ["a:1", "c:1"], member) == ["a:1", "c:1"]
+
+
+@pytest.mark.parametrize("via", ["", "no-port", ",".join(["a:1"] * 17)])
+def test_invite_refuses_bad_addresses(via):
+    done = CliRunner().invoke(invite, ["--via", via])
+    assert done.exit_code == 2
+    assert "--via" in done.stderr

@@ -1,0 +1,180 @@
+"""deploy/chart: what it renders is valid, and equal to deploy/kubernetes but for named reasons."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import tomllib
+from fnmatch import fnmatchcase
+
+import pytest
+import yaml
+from pods import MANIFESTS, ROOT, rendered
+
+from tracker_raft.kubernetes import decisions
+
+pytestmark = [
+    pytest.mark.full,
+    pytest.mark.skipif(
+        not (shutil.which("helm") and shutil.which("kubectl")), reason="helm or kubectl is missing"
+    ),
+]
+CHART = ROOT / "deploy" / "chart"
+COMMAND = "echo \"$P2P_SWITCH_PATH\" $$ $(POD_IP) '<é>' \\\n  && true"
+PLACED = {
+    "nodeSelector": {"pool": "a"},
+    "tolerations": [{"operator": "Exists"}],
+    "priorityClassName": "high",
+    "podAnnotations": {"team": "a"},
+    "resources": {"limits": {"memory": "1Gi"}},
+}
+EVERYTHING = {
+    "image": {"repository": "example.org/p2p", "tag": 7, "pullSecrets": ["pull"]},
+    "clusterDomain": "cluster.local",
+    "trust": "pinned",
+    "trackers": {**PLACED, "storageClass": "fast", "storage": "1Gi"},
+    "agents": {
+        **PLACED,
+        "hostPath": "/mnt/p2p/",
+        "limit": "2T",
+        "labels": {"site": "a: b"},
+        "nodeLabels": {"gpu": "nvidia.com/gpu.product"},
+        "onSwitch": COMMAND,
+        "switchTimeout": "5m",
+        "switch": {"team/a@stable": {"command": False}},
+        "env": [{"name": "P2P_UP", "value": "50M"}],
+        "maxUnavailable": 2,
+    },
+    "claimNamespaces": ["models", "123"],
+    "gateways": {"s3": {"enabled": True}, "namespaces": ["models"]},
+    "publisher": {"enabled": True},
+    "external": {"enabled": True, "nodePort": 30700, "annotations": {"a": "b"}},
+    "backup": {"enabled": True, "storageClass": "slow"},
+    "metrics": {"podMonitors": {"enabled": True, "labels": {"release": "prometheus"}}},
+}
+VALUES = {
+    "default": {},
+    "guide": yaml.safe_load((MANIFESTS / "examples" / "values.yaml").read_bytes()),
+    "least": {"singleNode": True, "gateways": {"hf": {"enabled": False}}},
+    "everything": EVERYTHING,
+}
+TRACKER, AGENT = "StatefulSet/p2p-tracker/spec/template", "DaemonSet/p2p-agent/spec/template"
+DIFFERENCES = {
+    "Helm names the namespace and the pull policy, which kubectl leaves to defaults": [
+        "*/metadata/namespace",
+        "*/imagePullPolicy",
+    ],
+    "the chart's trackers write the Secrets, which invite.sh writes for the manifests": [
+        "Secret/*",
+        "ServiceAccount/*",
+        "Role/*",
+        "RoleBinding/*",
+        f"{TRACKER}/metadata/annotations/*",
+        f"{TRACKER}/spec/serviceAccountName",
+        f"{TRACKER}/spec/automountServiceAccountToken",
+        f"{TRACKER}/spec/containers/keeper/*",
+        f"{TRACKER}/spec/volumes/tmp/*",
+    ],
+    "the chart's trackers read their line from the API, and not from a volume": [
+        f"{TRACKER}/spec/containers/tracker/command",
+        f"{TRACKER}/spec/containers/tracker/volumeMounts/join/*",
+        f"{TRACKER}/spec/volumes/join/*",
+    ],
+    "only the chart's Secret tells a node that its key belongs to another cluster": [
+        f"{AGENT}/spec/initContainers/join/command",
+        f"{AGENT}/spec/initContainers/join/env/P2P_JOIN_AUTHORITIES/*",
+    ],
+    "a quota or a Guaranteed pod needs the chosen resources on every container": [
+        f"{AGENT}/spec/initContainers/*/resources/*",
+    ],
+}
+
+
+def helm(*arguments, values):
+    command = ["helm", *arguments, CHART, "--values", "-"]
+    return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True)
+
+
+def objects(values):
+    done = helm("template", "p2p", "--namespace", "fleet", values=values)
+    assert done.returncode == 0, done.stderr
+    return by_name(filter(None, yaml.safe_load_all(done.stdout)))
+
+
+def by_name(documents):
+    found = {}
+    for one in documents:
+        name = f"{one['kind']}/{one['metadata']['name']}"
+        found[f"{name}/{one['metadata']['namespace']}" if name in found else name] = one
+    return found
+
+
+def leaves(value, path=()):
+    """Each value with its path. Lists of named items count as maps."""
+    if isinstance(value, list) and value and all(type(x) is dict and "name" in x for x in value):
+        value = {one["name"]: one for one in value}
+    if isinstance(value, dict) and value:
+        for key, inner in value.items():
+            yield from leaves(inner, (*path, key))
+    else:
+        yield "/".join(path), value
+
+
+@pytest.mark.parametrize("name", VALUES)
+def test_the_chart_renders_valid_objects(name):
+    """Broken: some values give an object that Kubernetes refuses, or a field that it ignores."""
+    schemas = pytest.importorskip("kubernetes_validate", reason="pip install -e '.[deploy]'")
+    linted = helm("lint", "--strict", values=VALUES[name])
+    assert linted.returncode == 0, linted.stdout
+    for one in objects(VALUES[name]).values():
+        if one["kind"] != "PodMonitor":  # Kubernetes has no schema of it
+            schemas.validate(one, "1.31", strict=True)
+
+
+def test_the_manifests_differ_from_the_chart_only_for_named_reasons():
+    """Broken: a probe or a right was changed in one of the two."""
+    chart, plain = dict(leaves(objects({}))), dict(leaves(by_name(rendered())))
+    differing = {path for path in {*chart, *plain} if chart.get(path) != plain.get(path)}
+    explained = set()
+    for reason, patterns in DIFFERENCES.items():
+        for pattern in patterns:
+            found = {path for path in differing if fnmatchcase(path, pattern)}
+            assert found, f"{pattern} no longer differs because {reason}"
+            explained |= found
+    assert differing == explained
+
+
+@pytest.mark.parametrize(
+    ("values", "named"),
+    [
+        ({"singlenode": True}, "singlenode"),
+        ({"agents": {"resources": {"limit": {}}}}, "limit"),
+        ({"agents": {"hostPath": "/"}}, "hostPath"),
+        ({"trust": "all"}, "trust"),
+    ],
+)
+def test_a_mistyped_value_is_refused(values, named):
+    done = helm("template", "p2p", values=values)
+    assert done.returncode != 0
+    assert named in done.stderr
+
+
+def test_the_trackers_may_touch_only_their_own_empty_secrets():
+    """Broken: an upgrade overwrites a line, or a tracker can read other Secrets."""
+    found = objects(EVERYTHING)
+    secrets = {one["metadata"]["name"]: one for one in found.values() if one["kind"] == "Secret"}
+    assert {decisions.TRACKERS_SECRET, decisions.NODES_SECRET} < set(secrets)
+    assert {key for one in secrets.values() for key in one} == {"apiVersion", "kind", "metadata"}
+    (rule,) = found["Role/p2p-tracker"]["rules"]
+    assert (set(rule["resourceNames"]), rule["verbs"]) == (set(secrets), ["get", "patch"])
+    assert not [name for name in objects({}) if name.startswith("Cluster")]
+
+
+def test_a_switch_command_arrives_as_it_was_written():
+    settings = tomllib.loads(objects(EVERYTHING)["ConfigMap/p2p-agent"]["data"]["p2p.toml"])
+    assert settings == {
+        "on_switch": COMMAND,
+        "switch_timeout": "5m",
+        "switch": {"team/a@stable": {"command": False}},
+    }
