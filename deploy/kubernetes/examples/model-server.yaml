@@ -25,7 +25,7 @@ spec:
           command:
             - sh
             - -c
-            - sed s/127.0.0.1/0.0.0.0/ /usr/local/bin/example_server.py | python3 - /data/paths/team/a@stable/model.bin
+            - sed s/127.0.0.1/0.0.0.0/ /usr/local/bin/example_server.py | python3 - /p2p/team/a@stable/model.bin
           ports:
             - {name: http, containerPort: 8000}
           securityContext:
@@ -33,7 +33,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             # The whole directory and no subPath: its links are relative, and change with each version.
-            - {name: models, mountPath: /data/paths, readOnly: true}
+            - {name: models, mountPath: /p2p, readOnly: true}
       volumes:
         - name: models
           persistentVolumeClaim: {claimName: p2p-models, readOnly: true}
