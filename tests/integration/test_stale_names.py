@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -17,7 +18,7 @@ from replica_driver import story, until
 from tests.integration.test_client import client, publish
 from tests.integration.test_links import Stranger, configs, hello, running, stranger, without_pings
 from tracker_raft.config import Address, ClientConfig, Member, NodeConfig
-from tracker_raft.net import dialling
+from tracker_raft.net import dialling, sockets
 
 
 @contextmanager
@@ -132,3 +133,28 @@ def test_a_writer_gives_a_dead_address_under_half_a_second() -> None:
         tracker = stack.enter_context(client(*dead, live, config=config))
         publish(tracker)
         assert given and max(given) < 0.5
+
+
+def test_a_silent_name_server_does_not_keep_the_event_loop_from_ending() -> None:
+    """Broken: a tracker that gets SIGTERM waits for the name server until it is killed."""
+    asked, answers = threading.Event(), threading.Event()
+
+    def look_up(*_, **__):
+        asked.set()
+        answers.wait()
+        raise socket.gaierror("no answer")
+
+    async def dial() -> None:
+        address = Address("silent.test", 1)
+        dial = asyncio.create_task(sockets.connect(asyncio.BufferedProtocol, address))
+        await until(asked.is_set)
+        dial.cancel()
+
+    with patch.object(socket, "getaddrinfo", look_up):
+        try:
+            asyncio.run(dial())
+            (waiting,) = [one for one in threading.enumerate() if one.name == "look-up"]
+            assert waiting.daemon
+        finally:
+            answers.set()
+    waiting.join()

@@ -32,15 +32,23 @@ Place = tuple[Any, ...]
 Found = tuple[socket.AddressFamily, Place]
 
 
-class _Lookup:
+class Lookup:
+    """The look-up of one name. Its thread does not keep the process from exiting."""
+
     def __init__(self) -> None:
         self.done = Cancel()
         self.found: Sequence[Found] = ()
         self.error: OSError | None = None
 
+    def result(self) -> Sequence[Found]:
+        """Once it is done. Raises :class:`OSError` for an unknown name."""
+        if self.error is not None:
+            raise OSError(*self.error.args) from self.error
+        return self.found
+
 
 _lock = threading.Lock()
-_under_way: dict[Address, _Lookup] = {}
+_under_way: dict[Address, Lookup] = {}
 
 
 def _after_fork() -> None:
@@ -69,12 +77,21 @@ def places(address: Address, wait_s: float, cancel: Cancel | None = None) -> Seq
     """
     if is_number(address.host):
         return _ask(address)
+    lookup = look_up(address)
+    (lookup.done if cancel is None else Cancel(lookup.done, cancel)).wait(max(wait_s, 0.0))
+    if not lookup.done.is_set():
+        raise TimeoutError(f"its name was not resolved within {wait_s:.3g} s")
+    return lookup.result()
+
+
+def look_up(address: Address) -> Lookup:
+    """Start to resolve a host name, or join the look-up that runs. Raises :class:`OSError`."""
     with _lock:
         lookup = _under_way.get(address)
         if lookup is None:
             if len(_under_way) >= LOOKUPS_MAX:
                 raise TimeoutError(f"{LOOKUPS_MAX} names are being looked up already")
-            lookup = _under_way[address] = _Lookup()
+            lookup = _under_way[address] = Lookup()
             thread = threading.Thread(
                 target=_look_up, args=(address, lookup), name="look-up", daemon=True
             )
@@ -83,15 +100,10 @@ def places(address: Address, wait_s: float, cancel: Cancel | None = None) -> Seq
             except RuntimeError as error:
                 del _under_way[address]
                 raise OSError(errno.EAGAIN, f"no thread to look a name up: {error}") from error
-    (lookup.done if cancel is None else Cancel(lookup.done, cancel)).wait(max(wait_s, 0.0))
-    if not lookup.done.is_set():
-        raise TimeoutError(f"its name was not resolved within {wait_s:.3g} s")
-    if lookup.error is not None:
-        raise OSError(*lookup.error.args) from lookup.error
-    return lookup.found
+    return lookup
 
 
-def _look_up(address: Address, lookup: _Lookup) -> None:
+def _look_up(address: Address, lookup: Lookup) -> None:
     try:
         lookup.found = _ask(address)
     except OSError as error:

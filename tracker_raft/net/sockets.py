@@ -6,10 +6,12 @@ import asyncio
 import errno
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from tracker_raft.config import Address
+from tracker_raft.net import dialling
 from tracker_raft.net.tcp import prompt
 from tracker_raft.net.tls import TlsTransport
 
@@ -68,12 +70,8 @@ async def connect(
     ``OSError`` when no address accepts, :class:`ssl.SSLError` when the handshake fails."""
     loop = asyncio.get_running_loop()
     problem = OSError(f"{address} has no address")
-    try:
-        found = await loop.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
-    except UnicodeError as error:
-        raise OSError(f"{address} is not a valid address: {error}") from error
-    for family, kind, protocol, _, target in found:
-        endpoint = socket.socket(family, kind, protocol)
+    for family, target in await _resolve(address):
+        endpoint = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         try:
             endpoint.setblocking(False)
             prompt(endpoint)
@@ -88,6 +86,23 @@ async def connect(
         else:
             return made
     raise problem
+
+
+async def _resolve(address: Address) -> Sequence[dialling.Found]:
+    """The loop's own resolver would fill its pool of threads while a name server is silent, and
+    the process would wait for those threads when it exits."""
+    if dialling.is_number(address.host):
+        return dialling.places(address, 0.0)
+    loop, done = asyncio.get_running_loop(), asyncio.Event()
+
+    def wake() -> None:
+        with suppress(RuntimeError):  # the loop has closed meanwhile
+            loop.call_soon_threadsafe(done.set)
+
+    lookup = dialling.look_up(address)
+    with lookup.done.waking(wake):
+        await done.wait()
+    return lookup.result()
 
 
 async def _open(
