@@ -46,7 +46,7 @@ agents:
   nodeLabels: {}
   # The switch command, which /bin/sh runs in the agent's container. The image has Python and the
   # scripts of deploy/switch. Reach the node's server by a Service with internalTrafficPolicy: Local.
-  # Mount the claim at /data/paths there, so that P2P_SWITCH_PATH holds in both pods.
+  # If the server mounts the claim at /data/paths, P2P_SWITCH_PATH holds in both pods.
   onSwitch: ""
   # Empty: 10m.
   switchTimeout: ""
@@ -69,7 +69,8 @@ agents:
   maxUnavailable: 10%
 
 # These namespaces get the read-only claim p2p-models, with the placed names of a pod's own node.
-# They must exist. Their pods can read every placed name.
+# They must exist. Their pods can read every placed name. The files belong to user 10001, so run
+# those pods as another user.
 claimNamespaces: []
 
 # Each Service leads to the agent of the caller's node. Gateways ask for no certificate: whoever
@@ -87,7 +88,8 @@ gateways:
   namespaces: []
 
 publisher:
-  # Keeps a publisher's identity in the Secret p2p-publisher, for Jobs that push.
+  # Keeps a publisher's identity in the Secret p2p-publisher, for Jobs that push. Uninstalling
+  # deletes its key, and the next one lacks its roles in namespaces.
   enabled: false
 
 # The Service p2p-tracker-external, for clients outside the cluster. They still need a certificate.

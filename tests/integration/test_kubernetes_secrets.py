@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import threading
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
@@ -81,11 +80,11 @@ def api(server, tmp_path, monkeypatch):
     return KubernetesApi(f"http://127.0.0.1:{server.server_port}", tmp_path)
 
 
-def look(api, tracker, names=NAMES, days=0):
+def look(api, tracker, names=NAMES):
     directory = tracker.data_dir / credentials.DIRECTORY
     local = Credentials(directory).trackers()[0]
     keeper = Keeper(api, local, directory, dict.fromkeys(names, local), [METRICS])
-    return keeper.look(datetime.now(UTC) + timedelta(days=days))
+    return keeper.look()
 
 
 def line_of(api, secret):
@@ -185,17 +184,25 @@ def test_a_node_replaces_only_a_key_of_another_cluster(api, host, tmp_path):  # 
 def test_a_kept_identity_is_renewed_until_it_is_revoked(api, host, tmp_path):  # noqa: F811
     """Broken: Prometheus stops scraping after a week."""
     assert look(api, host) == []
-    first = api.secret(METRICS.secret)
-    assert look(api, host, days=3) == []
-    assert api.secret(METRICS.secret) == first
-    assert look(api, host, days=5) == []
-    second = api.secret(METRICS.secret).data
-    assert second["key.pem"] == first.data["key.pem"]
-    assert second["certificate.pem"] != first.data["certificate.pem"]
-    credentials.install(tmp_path / "mounted", second)
-    assert works(tmp_path / "mounted")
-    host.operator.revoke(Credentials(tmp_path / "mounted").principal.key)
-    (problem,) = look(api, host, days=5)
+    place = tmp_path / "mounted"
+
+    def age(days):
+        credentials.install(place, api.secret(METRICS.secret).data)
+        aged(host, own := Credentials(place), days)
+        api.change(api.secret(METRICS.secret), {credentials.CERTIFICATE: own.certificate})
+        return own
+
+    young = age(1)
+    assert look(api, host) == []
+    assert api.secret(METRICS.secret).data[credentials.CERTIFICATE] == young.certificate
+    age(8)
+    assert look(api, host) == []
+    credentials.install(place, api.secret(METRICS.secret).data)
+    renewed = Credentials(place)
+    assert (renewed.principal, renewed.has_expired()) == (young.principal, False)
+    assert renewed.trackers()
+    host.operator.revoke(age(4).principal.key)
+    (problem,) = look(api, host)
     assert "p2p-metrics was not renewed" in problem
 
 

@@ -121,13 +121,15 @@ def leaves(value, path=()):
         yield "/".join(path), value
 
 
-@pytest.mark.parametrize("name", VALUES)
-def test_the_chart_renders_valid_objects(name):
+def test_the_chart_renders_valid_objects():
     """Broken: some values give an object that Kubernetes refuses, or a field that it ignores."""
     schemas = pytest.importorskip("kubernetes_validate", reason="pip install -e '.[deploy]'")
-    linted = helm("lint", "--strict", values=VALUES[name])
-    assert linted.returncode == 0, linted.stdout
-    for one in objects(VALUES[name]).values():
+    distinct = {}
+    for values in VALUES.values():
+        linted = helm("lint", "--strict", values=values)
+        assert linted.returncode == 0, linted.stdout
+        distinct |= {json.dumps(one): one for one in objects(values).values()}
+    for one in distinct.values():
         if one["kind"] != "PodMonitor":  # Kubernetes has no schema of it
             schemas.validate(one, "1.31", strict=True)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime
 import logging
 import os
 import time
@@ -109,7 +108,7 @@ def keeper(
     known: list[str] = []
     with suppress(KeyboardInterrupt), stopped_by_signals():
         while True:
-            problems = work.look(datetime.datetime.now(datetime.UTC))
+            problems = work.look()
             for problem in problems:
                 if problem not in known:
                     log.warning("%s", problem)

@@ -19,6 +19,7 @@ from typing import Final
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.principal import AccessRole
 
 TRACKERS_SECRET: Final = "p2p-join"
 NODES_SECRET: Final = "p2p-join-peers"
@@ -27,6 +28,7 @@ AUTHORITIES: Final = "authorities"
 """The key with the hashes of all authorities that the cluster has or had."""
 EMPTY: Final = "empty."
 """Before the name of a tracker: the key with which it notes that its volume is empty."""
+DAY_S: Final = 86_400.0
 LINE_S: Final = 3600.0
 """For how long a line is valid. It is replaced after half of that time."""
 
@@ -77,6 +79,11 @@ def line_change(
     if not is_needed:
         return LineChange.END if line.token in left_s else LineChange.KEEP
     return LineChange.KEEP if left_s.get(line.token, 0.0) > LINE_S / 2 else LineChange.REPLACE
+
+
+def is_renewal_due(left_s: float, role: AccessRole) -> bool:
+    """At half of a certificate's lifetime: before the pods that mount it would renew it."""
+    return left_s < role.days * DAY_S / 2
 
 
 def is_of_another_cluster(own: Collection[bytes], cluster: Collection[bytes]) -> bool:

@@ -6,7 +6,6 @@ two keepers do no harm. A line that did not reach its Secret is ended, or expire
 
 from __future__ import annotations
 
-import datetime
 import logging
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -26,7 +25,6 @@ from tracker_raft.identity import credentials, signer_trust
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.identity.renewal import renewal_due
 from tracker_raft.kubernetes import decisions
 from tracker_raft.kubernetes.api import KubernetesApi, Secret
 from tracker_raft.kubernetes.decisions import LineChange
@@ -59,7 +57,7 @@ class Keeper:
         self._trackers = trackers
         self._identities = identities
 
-    def look(self, now: datetime.datetime) -> list[str]:
+    def look(self) -> list[str]:
         """Do what is due. Returns the problems; one Secret's does not hold up the others."""
         try:
             own = Credentials.found(self._directory)
@@ -72,7 +70,7 @@ class Keeper:
                 members = {str(row["node"]) for row in status["members"]}
                 jobs = [
                     partial(self._keep_trackers_line, client, own, members),
-                    *(partial(self._keep, client, own, one, now) for one in self._identities),
+                    *(partial(self._keep, client, own, one) for one in self._identities),
                     partial(self._keep_nodes_line, client, own),
                 ]
                 return [problem for job in jobs if (problem := _problem_of(job))]
@@ -125,9 +123,7 @@ class Keeper:
         if change is not LineChange.KEEP and old is not None:
             _end(client, old)
 
-    def _keep(
-        self, client: TrackerClient, own: Credentials, kept: KeptIdentity, now: datetime.datetime
-    ) -> None:
+    def _keep(self, client: TrackerClient, own: Credentials, kept: KeptIdentity) -> None:
         secret = self._api.secret(kept.secret)
         with tempfile.TemporaryDirectory() as scratch:
             place = Path(scratch) / credentials.DIRECTORY
@@ -140,8 +136,8 @@ class Keeper:
                 secret = self._api.secret(kept.secret)
                 line = _new_line(client, kept.role, 1, [self._local])
                 found = join_cluster(line, place, kept.secret)
-            elif found.trusted != own.trusted or now >= renewal_due(
-                found.expires, kept.role.days, jitter=1.0
+            elif found.trusted != own.trusted or decisions.is_renewal_due(
+                found.left_s(), kept.role
             ):
                 self._renew(found, kept)
             else:
