@@ -8,7 +8,11 @@ pod=${1:-p2p-tracker-0} # name another one if this has lost its volume
 invite() {
     secret=$1
     shift
-    line=$(kubectl exec "$pod" -- p2p-cluster invite --data-dir /data/node "$@")
+    # DNS may cache for 30 s that the new pod's name is unknown, and each attempt waits for 10 s.
+    for left in 5 4 3 2 1 0; do
+        line=$(kubectl exec "$pod" -- p2p-cluster invite --data-dir /data/node "$@") && break
+        test "$left" != 0 || exit 1
+    done
     printf %s "$line" |
         kubectl create secret generic "$secret" --from-file=line=/dev/stdin --dry-run=client -o yaml |
         kubectl apply --server-side --force-conflicts -f -
