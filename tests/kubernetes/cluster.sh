@@ -134,7 +134,9 @@ down() { # With process 1 go all processes, mounts and links of its namespaces.
     xargs -r kill -KILL <"$d/cgroup.procs" 2>/dev/null || true
     retry find "$d" -depth -type d -delete
   done
-  rm -rf "$STATE"
+  # The list of cgroups goes last, so that an interrupted `down` can be repeated.
+  find "$STATE" -mindepth 1 -maxdepth 1 ! -name cgroups -exec rm -rf {} +
+  rm -r "$STATE"
   rmdir --ignore-fail-on-non-empty "$KUBE_TEST_DIR"
 }
 
