@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""The model server of docs/serving.md. POST reloads the file that the argument names, and GET
-answers with its text. The text "nan" stands for weights that load but do not work."""
+"""The model server of docs/serving.md. POST reloads the file that the first argument names, and
+GET answers with its text. The text "nan" stands for weights that load but do not work. A second
+argument is the address to listen on, instead of loopback."""
 
 from __future__ import annotations
 
@@ -10,6 +11,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 FILE = Path(sys.argv[1])
+HOST = sys.argv[2] if len(sys.argv) > 2 else "127.0.0.1"
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -35,4 +37,4 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(text)
 
 
-HTTPServer(("127.0.0.1", 8000), Handler).serve_forever()
+HTTPServer((HOST, 8000), Handler).serve_forever()

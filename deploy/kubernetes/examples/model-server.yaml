@@ -21,11 +21,7 @@ spec:
       containers:
         - name: server
           image: registry.example.com/p2p-cluster:0.5.0
-          # The example listens on loopback, which the agent's pod does not reach.
-          command:
-            - sh
-            - -c
-            - sed s/127.0.0.1/0.0.0.0/ /usr/local/bin/example_server.py | python3 - /p2p/team/a@stable/model.bin
+          command: [python3, /usr/local/bin/example_server.py, /p2p/team/a@stable/model.bin, 0.0.0.0]
           ports:
             - {name: http, containerPort: 8000}
           securityContext:

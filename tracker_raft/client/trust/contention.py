@@ -36,9 +36,13 @@ STREAK: Final = 8
 """One of this many writes of a name joins its queue. After meeting others, so many in a row do."""
 NAMES_MAX: Final = 1_000
 """Names whose writes are counted. After that, all counts begin again."""
-ASK_S: Final = 3.0
+ASK_S: Final = 1.5
 """For finding the leader and getting one answer about the queue."""
-LEAVE_S: Final = 1.0
+GLANCE_S: Final = 0.5
+"""The same for a writer that has met nobody, and for leaving. The leader may be out of reach while
+a follower would take the write."""
+ATTEMPT_S: Final = 3.0
+"""An attempt that had less time and reached no tracker proves no outage."""
 PAUSE_MIN_S: Final = 0.01
 PAUSE_MAX_S: Final = 0.1
 """Bounds of the longest pause after a loss without a turn."""
@@ -72,8 +76,10 @@ class Contention:
         queued, has_met, losses = False, False, 0
         try:
             while True:
-                is_first = False
-                if (joins or losses) and (answer := self._wait(request, deadline)) is not None:
+                is_first, answer = False, None
+                if joins or losses:
+                    answer = self._wait(request, deadline, expects_others=has_met or streak < 0)
+                if answer is not None:
                     queued, is_first = True, answer.get("first") is True
                     has_met = has_met or answer.get("alone") is not True
                 if losses and not is_first:
@@ -90,7 +96,9 @@ class Contention:
                 except (Unavailable, OutcomeUnknown) as error:
                     if not has_met:
                         raise
-                    if isinstance(error, NoTracker) and left_s < min(deadline.seconds / 2, ASK_S):
+                    if isinstance(error, NoTracker) and left_s < min(
+                        deadline.seconds / 2, ATTEMPT_S
+                    ):
                         raise Outdated(_story(name, deadline, losses)) from error
                     error.message += f". Before that, it waited for other writers of {name!r}"
                     error.args = (error.message,)
@@ -101,11 +109,14 @@ class Contention:
             if queued:
                 self._leave(request, deadline)
 
-    def _wait(self, request: QueueWrite, deadline: Deadline) -> dict[str, object] | None:
+    def _wait(
+        self, request: QueueWrite, deadline: Deadline, *, expects_others: bool
+    ) -> dict[str, object] | None:
         """The last answer about the place in the queue; None: there was none."""
         answer = None
         while self._rest is None or self._rest.over:
-            ask_s = min(ASK_S, deadline.left_s() - deadline.seconds / 2)
+            most_s = ASK_S if expects_others or answer is not None else GLANCE_S
+            ask_s = min(most_s, deadline.left_s() - deadline.seconds / 2)
             if ask_s < PAUSE_MIN_S:
                 break
             try:
@@ -127,7 +138,7 @@ class Contention:
     def _leave(self, request: QueueWrite, deadline: Deadline) -> None:
         with suppress(P2PError):  # the place ends by itself
             done = QueueWrite(request.name, request.writer, done=True)
-            self._call(done, deadline_s=deadline.within(LEAVE_S).rest())
+            self._call(done, deadline_s=deadline.within(GLANCE_S).rest())
 
 
 def _story(name: str, deadline: Deadline, losses: int) -> str:
