@@ -61,7 +61,6 @@ def test_a_write_succeeds_with_trackers_that_have_no_queues():
     assert world.events == ["write", "wait", "read and write"]
 
 
-@pytest.mark.parametrize("last", [LOST, NoTracker("no answer in 1 s")])
 def test_a_lone_writer_hardly_waits_for_a_leader_that_only_followers_reach():
     """Broken: each eighth write pauses for seconds while the leader's name is stale."""
     world = World()
@@ -77,6 +76,7 @@ def test_a_lone_writer_hardly_waits_for_a_leader_that_only_followers_reach():
     assert 0 < world.now_s <= 0.5
 
 
+@pytest.mark.parametrize("last", [LOST, NoTracker("no answer in 1 s")])
 def test_a_writer_that_lost_until_its_deadline_is_told_so(last):
     with pytest.raises(Outdated, match=r"other writers of 'a' were ahead for 10\.00 s"):
         World().write((4, LOST), (2, LOST), (1.5, LOST), (2.5, last))
