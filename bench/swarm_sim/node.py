@@ -300,8 +300,8 @@ class Node:
             return
         if not self._has_slot(pipe, brain):
             return
-        if pipe.source.line.ask(pipe):
-            run = pipe.queue[0][0]
+        run = pipe.queue[0][0]
+        if pipe.source.line.ask(pipe, self.world.pieces.bytes_of(run.first, run.count)):
             pipe.source.copies.sent(run.first, run.count)
             if pipe.source.complete and brain.in_crowd:
                 brain.proposed(pipe.source.name, pipe.source.copies.propose_next())
@@ -369,7 +369,7 @@ class Node:
             world.next_piece(pipe)
         else:
             world.stop(pipe)
-            pipe.source.line.leave(pipe)
+            pipe.source.line.sent(pipe, world.pieces.bytes_of(run.first, run.count))
             if pipe.queue:  # the next request is there already
                 self._start(pipe)
         if not self.joined:

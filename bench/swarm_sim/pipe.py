@@ -73,12 +73,17 @@ class Line(Generic[End]):
         self._queue: SendQueue[Pipe[End]] = SendQueue()
         self._timed = False
 
-    def ask(self, pipe: Pipe[End]) -> bool:
+    def ask(self, pipe: Pipe[End], size: int) -> bool:
         """Whether ``pipe`` may send now; if not, its turn will come."""
-        may = self._queue.ask(pipe, self._world.now_s)
+        may = self._queue.ask(pipe, self._world.now_s, size=size)
         if not may:
             self.go_on()
         return may
+
+    def sent(self, pipe: Pipe[End], size: int) -> None:
+        """Its run has arrived."""
+        self._queue.sent(pipe, size, self._world.now_s)
+        self.leave(pipe)
 
     def leave(self, pipe: Pipe[End]) -> None:
         """It has sent, has nothing to send, or the connection has ended."""

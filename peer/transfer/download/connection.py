@@ -80,6 +80,8 @@ class _Pending:
     number: int
     run: Run
     cancelled: bool = False
+    in_crowd: bool = False
+    """The peer may give the request back if it would have to wait."""
     is_outline: bool = False
     """The outline of the run was requested; the request for what is lacking comes next."""
     delta: RunDelta | None = None
@@ -298,7 +300,7 @@ class DownloadConnection:
             queue = swarm.in_crowd and self._takes_turns
             frugal = swarm.in_crowd or self._task.down.limited  # a crowd passes patches on
             if len(self._pending) > 1 and "cancel" in self._features:
-                cancelled = self._cancel_unneeded()
+                cancelled = self._cancel_unneeded(in_crowd=queue)
             if self._is_base_new:
                 return None  # the manifest has arrived a moment ago
             while len(self._pending) < depth:
@@ -306,7 +308,7 @@ class DownloadConnection:
                 if not isinstance(decision, RequestRun):
                     break
                 self._number += 1
-                asked.append(_Pending(self._number, decision.run))
+                asked.append(_Pending(self._number, decision.run, in_crowd=queue))
                 self._pending.append(asked[-1])
             if isinstance(decision, Wait) and not self._pending:
                 # Under the same lock as the decision, so no event is missed.
@@ -342,11 +344,15 @@ class DownloadConnection:
         ticket = self._new_ticket(delta.base) if delta.base else b""
         return ticket + messages.encode_request(pending.number, delta.request(content, queue))
 
-    def _cancel_unneeded(self) -> list[int]:
-        """Mark the requests that other peers have served; the oldest one is already in transit."""
+    def _cancel_unneeded(self, *, in_crowd: bool) -> list[int]:
+        """Mark the requests that other peers have served, and those from before a crowd formed:
+        they would hold their pieces for many turns. The oldest one is already in transit."""
         numbers = []
         for pending in itertools.islice(self._pending, 1, None):
-            if not pending.cancelled and self._task.swarm.unneeded(self.peer, pending.run):
+            if pending.cancelled:
+                continue
+            is_early = in_crowd and not pending.in_crowd
+            if is_early or self._task.swarm.unneeded(self.peer, pending.run):
                 pending.cancelled = True
                 numbers.append(pending.number)
         return numbers
@@ -442,7 +448,7 @@ class DownloadConnection:
         self._queued = True
         with self._task.changed:
             self._task.swarm.queued(self.peer, run)
-            self._task.wake()
+            self._offer(run)
 
     def _take_turn(self, message: messages.Result) -> bool:
         """Whether the frame says that the peer can send now."""
@@ -508,7 +514,14 @@ class DownloadConnection:
             free_before = self._task.swarm.free_count
             self._task.swarm.ended(self.peer, run)
             if self._task.swarm.free_count != free_before:
-                self._task.wake()
+                self._offer(run)
+
+    def _offer(self, run: Run) -> None:
+        """Wake the idle connections that could fetch pieces of ``run``, which are free again. Under
+        the lock of the download."""
+        for other in self._task.waiting:
+            if self._task.swarm.could_send(other.peer, run):
+                other.wake()
 
     # -- deltas -----------------------------------------------------------------------------------
 
@@ -563,9 +576,10 @@ class DownloadConnection:
             self._receive_deltas(pending.run, delta, [0] * pending.run.count)
             return False
         self._number += 1
-        rest = _Pending(self._number, pending.run, delta=self._exchange.to_request(delta))
         with self._task.changed:
             queue = self._task.swarm.in_crowd and self._takes_turns
+        asked = self._exchange.to_request(delta)
+        rest = _Pending(self._number, pending.run, in_crowd=queue, delta=asked)
         self._send(self._request(rest, queue))
         self._pending.append(rest)
         return True

@@ -43,6 +43,8 @@ FILE_BYTES = 256 * 1024
 """Read from a file and encrypted with one call."""
 WAKE_BYTES = 256 * 1024
 """A thread that waits for a piece sleeps until this much has arrived, not just one record."""
+UNSENT_BYTES = 16 * 1024
+"""With less than this in its socket, a run has as good as left."""
 _TIMEVAL = struct.Struct("@ll")
 
 
@@ -119,6 +121,15 @@ class Channel:
     def send_file(self, fd: int, offset: int, size: int) -> int:
         """Send up to ``size`` bytes of a file, and return how many; 0 at its end."""
         return os.sendfile(self.connection.fileno(), fd, offset, size)
+
+    def wait_until_sent(self, wait_s: float) -> None:
+        """Wait at most ``wait_s`` until the socket has passed nearly all its bytes to the network.
+        It does not wait for bytes in transit, so a far peer is not slowed."""
+        if syscalls.set_tcp_option(self.connection, "TCP_NOTSENT_LOWAT", UNSENT_BYTES):
+            poll = select.poll()
+            poll.register(self.connection, select.POLLOUT)
+            poll.poll(wait_s * 1000)
+            syscalls.set_tcp_option(self.connection, "TCP_NOTSENT_LOWAT", 0)  # the system's default
 
     # -- the connection ---------------------------------------------------------------------------
 

@@ -64,6 +64,8 @@ from peer.former_limits import NONE, Former
 from peer.limits import RUN_PIECES_MAX
 from peer.transfer.swarm.availability import Availability
 from peer.transfer.swarm.decisions import (
+    LOOK_AGAIN_PIECES,
+    LOOK_AGAIN_S,
     Decision,
     Disconnect,
     Done,
@@ -73,7 +75,7 @@ from peer.transfer.swarm.decisions import (
     Wait,
 )
 from peer.transfer.swarm.picker import PickerPeer, Priorities, pick
-from peer.transfer.swarm.rates import run_bytes
+from peer.transfer.swarm.rates import PieceTime, run_bytes
 from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
 from peer.transfer.swarm.stealing import StealContext, duplicate, steal
 from tracker_raft.errors import BadRequest
@@ -95,6 +97,8 @@ DELIVERING_MAX = 4
 """As many as a seeder sends to at a time (:mod:`peer.transfer.upload.send_queue`)."""
 DELIVERING_S = 0.2
 """A peer that has sent no piece for this long does not count: it is slow."""
+DELIVERING_PIECES = 1.0
+"""It has at least this many usual times of a piece."""
 MUCH_FASTER = 4
 """Nor does one for a peer that is as many times as fast."""
 MANIFEST_WAIT_S = 1.0
@@ -122,6 +126,7 @@ class Swarm:
         self._verified = Ranges()
         self._availability = Availability(0)
         self._peers: dict[str, PeerState] = {}
+        self._piece_time = PieceTime()
         self._given_up: dict[str, str] = {}
         self._banned: dict[str, str] = {}
         self.bytes_verified = 0
@@ -237,6 +242,7 @@ class Swarm:
             return
         size = self._pieces.bytes_of(first, count)
         state.bytes += size
+        self._piece_time.measured(state.rate.silent_s(now_s) / count)
         state.rate.delivered(size, now_s)
         if (request := state.request_for(run)) is not None:
             request.got = first + count - run.first
@@ -330,7 +336,7 @@ class Swarm:
         if state.queued:
             return self._rest_or_wait(state, now_s)
         if not self._has_room(state, now_s, self._pieces) or self._is_spared(state, now_s):
-            return Wait()
+            return self._look_again()
         request = self._pick(state, now_s, self._pieces) or self._steal_or_duplicate(
             peer, now_s, self._pieces
         )
@@ -345,6 +351,11 @@ class Swarm:
     def useless(self, peer: str) -> str | None:
         """Why ``peer`` gets no further requests, or None."""
         return self._banned.get(peer) or self._given_up.get(peer)
+
+    def could_send(self, peer: str, run: Run) -> bool:
+        """Whether ``peer`` has a piece of ``run``, and this download is not in its queue."""
+        state = self._peers.get(peer)
+        return state is not None and not state.queued and state.has_some(run)
 
     def busy_peers(self, now_s: float) -> list[str]:
         """Connected peers that accept no requests now."""
@@ -428,9 +439,9 @@ class Swarm:
         if known is None or not asked.is_crowded or self._preferred:
             return True
         crowded = [one.rate for one in self._peers.values() if one.is_crowded and one.outstanding]
+        slow_s = max(DELIVERING_S, DELIVERING_PIECES * self._piece_time.usual_s)
         delivering = sum(
-            rate.silent_s(now_s) < DELIVERING_S
-            and (rate.bytes_s(now_s) or 0.0) * MUCH_FASTER >= known
+            rate.silent_s(now_s) < slow_s and (rate.bytes_s(now_s) or 0.0) * MUCH_FASTER >= known
             for rate in crowded
         )
         return delivering < DELIVERING_MAX
@@ -460,7 +471,9 @@ class Swarm:
         self, peer: str, now_s: float, pieces: PieceMap
     ) -> OutstandingRequest | None:
         """The two exceptions: take over pieces of another peer, or request them twice."""
-        around = StealContext(self._peers, peer, self._verified, pieces, now_s, self.former)
+        around = StealContext(
+            self._peers, peer, self._verified, pieces, now_s, self.former, self._piece_time.usual_s
+        )
         request = steal(around, run_bytes(self._peers[peer].rate.bytes_s(now_s), self.former))
         if request is not None:
             self.pieces_stolen += request.run.count
@@ -470,15 +483,23 @@ class Swarm:
 
     def _rest_or_wait(self, state: PeerState, now_s: float) -> Decision:
         if state.outstanding:
-            return Wait()
+            return self._look_again()
         if state.idle_since_s is None:
             state.idle_since_s = now_s
         idle_close_s = self.former.get("idle_close_s", IDLE_CLOSE_S)
         if now_s - state.idle_since_s >= idle_close_s:
             return Disconnect()
-        # Time alone makes a piece available only if another peer has requests.
-        others = any(other.outstanding for other in self._peers.values())
-        return Wait() if others else Wait(min(idle_close_s, 1.0))
+        # Time alone gives this peer work only if it has a piece that another peer is late with.
+        if not state.queued and any(
+            state.has_some(request.run)
+            for other in self._peers.values()
+            for request in other.outstanding
+        ):
+            return self._look_again()
+        return Wait(min(idle_close_s, 1.0))
+
+    def _look_again(self) -> Wait:
+        return Wait(max(LOOK_AGAIN_S, LOOK_AGAIN_PIECES * self._piece_time.usual_s))
 
     # -- for people and for others ----------------------------------------------------------------
 

@@ -7,6 +7,8 @@ from tracker_raft.structs import dataclass
 
 LOOK_AGAIN_S = 0.1
 """When to ask again if time alone may change the decision."""
+LOOK_AGAIN_PIECES = 0.5
+"""The same in usual times of a piece, if that is longer."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ a paused peer is known as slow long before its connection is closed.
 from __future__ import annotations
 
 import math
+from collections import deque
 
 from peer.former_limits import NONE, Former
 
@@ -23,6 +24,8 @@ MEMORY_S = 1.0
 NEAR_S = 0.04
 """Up to this round trip the usual requests in flight fill a link of 400 MB/s."""
 DISTANCE_MAX = 4
+PIECE_TIMES = 9
+"""The usual time of a piece is the median of this many."""
 
 
 def distance(round_trip_s: float, former: Former = NONE) -> int:
@@ -66,6 +69,24 @@ class Rate:
         if not self._bytes:
             return None
         return self._bytes / max(self._seconds + self.silent_s(now_s), 1e-6)
+
+
+class PieceTime:
+    """How long a download usually waits for a piece from one peer.
+
+    A piece takes milliseconds in a data centre and seconds on a slow link. So a rule that calls a
+    peer slow or silent compares it with this time, and not with a fixed one alone.
+    """
+
+    def __init__(self) -> None:
+        self.usual_s = 0.0
+        """0.0 before the first piece."""
+        self._latest_s: deque[float] = deque(maxlen=PIECE_TIMES)
+
+    def measured(self, seconds: float) -> None:
+        """A piece took this long."""
+        self._latest_s.append(seconds)
+        self.usual_s = sorted(self._latest_s)[len(self._latest_s) // 2]
 
 
 def run_bytes(rate_bytes_s: float | None, former: Former = NONE) -> int:

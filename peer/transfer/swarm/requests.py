@@ -66,6 +66,9 @@ class PeerState:
     def has_all(self, first: int, end: int) -> bool:
         return self.has is None or self.has.covers(first, end)
 
+    def has_some(self, run: Run) -> bool:
+        return self.has is None or bool(self.has.within(run.first, run.end))
+
     def request_for(self, run: Run) -> OutstandingRequest | None:
         return next((request for request in self.outstanding if request.run == run), None)
 

@@ -25,6 +25,8 @@ STEAL_FACTOR = 4.0
 """A run is stolen if its owner would deliver it this many times later than the thief."""
 STEAL_AFTER_S = 0.25
 """Nothing that arrives within this time is stolen or requested twice."""
+STEAL_AFTER_PIECES = 2.0
+"""Nor is what arrives within this many usual times of a piece."""
 ENDGAME_BYTES_MAX = 4 * 1024 * 1024
 """Requested twice at any moment, over all peers; one piece at least."""
 
@@ -39,10 +41,14 @@ class StealContext:
     pieces: PieceMap
     now_s: float
     former: Former
+    piece_s: float = 0.0
+    """The time that a peer usually takes for a piece."""
 
     @property
     def after_s(self) -> float:
-        return float(self.former.get("steal_after_s", STEAL_AFTER_S))
+        """Nothing that arrives within this time is late."""
+        usual_s = max(STEAL_AFTER_S, STEAL_AFTER_PIECES * self.piece_s)
+        return float(self.former.get("steal_after_s", usual_s))
 
     @property
     def mine(self) -> PeerState:

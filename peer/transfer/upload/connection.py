@@ -62,7 +62,6 @@ from tracker_raft.identity.principal import Principal
 from tracker_raft.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.protocol.commands import Operation, PeerRecord
 from tracker_raft.system import real_time as time
-from tracker_raft.system import syscalls
 
 REQUESTS_QUEUED_MAX = 64
 """A peer that sends more requests ahead of the answers breaks the protocol."""
@@ -74,9 +73,6 @@ SMALL_BYTES = 64 * 1024
 """Pieces up to this size are copied into the buffer: below it one more system call costs more."""
 HEADER_BYTES_MAX = 64
 """Of the reply to a request for pieces."""
-UNSENT_BYTES_MAX = 128 * 1024
-"""What may wait in the socket of a peer that is in a crowd. Bytes in transit do not count, so a far
-peer is not slowed."""
 LINGER_S, LINGER_BYTES = 0.5, 1024 * 1024
 """Limits for reading from a refused peer, so that it receives the reason."""
 READ_BYTES = HELLO_BYTES_MAX = 4096
@@ -132,7 +128,7 @@ class UploadConnection:
         self._begun_s: float | None = None  # since when a part of a frame is here
         self._idle_since_s: float | None = None
         self._wait_s, self._asked = -1.0, False
-        self._handed_over = self._is_unsent_limited = False
+        self._handed_over = False
         self.sent_last: deque[tuple[bytes, Run]] = deque(maxlen=SENT_LAST)
         """The last runs that were sent, for the file monitor."""
 
@@ -405,7 +401,7 @@ class UploadConnection:
     def _reply(self, number: int, result: Mapping[str, object], payload: bytes = b"") -> None:
         header = messages.encode_ok(number, result)
         if len(payload) > PAYLOAD_TURN_BYTES:
-            with self._host.turn(self):
+            with self._host.turn(self, len(payload)):
                 self._send_all(header, payload)
         else:
             self._send_all(header, payload)
@@ -455,7 +451,7 @@ class UploadConnection:
             self._host.end_turn(self)
             raise
         self.in_crowd = request.queue
-        if request.queue and not self._host.may_send(self):
+        if request.queue and not self._host.may_send(self, total):
             for waiting in (number, *self._requests_behind(content.id)):
                 self._reply(waiting, {"bytes": 0, "queued": True})
             self._host.wait_turn(self)
@@ -468,21 +464,19 @@ class UploadConnection:
         self.sent_last.append((request.content, run))
         payload: Sequence[Span | bytes] = spans
         result: dict[str, object] = {"bytes": total}
-        with self._host.turn(self):
+        with self._host.turn(self, total):
             if isinstance(request, GetDelta):
                 result, payload = self._deltas(content, spans, request)
-            if request.queue:
-                self._limit_unsent()
-                if (start := self._host.announcements.next_start(content.id)) is not None:
-                    result["start"] = start
+            start = self._host.announcements.next_start(content.id) if request.queue else None
+            if start is not None:
+                result["start"] = start
+            before = self.bytes_sent
             self._send(content, messages.encode_ok(number, result), payload)
-
-    def _limit_unsent(self) -> None:
-        """A socket takes megabytes at once, which are seconds of a slow link. A turn would end
-        before its run has left, and no request would ever wait."""
-        if not self._is_unsent_limited:
-            self._is_unsent_limited = True
-            syscalls.set_tcp_option(self._channel.connection, "TCP_NOTSENT_LOWAT", UNSENT_BYTES_MAX)
+            # A socket takes megabytes at once, which are seconds of a slow link. The turn would end
+            # before its run has left, and no request would ever wait.
+            if self._host.is_contended(self):
+                self._channel.wait_until_sent(self._limits.send_timeout_s)
+                self._host.run_sent(self, self.bytes_sent - before)
 
     def _answer_outline(self, number: int, request: GetOutline) -> None:
         content = self._host.announcements.find(request.content)

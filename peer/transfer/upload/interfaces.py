@@ -40,10 +40,16 @@ class UploadHost(Protocol[Connection]):
     def slot(self, upload: Connection) -> None:
         """Raises :class:`Busy` if the connection has to wait for a slot."""
 
-    def turn(self, upload: Connection) -> AbstractContextManager[None]:
-        """Inside the ``with`` the connection may send a run; waits for that."""
+    def turn(self, upload: Connection, size: int) -> AbstractContextManager[None]:
+        """Inside the ``with`` the connection may send ``size`` bytes; waits for that."""
 
-    def may_send(self, upload: Connection) -> bool:
+    def is_contended(self, upload: Connection) -> bool:
+        """Whether the connection takes turns with others. Within its :meth:`turn`."""
+
+    def run_sent(self, upload: Connection, size: int) -> None:
+        """Within its :meth:`turn`, ``size`` bytes have left this host."""
+
+    def may_send(self, upload: Connection, size: int) -> bool:
         """Whether it is the turn of the connection now; otherwise it is in the queue."""
 
     def wait_turn(self, upload: Connection) -> None:

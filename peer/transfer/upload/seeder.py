@@ -234,21 +234,34 @@ class Seeder:
             )
 
     @contextmanager
-    def turn(self, upload: UploadConnection) -> Iterator[None]:
-        """Inside the ``with`` the connection may send a run; waits for that."""
+    def turn(self, upload: UploadConnection, size: int) -> Iterator[None]:
+        """Inside the ``with`` the connection may send ``size`` bytes; waits for that."""
         try:
-            if not self.may_send(upload):
+            if not self.may_send(upload, size):
                 self.wait_turn(upload)
+                self.may_send(upload, size)  # starts the clock of its run
             yield
         finally:
             self.end_turn(upload)
 
-    def may_send(self, upload: UploadConnection) -> bool:
+    def is_contended(self, upload: UploadConnection) -> bool:
+        """Whether the connection takes turns with others. Within its :meth:`turn`."""
+        with self._turn_lock:
+            return not self._send_queue.is_alone(upload)
+
+    def run_sent(self, upload: UploadConnection, size: int) -> None:
+        """Within its :meth:`turn`, ``size`` bytes have left this host."""
+        with self._turn_lock:
+            self._send_queue.sent(upload, size, time.monotonic())
+
+    def may_send(self, upload: UploadConnection, size: int) -> bool:
         """Whether it is the turn of the connection now; otherwise it is in the queue."""
         with self._turn_lock:
             upload.may_go.clear()
             peer = "" if upload.in_crowd or "turns_max" in self.limits.former else upload.peer
-            return self._send_queue.ask(upload, time.monotonic(), _share_of(upload), peer)
+            return self._send_queue.ask(
+                upload, time.monotonic(), _share_of(upload), peer, size=size
+            )
 
     def wait_turn(self, upload: UploadConnection) -> None:
         """Wait until the connection in the queue may send."""

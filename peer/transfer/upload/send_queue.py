@@ -1,97 +1,150 @@
-"""Limits how many runs a seeder sends at a time. Pure.
+"""Decides which connection of a seeder sends its run next. Pure.
 
 A run that shares the link with many others arrives late, and a peer can pass on only what has
-arrived. So few runs are sent at a time, each as fast as the link allows:
+arrived. So a seeder sends few runs at a time, and the other connections wait in a queue.
+:mod:`peer.transfer.upload.uplink` says how many, and when a run is late.
 
-* At most :data:`SENDING_MAX` runs are started at a time; others wait in order of arrival.
+Rules, each tested in ``tests/unit/peer/transfer/upload/test_send_queue.py``:
+
+* Connections that wait go in their order of arrival.
 * While all runs go to one peer, none waits: its connections share the link with nobody.
 * A connection that waited keeps its turn until it has sent a run.
 * Of those that wait, an owner with fewer runs under way goes first. So many connections give it no
   larger share.
 * Of an owner with more than its part of the places, only that part counts for others. So they need
   not wait until its runs end, which takes long if it reads slowly.
-* A run that takes longer than :data:`SENDING_S` no longer counts: its receiver is slower than the
-  link, which has room for others.
+* A late run no longer counts: its receiver is slower than the link, which has room for others.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 from peer.former_limits import NONE, Former
+from peer.transfer.upload.uplink import SENDING_MAX, SENDING_MIN, SENDING_S, Uplink
 
-SENDING_MAX = 4
-"""Runs that are started at a time, over all connections."""
-SENDING_S = 0.2
-"""A run that takes longer no longer counts: its receiver is slower than the link."""
+FORGET_S = 10.0
+"""After this time without a run the seeder measures anew, because the next receivers may differ."""
 
 Holder = TypeVar("Holder")
 
 
+class _Request(NamedTuple):
+    owner: str
+    peer: str
+    size: int
+
+
+class _Clocks(NamedTuple):
+    """A moment, by the real clock and by one that advances by the share of each run."""
+
+    real_s: float
+    share_s: float
+
+
 class SendQueue(Generic[Holder]):
-    """The queue of one seeder."""
+    """The queue of one seeder. A ``Holder`` stands for a connection."""
 
     def __init__(self, former: Former = NONE) -> None:
+        self._is_fixed = "turns_max" in former or "turn_s" in former
         self._sending_max: int = former.get("turns_max", SENDING_MAX)
         self._sending_s: float = former.get("turn_s", SENDING_S)
-        self._sending: dict[Holder, tuple[float, str]] = {}
-        """Since when, and for whom."""
+        self._uplink = Uplink()
+        self._now = _Clocks(real_s=0.0, share_s=0.0)
+        self._requests: dict[Holder, _Request] = {}
+        """What each holder that sends or waits has asked for."""
+        self._sending: dict[Holder, _Clocks] = {}
+        """When each holder that sends began."""
         self.waiting: dict[Holder, str] = {}
-        self._peers: dict[Holder, tuple[str, str]] = {}
-        """The owner and the peer of each holder that sends or waits."""
+        """The owner of each holder that waits, in their order of arrival."""
 
-    def ask(self, holder: Holder, now_s: float, owner: str = "", peer: str = "") -> bool:
-        """Whether ``holder`` may send now; otherwise it waits for :meth:`next`. ``owner``: who is
-        at the other end. ``peer``: its name; empty: it takes turns even if it is alone."""
-        self._peers[holder] = owner, peer
-        if holder in self._sending or self._is_alone(holder):  # the first: its turn came before
+    def ask(
+        self, holder: Holder, now_s: float, owner: str = "", peer: str = "", *, size: int = 0
+    ) -> bool:
+        """Whether ``holder`` may send ``size`` bytes now; otherwise it waits for :meth:`next`.
+        ``owner``: who is at the other end. ``peer``: its name; empty: it takes turns even if it is
+        alone."""
+        if not self._sending and now_s - self._now.real_s > FORGET_S:
+            self._uplink = Uplink()
+        self._advance(now_s)
+        self._requests[holder] = _Request(owner=owner, peer=peer, size=size)
+        has_turn = holder in self._sending or self.is_alone(holder)
+        if has_turn or (not self.waiting and self._room(owner, self._counted())):
             self.waiting.pop(holder, None)
-            self._sending[holder] = now_s, owner
+            self._sending[holder] = self._now
             return True
-        if self.waiting or not self._room(owner, Counter(self._fresh(now_s))):
-            self.waiting[holder] = owner
-            return False
-        self._sending[holder] = now_s, owner
-        return True
+        self.waiting[holder] = owner
+        return False
 
     def next(self, now_s: float) -> Holder | None:
         """The next holder that may send, if any."""
         if not self.waiting:
             return None
-        busy = Counter(self._fresh(now_s))
+        self._advance(now_s)
+        busy = self._counted()
         holder = min(self.waiting, key=lambda one: busy[self.waiting[one]])  # the first of these
-        if not self._room(self.waiting[holder], busy) and not self._is_alone(holder):
+        if not self._room(self.waiting[holder], busy) and not self.is_alone(holder):
             return None
-        self._sending[holder] = now_s, self.waiting.pop(holder)
+        del self.waiting[holder]
+        self._sending[holder] = self._now
         return holder
+
+    def sent(self, holder: Holder, size: int, now_s: float) -> None:
+        """The holder's run of ``size`` bytes has left this host. :meth:`leave` follows."""
+        self._advance(now_s)
+        if (began := self._sending.get(holder)) is not None:
+            self._uplink.measured(
+                size, seconds=now_s - began.real_s, share_s=self._now.share_s - began.share_s
+            )
 
     def leave(self, holder: Holder) -> None:
         """The holder has sent its run, or disconnected."""
         self._sending.pop(holder, None)
         self.waiting.pop(holder, None)
-        self._peers.pop(holder, None)
+        self._requests.pop(holder, None)
 
     def wait_s(self, now_s: float) -> float:
         """Time until a place becomes free without any run ending."""
-        left_s = (since_s + self._sending_s - now_s for since_s, _ in self._sending.values())
+        self._advance(now_s)
+        left_s = map(self._late_in_s, self._sending)
         return min((one for one in left_s if one > 0.0), default=0.0) + 0.001
 
-    def _is_alone(self, holder: Holder) -> bool:
-        """Whether all that send or wait are connections of one peer."""
-        own = self._peers[holder]
-        return bool(own[1]) and all(other == own for other in self._peers.values())
+    def is_alone(self, holder: Holder) -> bool:
+        """Whether all that send or wait are connections of the holder's peer."""
+        own = self._requests[holder]
+        return bool(own.peer) and all(
+            other.peer == own.peer and other.owner == own.owner for other in self._requests.values()
+        )
+
+    def _advance(self, now_s: float) -> None:
+        share_s = max(now_s - self._now.real_s, 0.0) / max(len(self._sending), 1)
+        self._now = _Clocks(real_s=now_s, share_s=self._now.share_s + share_s)
 
     def _room(self, owner: str, busy: Counter[str]) -> bool:
         """Whether ``owner`` may start a run. ``busy``: the runs of each owner that count."""
-        part = max(self._sending_max // len(busy.keys() | {owner}), 1)
+        places = self._uplink.runs_at_once
+        if self._is_fixed:
+            places = self._sending_max
+        elif max(busy.values(), default=0) > 1:  # no run can be measured alone
+            places = max(places, SENDING_MIN)
+        part = max(places // len(busy.keys() | {owner}), 1)
         others = sum(min(count, part) for one, count in busy.items() if one != owner)
-        return busy[owner] + others < self._sending_max
+        return busy[owner] + others < places
 
-    def _fresh(self, now_s: float) -> list[str]:
-        """The owners of the runs that count."""
-        started = self._sending.values()
-        return [owner for since_s, owner in started if now_s - since_s < self._sending_s]
+    def _counted(self) -> Counter[str]:
+        """For each owner, its runs that are not late."""
+        timely = (holder for holder in self._sending if self._late_in_s(holder) > 0.0)
+        return Counter(self._requests[holder].owner for holder in timely)
+
+    def _late_in_s(self, holder: Holder) -> float:
+        """Time until the holder's run is late, if no other run starts or ends."""
+        began = self._sending[holder]
+        left_s = began.real_s + self._sending_s - self._now.real_s
+        if self._is_fixed:
+            return left_s
+        late_at_share_s = began.share_s + self._uplink.late_share_s(self._requests[holder].size)
+        return max(left_s, (late_at_share_s - self._now.share_s) * len(self._sending))
 
     def __repr__(self) -> str:
         return f"<SendQueue {len(self._sending)} sending, {len(self.waiting)} waiting>"
