@@ -8,13 +8,24 @@ lacks has a neutral result, or raises :class:`UnknownOperation` as an older trac
 from __future__ import annotations
 
 import inspect
+import math
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final, NoReturn, TypeAlias
 
 from tracker_raft.client import TrackerClient
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.errors import BadRequest, NotFound, NoTracker, UnknownOperation
+from tracker_raft.errors import (
+    BadRequest,
+    Busy,
+    Internal,
+    NoLeader,
+    NotFound,
+    NoTracker,
+    OutcomeUnknown,
+    ShuttingDown,
+    UnknownOperation,
+)
 from tracker_raft.protocol.commands import FileRecord
 
 Trackers: TypeAlias = TrackerClient
@@ -30,6 +41,19 @@ def native(trackers: Trackers) -> TrackerClient:
     if isinstance(trackers, ForeignClient):
         raise BadRequest(f"the trackers are {trackers.kind}, expected TrackerClient")
     return trackers
+
+
+def is_outage(error: BaseException) -> bool:
+    """Whether ``error`` says only that the trackers were slow or absent."""
+    kinds = NoTracker, NoLeader, Busy, ShuttingDown, OutcomeUnknown
+    return isinstance(error, kinds) and not isinstance(error, Internal)
+
+
+def had_outage(trackers: Trackers, within_s: float) -> bool:
+    """Whether the trackers have left a call unanswered in the last ``within_s``."""
+    requester = getattr(trackers, "_requester", None)  # a caller's own client has none
+    since_s: float = getattr(requester, "unanswered_s", math.inf)
+    return since_s <= within_s
 
 
 def _nothing(*_: object, **__: object) -> tuple[()]:

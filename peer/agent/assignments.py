@@ -17,7 +17,7 @@ from peer.agent.interfaces import Transfers
 from peer.agent.plan import Duty, is_staged
 from peer.boundary import BOUNDARY
 from peer.tasks import Scope
-from peer.trackers import Trackers
+from peer.trackers import Trackers, is_outage
 from tracker_raft.client import Assignments
 from tracker_raft.client.results import Assignment, Turn
 from tracker_raft.errors import NotFound, P2PError, Unavailable
@@ -181,6 +181,8 @@ class AssignmentWatch:
         except Unavailable as error:
             _log.info("%s cannot be verified yet: %s", name, error)
             since_s = now_s if before is None else before.unanswered_s
+            if is_outage(error):  # late trackers refuse nothing, however long they take
+                since_s = now_s
             return accepted or _Verdict(duty._replace(refusal=str(error)), now_s, since_s)
         except Exception as error:  # noqa: BLE001  # the other names go on
             why = error if isinstance(error, P2PError) else BOUNDARY.met("verifying a name", error)

@@ -14,6 +14,7 @@ from typing import Final
 
 from peer.agent.reports import cut_message
 from peer.tasks import Cancel, Job, Jobs, Scope
+from peer.trackers import is_outage
 from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.agents import AgentReport, FetchState
@@ -156,7 +157,9 @@ class PlacedJobs:
         if self._scope.cancel.is_set():  # that is no failure of the name
             return
         with self._lock:
-            if isinstance(error := done.exception(), P2PError):
+            if (error := done.exception()) is not None and is_outage(error):
+                pause_s = RETRY_S  # late trackers are no failure of the name
+            elif isinstance(error, P2PError):
                 placed.failure, placed.percent = cut_message(error.message or error.code), 0
                 pause_s = backoff_s(placed.retries, RETRY_S, RETRY_MAX_S)
                 placed.retries += 1

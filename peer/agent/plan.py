@@ -9,13 +9,14 @@ Rules
 * Nothing is removed because it is no longer placed: it goes when its room is needed. So a tag can
   be moved back without a fetch.
 * A failed task is tried again after a growing pause, and at once when its cause may have gone.
+* A fetch that slow or absent trackers have ended is delayed. It is not reported as failed.
 * A fetch without a source, or with a slow one, keeps no other fetch waiting.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import field, replace
 from enum import Enum, auto
 from typing import Final, NamedTuple, Protocol
 
@@ -32,6 +33,8 @@ RETRY_MIN_S: Final = 5.0
 RETRY_MAX_S: Final = 60.0
 LOCAL_RETRY_S: Final = 10.0
 """At most between two attempts that this host itself lets fail."""
+DELAY_S: Final = 2.0
+"""Until a fetch begins again that the trackers have held up."""
 AT_ONCE_MAX: Final = 4
 """Assigned contents fetched at a time. What programs of this host ask for does not wait."""
 SILENT_AFTER_S: Final = 0.25
@@ -82,14 +85,21 @@ class Failure:
     reason: str
     retries: int
     retry_at_s: float
+    is_delay: bool = False
+    """Only the trackers were late, so it is not reported."""
 
     def report(self, content: bytes) -> AgentReport:
         return failure_report(content, self.reason, self.retries)
 
 
 def failure_after(before: Failure | None, reason: str, now_s: float) -> Failure:
-    retries = 0 if before is None else before.retries + 1
+    retries = 0 if before is None or before.is_delay else before.retries + 1
     return Failure(reason, retries, now_s + backoff_s(retries, RETRY_MIN_S, RETRY_MAX_S))
+
+
+def delay_after(before: Failure | None, now_s: float) -> Failure:
+    """After an attempt that the trackers have held up. An earlier failure stands as it was."""
+    return replace(before or Failure("", 0, 0.0, is_delay=True), retry_at_s=now_s + DELAY_S)
 
 
 class Running(NamedTuple):
@@ -227,6 +237,8 @@ def _reports(
     fetching = list[AgentReport]()
     for task in tasks:
         failure, running = seen.failures.get(task), seen.running.get(task)
+        if failure is not None and failure.is_delay:
+            failure = None
         moment = None if running is None else running.moment
         if moment is not None and (failure is None or moment.rate_bytes_s):
             fetching.append(progress_report(task.content, moment))

@@ -16,9 +16,9 @@ from functools import partial
 from typing import Any, Final
 
 from peer.agent.assignments import Assigned
-from peer.agent.copies import CopyReports
+from peer.agent.copies import UNLISTED, UNLISTED_S, CopyReports
 from peer.agent.fetches import ContentFetch, Fetches
-from peer.agent.heartbeat import CALL_S, RETRY_S, Heartbeat
+from peer.agent.heartbeat import CALL_S, LEASE_S, RETRY_S, Heartbeat
 from peer.agent.interfaces import Origins
 from peer.agent.paths import PlacedPaths
 from peer.agent.plan import (
@@ -31,6 +31,7 @@ from peer.agent.plan import (
     Plan,
     Running,
     Task,
+    delay_after,
     failure_after,
     plan,
     preparation,
@@ -42,7 +43,7 @@ from peer.agent.switches import Switches, Versions
 from peer.boundary import BOUNDARY
 from peer.store import ContentStore, Snapshot
 from peer.tasks import Scope
-from peer.trackers import Trackers
+from peer.trackers import Trackers, had_outage, is_outage
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import AgentReport, FileRecord
@@ -162,9 +163,13 @@ class Reconciler:
         succeeded = set[Task]()
         for task in [task for task, one in self._begun.items() if one.done.done()]:
             error = self._begun[task].done.exception()
+            is_delayed = error is not None and self._is_delayed(task, error, now_s)
             self._drop(task)
             if task.action is Action.SWITCH:
                 self._retained = None  # its name may have been unplaced meanwhile
+            if is_delayed:
+                self._failures[task] = delay_after(self._failures.get(task), now_s)
+                continue
             if error is not None:
                 self._fail(task, error, now_s)
                 continue
@@ -177,6 +182,23 @@ class Reconciler:
         if succeeded:
             self._parts.copies.changed()
         return succeeded
+
+    def _is_delayed(self, task: Task, error: BaseException, now_s: float) -> bool:
+        """Whether the trackers have ended a fetch. Without their answers it may have lacked peers
+        or a ticket, or its source may have lacked a lease."""
+        if task.action is not Action.FETCH:
+            return False
+        if isinstance(error, NoSource):
+            age_s = now_s - self._begun[task].at_s
+            return had_outage(self._parts.trackers, min(age_s, LEASE_S))
+        return is_outage(error)
+
+    def _obstacles(self) -> dict[bytes, str]:
+        parts, found = self._parts, self._parts.copies.obstacles()
+        if UNLISTED in found.values() and had_outage(parts.trackers, UNLISTED_S):
+            found = {content: why for content, why in found.items() if why != UNLISTED}
+            self._has_changed = True  # it counts again once the trackers have answered for a while
+        return found | parts.serving.obstacles()
 
     def _fail(self, task: Task, error: BaseException, now_s: float) -> None:
         before = self._failures.get(task)
@@ -252,7 +274,7 @@ class Reconciler:
             snapshot.durable,
             self._repairs,
             set(self._switched.values()),
-            parts.copies.obstacles() | parts.serving.obstacles(),
+            self._obstacles(),
             running,
             self._failures,
             parts.switches.held,
@@ -306,8 +328,12 @@ class Reconciler:
         for task in [t for t, one in self._begun.items() if one.fetch and t not in decided.needed]:
             self._drop(task)
         for task in decided.give_way:
+            before = self._failures.get(task)
+            if self._is_delayed(task, NoSource(NO_SOURCE), now_s):
+                self._failures[task] = delay_after(before, now_s)
+            else:
+                self._failures[task] = failure_after(before, NO_SOURCE, now_s)
             self._drop(task)
-            self._failures[task] = failure_after(self._failures.get(task), NO_SOURCE, now_s)
         for task in decided.begin:
             try:
                 begun = self._begin(task, decided.needed[task], duties, now_s)

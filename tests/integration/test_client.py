@@ -451,10 +451,21 @@ def test_a_tracker_that_answers_pings_may_take_its_time() -> None:
     config = replace(PATIENT, silence_s=0.05)
     with (
         FakeTracker(always=fake.take_time(3)) as one,
-        client(one, config=config) as tracker,
+        client(one, dead_address(), config=config) as tracker,
     ):
         assert tracker.list().files == ()
         assert one.words() == ["list"]
+
+
+@pytest.mark.parametrize(("silent_s", "connections"), [(2.5, 1), (3.5, 2)])
+def test_the_only_tracker_is_left_only_after_a_long_silence(
+    simulated_time: SimulatedTime, silent_s: float, connections: int
+) -> None:
+    """Broken: an overloaded tracker gets a handshake and a repeated request every 160 ms."""
+    with FakeTracker(always=fake.silent) as one, client(one, config=ClientConfig()) as tracker:
+        with pytest.raises(NoTracker):
+            tracker.lookup("a", deadline_s=silent_s)
+        assert one.connections == connections
 
 
 def test_the_deadline_holds_when_all_are_silent(simulated_time: SimulatedTime) -> None:

@@ -174,7 +174,7 @@ def test_unavailable_after_a_lost_reply_is_still_unknown() -> None:
         one.script(fake.run_and_stay_silent)
         one.always = fake.fail("no_leader")
         with pytest.raises(OutcomeUnknown, match="answered no_leader"):
-            publish(tracker, "second", deadline_s=0.4)
+            publish(tracker, "second", deadline_s=2)
 
 
 def test_an_attempt_that_the_deadline_cuts_short_hides_no_answer() -> None:

@@ -163,7 +163,7 @@ def test_an_overloaded_tracker_gets_more_time_for_each_handshake(cluster, monkey
 
     monkeypatch.setattr(dial.TlsClient, "handshake", overloaded)
     ann = cluster.credentials(READER, "ann").directory
-    config = replace(PATIENT, connect_timeout_s=0.2)
+    config = replace(PATIENT, connect_timeout_s=0.05)
     with (
         FakeTracker(tls=accepting(cluster.credentials(TRACKER, "n1"))) as one,
         TrackerClient([one.address], identity=ann, config=config) as client,

@@ -6,12 +6,13 @@ import socket
 from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from tracker_raft.cli.agents_wait import wait_for_agents
 from tracker_raft.client import AgentRecord
-from tracker_raft.errors import TooFewHosts
+from tracker_raft.errors import NoTracker, TooFewHosts
 from tracker_raft.protocol.agents import AgentState
 from tracker_raft.system.readiness import PATIENCE_S, SOCKET_ENV, pauses_until_ready, report_ready
 
@@ -71,6 +72,11 @@ def test_a_wait_for_agents_counts_no_gone_ones() -> None:
     answers = [[], [agent("a"), agent("b", AgentState.GONE)], [agent("a"), agent("b")]]
     wait_for_agents(lambda: answers.pop(0), 2, None, sleep=lambda _: None)
     assert answers == []
+
+
+def test_a_wait_for_agents_outlasts_absent_trackers() -> None:
+    agents = Mock(side_effect=[NoTracker("silent"), [agent("a")]])
+    assert wait_for_agents(agents, 1, 9.0, count().__next__, lambda _: None) == [agent("a")]
 
 
 def test_a_wait_for_agents_ends_with_its_time() -> None:

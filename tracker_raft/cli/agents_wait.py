@@ -6,7 +6,8 @@ import time
 from collections.abc import Callable, Iterable
 
 from tracker_raft.client import AgentRecord
-from tracker_raft.errors import TooFewHosts
+from tracker_raft.client.calls.waiting import OUTAGE_S
+from tracker_raft.errors import P2PError, TooFewHosts, Unavailable
 from tracker_raft.output.printing import echo
 from tracker_raft.output.units import duration, first_few
 from tracker_raft.protocol.agents import AgentState
@@ -20,16 +21,31 @@ def wait_for_agents(
     timeout_s: float | None,
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
-) -> None:
-    """Return once ``agents()`` lists ``wanted`` agents that are not gone. Raises
-    :class:`TooFewHosts` after ``timeout_s``."""
-    began_s, shown = clock(), None
+    is_hopeless: Callable[[P2PError], bool] = lambda error: False,
+) -> list[AgentRecord]:
+    """Return what ``agents()`` lists, once ``wanted`` of them are not gone. Raises
+    :class:`TooFewHosts` after ``timeout_s``, or :class:`Unavailable` if the trackers do not answer
+    then. Without ``timeout_s``, only a long outage or one that ``is_hopeless`` ends the wait."""
+    began_s = answered_s = clock()
+    shown = None
     while True:
-        live = sorted(one.host for one in agents() if one.state is not AgentState.GONE)
+        try:
+            found = [*agents()]
+        except Unavailable as error:
+            if timeout_s is None:
+                is_over = is_hopeless(error) or clock() - answered_s >= OUTAGE_S
+            else:
+                is_over = clock() - began_s >= timeout_s
+            if is_over:
+                raise
+            sleep(TURN_S)
+            continue
+        answered_s = clock()
+        live = sorted(one.host for one in found if one.state is not AgentState.GONE)
         if len(live) >= wanted:
-            return
+            return found
         state = f"{len(live)} of {wanted} agents are running"
-        if timeout_s is not None and clock() - began_s >= timeout_s:
+        if timeout_s is not None and answered_s - began_s >= timeout_s:
             hosts = f" ({first_few(live)})" if live else ""
             raise TooFewHosts(
                 f"{state}{hosts} after {duration(timeout_s)}; check the agents' logs on the other "

@@ -17,6 +17,7 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Duration, Parsed, time_option
 from tracker_raft.client import AgentRecord, Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
+from tracker_raft.client.calls.waiting import is_unreachable
 from tracker_raft.client.colon_names import reference_meant
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.output.hints import command_line, quoted_command
@@ -430,9 +431,12 @@ def agents(
     if timeout_s is not None and wanted is None:
         raise click.UsageError("--timeout needs --wait N")
     with TrackerClient(settings=cluster_meant(trackers)) as client:
-        if wanted is not None:
-            wait_for_agents(client.agents, wanted, timeout_s)
-        found = sorted(client.agents(), key=lambda one: (one.host, one.peer))
+        if wanted is None:
+            found = [*client.agents()]
+        else:
+            is_hopeless = partial(is_unreachable, client)
+            found = wait_for_agents(client.agents, wanted, timeout_s, is_hopeless=is_hopeless)
+    found.sort(key=lambda one: (one.host, one.peer))
     if as_json:
         emit_json({"agents": [*map(asdict, found)]})
         return

@@ -111,14 +111,14 @@ def rollout(
 
     with TrackerClient(settings=cluster_meant(trackers)) as client, _placed_instead(client, name):
         for host in hosts:
-            count = client.skip_host(name, host)
+            count = client.skip_host(name, host, deadline_s=_step_s(client, limit))
             more.setdefault("skipped", []).extend([host] if count else [])
             say(_skipped(host, count))
         if retry:
-            more["retried"] = client.retry_rollout(name)
+            more["retried"] = client.retry_rollout(name, deadline_s=_step_s(client, limit))
             say(_retried(more["retried"]))
         if undo:
-            done = client.undo_rollout(name)
+            done = client.undo_rollout(name, deadline_s=_step_s(client, limit))
             version, more["undone"] = done.file.version, asdict(done)
             echo(described(done), err=True)
             if done.warning:
@@ -139,6 +139,11 @@ def rollout(
     if failure is not None:
         echo(f"error: {failure}", err=True)
         click.get_current_context().exit(EXIT_FAILED)
+
+
+def _step_s(client: TrackerClient, limit: Deadline | None) -> float | None:
+    """The time for a write before the wait: slow trackers may use all of ``--timeout``."""
+    return None if limit is None else max(limit.left_s(), client.config.deadline_s)
 
 
 def _check_steering(name: str, hosts: Sequence[str], *, retry: bool, undo: bool) -> None:

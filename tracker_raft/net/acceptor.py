@@ -29,7 +29,7 @@ from tracker_raft.backoff import backoff_s
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Forbidden, P2PError
 from tracker_raft.net import sockets
-from tracker_raft.net.admission import Admission, Place, source_of
+from tracker_raft.net.admission import NO_HELLO, Admission, Place, source_of
 from tracker_raft.net.handshakes import HandshakeQueue
 from tracker_raft.net.local_users import LocalUsers
 from tracker_raft.net.tcp import GONE, TLS_FIRST_BYTE, TLS_REFUSAL
@@ -46,6 +46,8 @@ NEW_AT_ONCE = 8
 """The most in one turn, after a long one."""
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 1.0
 """Pause after the system ran out of descriptors or memory; doubles each time in a row."""
+STALL_S = 0.5
+"""A timer that comes so late shows that this process was stopped or overloaded."""
 READ_BYTES = 4096
 CLEAR_REFUSAL = (
     "this tracker needs a certificate; get an invitation from an operator of the cluster, and run "
@@ -195,7 +197,8 @@ class Acceptor:
         self._loop.add_reader(connection.fileno(), pending.first_byte)
         if victim is not None:
             limit = self.admission.limits.pending_max
-            victim.holder.give_up(BadRequest(f"no hello yet, and over {limit} others are pending"))
+            why = f"{NO_HELLO} yet, and over {limit} others are pending"
+            victim.holder.give_up(BadRequest(why))
         if self._timer is None:
             self._arm()
 
@@ -302,10 +305,18 @@ class Acceptor:
 
     def _arm(self) -> None:
         due_s = self.admission.next_due_s()
-        self._timer = None if due_s is None else self._loop.call_at(due_s, self._overdue)
+        self._timer = None if due_s is None else self._loop.call_at(due_s, self._expire, due_s)
+
+    def _expire(self, due_s: float) -> None:
+        """After a stall, hellos may lie unread, so their connections get that time back once."""
+        if (late_s := self._loop.time() - due_s) < STALL_S:
+            self._overdue()
+        else:
+            grace_s = min(late_s, self.admission.limits.hello_s)
+            self._timer = self._loop.call_later(grace_s, self._overdue)
 
     def _overdue(self) -> None:
-        late = "no hello in time" if self._clear() else "no hello with a certificate in time"
+        late = f"{NO_HELLO} in time" if self._clear() else f"{NO_HELLO} with a certificate in time"
         try:
             for place in self.admission.overdue(self._loop.time()):
                 place.holder.give_up(BadRequest(late))

@@ -38,6 +38,8 @@ from tracker_raft.net.budgets import BudgetUse
 from tracker_raft.structs import dataclass
 
 LOOKS_MAX = 16
+NO_HELLO = "no hello"
+"""Begins the refusal of a connection whose hello came too late. Clients try again after it."""
 BUSY_RETRY_S = 1.0
 PACE = 100
 """A source may replace 1/100 of all places with its own new connections per ``idle_s``."""

@@ -19,6 +19,9 @@ from tracker_raft.protocol.commands import PeerRecord
 
 ASK_INTERVAL_MIN_S = 0.1
 """First pause between two requests for peers; it doubles up to ``PeerLimits.ask_interval_s``."""
+ENOUGH_PEERS = 8
+SKIPS_MAX = 3
+"""A download that receives data and knows enough peers skips up to this many requests in a row."""
 
 
 class PeerSearch:
@@ -49,7 +52,9 @@ class PeerSearch:
         self._idle: Loop | None = None
         """The loop, between two turns. Under the lock of the download."""
         self._loop: Loop
-        self._turns = self._retries = 0
+        self._turns = self._retries = self._skips = 0
+        self._payload_bytes = 0
+        """What had arrived by the last turn."""
         self._announce_at_s = 0.0
         """After an announcement has failed, a new piece is no reason to try again before."""
 
@@ -75,7 +80,7 @@ class PeerSearch:
             call_aside(self._scope, "fetch-announce", self._service.announce)
         self._turns += 1
         # Each answer names a part of a large swarm, and no known peer has sent anything.
-        self._retries += not self._ask(now_s)
+        self._retries += self._skips_request() or not self._ask(now_s)
         with task.changed:
             wants_network = self._peers.wants_network
         if wants_network and not task.stopped:
@@ -85,6 +90,13 @@ class PeerSearch:
             self._idle = self._loop
             self.wake()
         return interval_s
+
+    def _skips_request(self) -> bool:
+        with self._task.changed:
+            before, self._payload_bytes = self._payload_bytes, self._connections.payload_bytes
+            is_served = self._payload_bytes != before and len(self._peers) >= ENOUGH_PEERS
+        self._skips = self._skips + 1 if is_served and self._skips < SKIPS_MAX else 0
+        return self._skips > 0
 
     def _ask(self, started_s: float) -> bool:
         """Ask the trackers; whether there may be more peers to find at once."""

@@ -103,6 +103,21 @@ def an_outage_follows_a_lost_lease(fleet):
 
 
 @story
+def late_trackers_delay_a_fetch_without_failing_it(fleet):
+    (host,) = join(fleet, "x1")
+    release(fleet, "m")
+    sources, fleet.sources = fleet.sources, lambda *_: []
+    host.client.fails = lambda operation: operation.op == "renew" and "unsent"
+    fleet.tag(fleet.push("m"))
+    for _ in range(70):
+        fleet.run(1)
+        assert state(fleet, "m@stable", host).state != "failed"
+    fleet.sources = sources
+    fleet.heal()
+    fleet.settle()
+
+
+@story
 def a_disk_fails_for_long(fleet):
     (host,) = join(fleet, "x1")
     release(fleet, "m")

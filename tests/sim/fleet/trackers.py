@@ -6,6 +6,7 @@ after every entry.
 
 from __future__ import annotations
 
+import math
 from contextlib import suppress
 
 from faulty_disk import PowerCut
@@ -114,8 +115,15 @@ class Client(TrackerClient):
         self._trackers = trackers
         self.is_cut = self.is_off = False
         self.calls, self.failures = [], 0
+        self._unanswered_at_s = -math.inf
         self.fails = lambda operation: None
         """Returns one of :data:`FAILURES` for a call that is to fail."""
+
+    has_reached = True
+
+    @property
+    def unanswered_s(self):
+        return self._trackers._now_s() - self._unanswered_at_s
 
     def call(self, operation, *, level=None, deadline_s=None):
         if self.is_off:
@@ -126,6 +134,8 @@ class Client(TrackerClient):
         failure = self.fails(operation)
         self.failures += bool(failure)
         is_write = isinstance(operation, commands.WRITES)
+        if self.is_cut or failure:
+            self._unanswered_at_s = self._trackers._now_s()
         if self.is_cut or failure == "unsent" or (failure and not is_write):
             raise NoTracker("no tracker answers")
         if failure:

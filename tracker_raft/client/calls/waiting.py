@@ -42,8 +42,8 @@ class WaitingCalls(PlacementCalls):
         """Wait until all live hosts of a placed reference run its version.
 
         A host runs the version once it has the files and its switch command has succeeded. Skipped
-        hosts do not count. The wait survives a change of leader, and fails as soon as the rollout
-        needs an operator.
+        hosts do not count. The wait outlasts slow or absent trackers, and fails as soon as the
+        rollout needs an operator.
 
         Args:
             name: The reference, exactly as it was placed.
@@ -67,6 +67,12 @@ class WaitingCalls(PlacementCalls):
             check_int("version", version, 1, VERSION_MAX)
         limit = None if deadline_s is None else Deadline(in_seconds(deadline_s), self._clock)
         return Waiter(self, [name], limit, version=version).run(progress)[0]
+
+
+def is_unreachable(client: WaitingCalls, error: P2PError) -> bool:
+    """Whether no tracker has ever accepted a connection, as with a wrong address. That ends a wait
+    without a time limit."""
+    return isinstance(error, NoTracker) and not client._requester.has_reached
 
 
 class Waiter:
@@ -107,6 +113,8 @@ class Waiter:
             if not (names := self._open()):
                 return self.rollouts
             if late := self._late(outage):
+                if outage is not None and not self._has_answered:
+                    raise outage
                 raise self._given_up(names[0], late) from outage
             if progress is not None and names[0] in self.waits:
                 progress(self.waits[names[0]].found)
@@ -130,9 +138,10 @@ class Waiter:
             try:
                 found = self._client.rollout(name, deadline_s=ask_s if wait else None)
             except (Unavailable, OutcomeUnknown) as error:
-                if isinstance(error, NoTracker) and not self._has_answered:
+                self._has_answered |= not isinstance(error, NoTracker)
+                is_endless = self._limit is None and not self._has_answered
+                if is_endless and is_unreachable(self._client, error):
                     raise
-                self._has_answered = True
                 return error
             self._has_answered, self._answered_s = True, self._clock()
             if wait is None:

@@ -8,6 +8,7 @@ tell.
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import field
 from typing import Any
@@ -72,6 +73,8 @@ class Call:
     """Attempts that ended without a reply even to a ping."""
     slow_dials: int = 0
     """Connections that were not ready within their time."""
+    overruns: Counter[Address] = field(default_factory=Counter)
+    """The attempts that each tracker has not finished within their time."""
     renewals: int = 0
     """How often the certificate was to be renewed for this call."""
     may_have_run: bool = False

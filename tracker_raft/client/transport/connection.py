@@ -76,6 +76,8 @@ class TrackerConnection:
         """False: it must be closed, not reused."""
         self.replies = 0
         """Number of replies received."""
+        self.lag_s = 0.0
+        """The longest that the tracker took to answer a ping during the last request."""
         self.shown: object = None
         """The session whose secret was sent on this connection."""
         self._sock = sock
@@ -176,7 +178,7 @@ class TrackerConnection:
         asked_s = deadline.left_s()
         silence_s = max(silence_s, ROUND_TRIPS * self._round_trip_s)
         heard = pinged = False
-        quiet_s = silence_s
+        quiet_s, self.lag_s = silence_s, 0.0
         while True:
             reply = self._reply_among(number)
             if reply is not None:
@@ -188,6 +190,7 @@ class TrackerConnection:
             if self._read(min(left_s, patience_s), heard):
                 heard = True
                 if pinged:
+                    self.lag_s = max(self.lag_s, left_s - deadline.left_s())
                     pinged, quiet_s = False, quiet_s * 2
             elif left_s <= patience_s:
                 continue  # the time is over, or all but

@@ -11,8 +11,9 @@ Steps of a call
    =====================================  ===================================================
    no connection, or lost before sending  not run; next tracker; counts for the breaker
    silence (even to a ping, or for        may have run; next tracker; counts for the breaker
-   ``attempt_timeout_s``), or lost
-   after sending
+   the time in ``patience.py``), or
+   lost after sending
+   the hello came too late                not run; next tracker
    a pooled connection found closed       retried at once on a new one; does not count
    busy, no_leader, shutting_down         not run by this attempt; the tracker is paused for
                                           ``retry_after`` plus up to 50 %; next tracker
@@ -51,7 +52,6 @@ from hashlib import sha256
 from weakref import WeakSet
 
 from tracker_raft import wire
-from tracker_raft.backoff import backoff_s
 from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call, Reply
@@ -59,12 +59,14 @@ from tracker_raft.client.transport.connection import ConnectionPool, TrackerConn
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, TlsClient
 from tracker_raft.client.transport.known_trackers import KnownTrackers
+from tracker_raft.client.transport.patience import Limits, Patience
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.rotation import Choice, Rotation
 from tracker_raft.client.transport.spans import traced
 from tracker_raft.config import Address, ClientConfig, MachineLimits
 from tracker_raft.errors import (
     BadRequest,
+    Busy,
     Forbidden,
     LocalError,
     NoTracker,
@@ -75,6 +77,7 @@ from tracker_raft.errors import (
     Unsupported,
     from_wire,
 )
+from tracker_raft.net.admission import NO_HELLO
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import NOWHERE, place_of
 from tracker_raft.protocol.commands import Level, Operation
@@ -88,10 +91,6 @@ SECRET_BYTES = 32
 LAST_ATTEMPT_S = 0.05
 """No attempt of a write starts with less time than this, unless an earlier one may have run. A
 write sent too late for a reply would turn "it did not happen" into "unknown"."""
-DIAL_FACTOR_MAX = 8
-ACCEPT_SILENCES = 4.0
-ACCEPT_AGE_SHARE = 0.5
-SILENCE_FACTOR_MAX = 64
 RENEWALS_MAX = 3
 """Renewals of the certificate for one call: the authorities may change again meanwhile."""
 NOTICE_S = 2.0
@@ -134,6 +133,15 @@ class Requester:
         self._start_afresh()
         self.seen = 0
         """The highest log index in a reply to this client."""
+        self.has_reached = False
+        """A tracker has accepted a connection, so the addresses are probably right."""
+        self._unanswered_at_s = -math.inf
+        self._patience = Patience(config)
+
+    @property
+    def unanswered_s(self) -> float:
+        """The time since a call last ended because no tracker had served it by its deadline."""
+        return self._clock() - self._unanswered_at_s
 
     @property
     def configured(self) -> tuple[Address, ...]:
@@ -142,7 +150,12 @@ class Requester:
     @property
     def silence_s(self) -> float:
         """For an :meth:`ask` that had better go on to the next tracker than wait."""
-        return self._config.silence_s
+        config = self._config
+        return config.attempt_timeout_s if self._knows_one else config.silence_s
+
+    @property
+    def _knows_one(self) -> bool:
+        return len(self.rotation.addresses) == 1
 
     def call(self, operation: Operation, deadline: Deadline, level: Level | None = None) -> Reply:
         """Run ``operation``. The docstring of the module lists the errors."""
@@ -207,6 +220,7 @@ class Requester:
         sibling.rotation = self.rotation.copy()
         sibling.known_trackers = self.known_trackers
         sibling.renew = self.renew
+        sibling._patience = self._patience
         sibling._start_afresh()
         self.known_trackers.share(sibling.rotation)
         with self._seen_lock:
@@ -269,6 +283,8 @@ class Requester:
                 wait_s = max(backoff.next_s(), self.rotation.wake_in_s(self._clock()))
                 interruption.sleep(min(wait_s, call.deadline.left_s()), self._closed)
                 if call.is_over(LAST_ATTEMPT_S) or self._ended():
+                    if not self._ended():
+                        self._unanswered_at_s = self._clock()
                     raise call.failure(self.rotation.addresses, self._ended())
         except P2PError as error:
             error.request = call.request
@@ -297,7 +313,7 @@ class Requester:
 
     def _attempt(self, choice: Choice, call: Call) -> Reply | None:
         try:
-            answer = self._exchange(choice.address, call)
+            answer = self._exchange(choice.address, call, is_only=self._knows_one)
         except ConnectionLost as lost:
             if interruption.is_interrupted():
                 call.note_lost(choice.address, "had not answered yet", sent=lost.sent)
@@ -328,6 +344,10 @@ class Requester:
             self.rotation.answered(choice)
             return self._reply(choice.address, call, answer)
         error = from_wire(answer)
+        if answer.get("id") == 0 and error.message.startswith(NO_HELLO):
+            error = Busy(error.message)
+        if isinstance(error, OutcomeUnknown):
+            call.overruns[choice.address] += 1
         if isinstance(error, Unavailable | OutcomeUnknown):
             call.note_declined(choice.address, error)
             rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
@@ -348,64 +368,49 @@ class Requester:
             ) from error
         raise error
 
-    def _exchange(self, address: Address, call: Call) -> wire.Message:
+    def _exchange(self, address: Address, call: Call, *, is_only: bool = False) -> wire.Message:
         """One attempt, over an idle connection if there is an open one, else over a new one."""
         call.attempts += 1
+        limits = self._patience.limits(call, address, self._clock(), is_only=is_only)
         connection = self._pool.take(address)
         if connection is not None:
             try:
-                return self._request(connection, call)
+                return self._request(connection, call, limits)
             except ConnectionLost as lost:
                 if not lost.stale or interruption.is_interrupted():
                     raise
                 call.note_lost(address, str(lost), sent=lost.sent)
                 self._pool.forget(address)  # the others are probably closed too
-        # A handshake that is given up on an overloaded tracker only adds to its work.
-        limit_s = self._config.connect_timeout_s
-        dialling = call.deadline.within(
-            backoff_s(call.slow_dials, limit_s, limit_s * DIAL_FACTOR_MAX)
-        )
+        dialling = call.deadline.within(limits.dial_s)
+        accept_s = math.inf if self._knows_one and not is_only else limits.accept_s
         try:
-            connection = self._pool.connect(
-                address, dialling, self._silence_s(call), self._accept_s(call)
-            )
+            connection = self._pool.connect(address, dialling, limits.silence_s, accept_s)
         except ConnectionLost as lost:
+            self.has_reached |= lost.silent
             call.silences += lost.silent
             call.slow_dials += lost.silent and dialling.left_s() <= 0
             raise
-        return self._request(connection, call)
+        self.has_reached = True
+        return self._request(connection, call, limits)
 
-    def _accept_s(self, call: Call) -> float:
-        """Time for an address to accept a connection while there are other trackers to try.
-
-        The old address of a replaced tracker swallows packets, so this starts short. It grows with
-        the age of the call, in case all trackers are far away.
-        """
-        if len(self.rotation.addresses) == 1:
-            return math.inf
-        silence_s = call.silence_s or self._config.silence_s
-        age_s = call.had_s - call.deadline.left_s()
-        return max(ACCEPT_SILENCES * silence_s, ACCEPT_AGE_SHARE * age_s)
-
-    def _silence_s(self, call: Call) -> float:
-        """After this silence a tracker is probably not alive. Doubles with each silent attempt, in
-        case all trackers are slow."""
-        silence_s = call.silence_s or self._config.silence_s
-        return backoff_s(call.silences, silence_s, silence_s * SILENCE_FACTOR_MAX)
-
-    def _request(self, connection: TrackerConnection, call: Call) -> wire.Message:
+    def _request(self, connection: TrackerConnection, call: Call, limits: Limits) -> wire.Message:
+        waiting = call.deadline.within(limits.reply_s)
         try:
-            waiting = call.deadline.within(call.attempt_s or self._config.attempt_timeout_s)
-            message, session = call.envelope(self.seen, waiting), call.session
+            message = call.envelope(self.seen, waiting.within(limits.attempt_s))
+            session = call.session
             shows = session is not None and connection.shown is not session
             if session is not None and shows and session.secret:
                 message["secret"] = session.secret
-            answer = connection.request(message, waiting, self._silence_s(call))
+            answer = connection.request(message, waiting, limits.silence_s)
+            if connection.lag_s:
+                self._patience.note_lag(connection.lag_s, self._clock())
             if shows and ("ok" in answer or "at" in answer):  # the tracker has checked the secret
                 connection.shown = session
             return answer
         except ConnectionLost as lost:
             call.silences += lost.silent
+            if waiting.over:
+                call.overruns[connection.address] += 1
             raise
         finally:
             self._pool.give_back(connection)

@@ -37,7 +37,7 @@ class Scripted(WaitingCalls):
         self.answers = {"m@stable": [*answers], **of_others}
         self.now_s = 0.0
         self._clock = lambda: self.now_s
-        self._requester = SimpleNamespace(pause=self._pause)
+        self._requester = SimpleNamespace(pause=self._pause, has_reached=False)
 
     def _pause(self, seconds):
         self.now_s += seconds
@@ -183,6 +183,13 @@ def test_an_outage_ends_a_wait_only_at_a_limit():
     client = Scripted(NoLeader("none"))
     assert failure(client, deadline_s=2 * OUTAGE_S).rollout is None
     assert client.now_s == pytest.approx(2 * OUTAGE_S)
+
+
+@pytest.mark.parametrize(("has_reached", "deadline_s"), [(False, 60), (True, None)])
+def test_a_late_first_answer_delays_a_wait(has_reached, deadline_s):
+    client = Scripted(NoTracker("silent"), NoTracker("silent"), rollout(HAS))
+    client._requester.has_reached = has_reached
+    assert client.wait_for_rollout("m@stable", deadline_s=deadline_s).is_complete
 
 
 def test_a_wrong_address_or_argument_fails_at_once():
