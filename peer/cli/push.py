@@ -158,6 +158,8 @@ def push(
             emit_json(_as_json(pushed))
         if copies is None and (few := too_few_hosts(pushed)):
             echo(f"warning: {few}", err=True)
+        if pushed.advice:
+            echo(f"note: {pushed.advice}", err=True)
         if waits:
             _wait(job, pushed, as_json)
 

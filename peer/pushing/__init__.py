@@ -7,6 +7,7 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`restarts`: whether a push that lacks hosts tries again or waits for an agent (pure)
 * :mod:`checks`: what is refused before hashing
 * :mod:`run`: one push, step by step
+* :mod:`left_base`: the copy that it leaves on this machine for the next one
 * :mod:`rollouts`: which placements a push with ``wait`` waits for
 * :mod:`staged`: its version at the trackers, as a transaction
 * :mod:`unstaged`: the same for older trackers, and for a version that exists

@@ -55,6 +55,8 @@ class Pushed:
     """Each tag that was given, with the version that had it until now."""
     rollouts: tuple[Rollout, ...] = ()
     """After a wait: one for each placed name that the push has moved."""
+    advice: str = ""
+    """How to get a base for deltas, if this push lacked one; empty: it did not."""
 
 
 class NotRolledOut(RolloutFailed):

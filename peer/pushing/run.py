@@ -1,6 +1,6 @@
 """Runs one push: checks, hashes, serves, waits for the copies, commits, and may wait for hosts.
 
-All clock reads and pauses of a push are here. Its only thread is the timer of its time limit.
+All clock reads and pauses of a push are here, except those for its base (:mod:`.left_base`).
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from typing import Final, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from peer.agent.client.connection import AgentFailed, LocalAgent
 from peer.agent.client.location import sockets_of
 from peer.content.manifest import content_id
 from peer.files.changes import change_since, was_written_to
 from peer.files.listing import Listing, list_path
-from peer.files.scan import HashProgress, hashed
+from peer.files.scan import HashProgress, Scanned, hashed
 from peer.node import Peer
 from peer.pushing import checks, rollouts
 from peer.pushing.decisions import (
@@ -32,6 +32,7 @@ from peer.pushing.decisions import (
     not_held,
     too_few,
 )
+from peer.pushing.left_base import BYTES_MIN, LeftBase
 from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
 from peer.pushing.staged import Transaction
@@ -130,8 +131,11 @@ class Push:
         self._withdrawn: list[str] = []
         self._agents: list[AgentRecord] = []
         """All agents, as the trackers last listed them."""
+        self._about_local: dict[str, Any] = {}
+        """What this machine's agent says about itself, if it answers."""
         self._local = ""
-        """The peer id of this machine's agent, if it answers."""
+        """Its peer id."""
+        self._base: LeftBase | None = None
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
         self.moved: list[str] = []
@@ -160,12 +164,15 @@ class Push:
             listing = list_path(request.path, request.follow_links, request.selection)
             checks.check_empty(self._peer, request, listing)
             checks.check_room(expected(self._agents, request.on), request, listing)
-        self._local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
+        self._about_local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
+        self._local = str(self._about_local.get("peer", ""))
         served = self._peer.bytes_served
         file, change = self._serve(listing, version, on_hashed)
         placed: set[str] = set()
         try:
             first = self._with_hosts(lambda: release.begin(file, self._apart(), time.monotonic()))
+            if self._base is not None:
+                self._base.begin(agent_fetches=any(one.peer == self._local for one in first.hosts))
             held, done = self._held(release, first, on_copies or (lambda _: None)), None
             while done is None:
                 found = next(held)
@@ -177,6 +184,7 @@ class Push:
                 done = release.commit()
         except BaseException:
             release.abort()
+            self._close_base(published=False)
             raise
         record, before, warning = done
         self.moved = rollouts.moved(placed, request, record, release.is_newest)
@@ -186,7 +194,28 @@ class Push:
         tags = tuple((tag, before.get(tag, 0)) for tag in request.tags)
         tag, former = tags[0] if tags else (None, 0)
         sent = self._peer.bytes_served - served
-        return Pushed(record, holders, failed, is_local, tag, former, warning or doubt, sent, tags)
+        pushed = Pushed(
+            record, holders, failed, is_local, tag, former, warning or doubt, sent, tags
+        )
+        return replace(pushed, advice=self._leave_base(sent))
+
+    def _leave_base(self, bytes_sent: int) -> str:
+        """After the commit. Returns the advice for a push that lacked a base."""
+        if (base := self._base) is None:
+            return ""
+        try:
+            base.committed()
+        except BaseException:
+            self._close_base(published=True)
+            raise
+        if not self.moved:  # else the hosts of the rollout may ask for deltas yet
+            self._close_base(published=True)
+        return base.advice(bytes_sent)
+
+    def _close_base(self, *, published: bool) -> None:
+        base, self._base = self._base, None
+        if base is not None:
+            base.close(published=published)
 
     def wait(self, pushed: Pushed, show: Callable[[Rollout], object] | None = None) -> Pushed:
         """After :meth:`run`: wait until the hosts run it. Raises :class:`NotRolledOut` and
@@ -206,6 +235,8 @@ class Push:
             found = error.rollout if isinstance(error, RolloutFailed) else None
             pushed = replace(pushed, rollouts=waiter.rollouts)
             raise NotRolledOut(f"{stands}. {error}", pushed, found) from error
+        finally:
+            self._close_base(published=True)
 
     @contextmanager
     def _interruptible(self, outcome: str = CANCELLED) -> Iterator[None]:
@@ -343,9 +374,20 @@ class Push:
         content = content_id(encoded)
         self._peer.serve(scanned, self._withdrawn.append)
         pushed_files.remember(content, scanned)
+        if version is None and manifest.size >= BYTES_MIN:  # an old version is no base
+            self._base = self._base_of(scanned, content)
         numbers = manifest.size, len(encoded), manifest.piece_bytes
         file = NewFile(self._request.bare_name, content, *numbers)
         return file, lambda: change_since(listing, manifest)
+
+    def _base_of(self, scanned: Scanned, content: bytes) -> LeftBase:
+        name, previous = self._request.bare_name, None
+        with self._interruptible(), self._until_late(), suppress(P2PError):
+            previous = self._client.lookup(name)
+        return LeftBase(scanned, content, name, previous, self._about_local, self._is_over)
+
+    def _is_over(self) -> bool:
+        return self._cancel.is_set() or time.monotonic() >= self._began_s + self._limit_s
 
     def _held(
         self, release: Release, found: VersionCopies, show: Callable[[VersionCopies], object]
@@ -405,11 +447,11 @@ class Push:
             raise Cancelled(CANCELLED)
 
 
-def _local_agent(named: str | None, answer_s: float) -> str:
-    """The peer id of this machine's agent; empty: none answers."""
+def _local_agent(named: str | None, answer_s: float) -> dict[str, Any]:
+    """What this machine's agent says about itself; empty: none answers."""
     for place in sockets_of(named):
         try:
-            return str(LocalAgent(place, answer_s=answer_s).about().get("peer", ""))
+            return LocalAgent(place, answer_s=answer_s).about()
         except AgentFailed:
             continue
-    return ""
+    return {}

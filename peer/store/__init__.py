@@ -16,7 +16,7 @@ The modules, in the order to read them:
   :mod:`under_way` lists the calls that wait for it.
 * :mod:`inventory` reads one content, :mod:`catalog` remembers all, :mod:`pieces` finds their parts.
 * :mod:`changes` locks and removes, :mod:`room` evicts, :mod:`integrity` verifies and syncs,
-  :mod:`arrivals` adds.
+  :mod:`arrivals` adds. :mod:`bases` keeps what this machine has pushed.
 * :mod:`store` joins them in :class:`ContentStore`. :mod:`copying` creates a content elsewhere.
 * :mod:`checked_file` hashes what is read or copied.
 * :mod:`verification` finds what the disk has damaged; :mod:`upkeep` does so in the background.

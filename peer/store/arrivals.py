@@ -12,7 +12,7 @@ from peer.files.destination import part_path
 from peer.files.partial import current_umask
 from peer.store.changes import Changes
 from peer.store.checked_file import PublishedFile
-from peer.store.files import files_of
+from peer.store.files import ContentFiles, files_of
 from peer.store.integrity import Integrity
 from peer.store.inventory import Inventory
 from peer.store.layout import ContentDirectory, StoreLayout
@@ -55,36 +55,93 @@ class Arrivals:
     ) -> int:
         encoded = manifest.encode()
         self._inventory.remember(content_id(encoded), manifest)
-        keys = self._inventory.keys(manifest)
-        new = files_of(manifest, keys)
+        new = files_of(manifest, self._inventory.keys(manifest))
         entry = self._layout.incoming(content)
         if content in self._fetches or self._integrity.find(content) is not None:
             return self._inventory.missing_bytes(new)
+        self._check_present(entry, manifest, new, progress)
+        with self._changes.of(content):
+            self._changes.demote([self._layout.stored(content)])
+            self._room.make((content, replaces), new, limit_bytes)
+            self._disk.mkdir(entry.path, exist_ok=True)
+            entry.set_base(False)
+            missing = self._open(entry, encoded)
+            if missing > self._room.free_bytes():
+                self._repair_in_place(entry, manifest)
+            self._hold(entry)
+            return missing
+
+    def reserve_base(
+        self,
+        content: bytes,
+        manifest: Manifest,
+        name: str,
+        progress: Callable[[int], object],
+        limit_bytes: int | None,
+        *,
+        evict_bases: bool,
+    ) -> set[int] | None:
+        """As :meth:`reserve`, in spare room. Returns the numbers of the files to copy, equal ones
+        once. None: there is no such room."""
+        encoded = manifest.encode()
+        self._inventory.remember(content, manifest)
+        keys = self._inventory.keys(manifest)
+        new, entry = files_of(manifest, keys), self._layout.incoming(content)
+        with self._changes.of():  # before anything is hashed in vain
+            if not self._room.make_spare(new, limit_bytes, evict_bases=evict_bases):
+                return None
+        self._check_present(entry, manifest, new, progress)
+        with self._changes.of(content):
+            if self._layout.stored(content).exists() or (entry.exists() and not entry.is_base()):
+                return set()  # the agent has come first
+            if not self._room.make_spare(new, limit_bytes, evict_bases=False):
+                return None
+            self._disk.mkdir(entry.path, exist_ok=True)
+            entry.set_base(True)
+            entry.add_name(name)
+            self._open(entry, encoded)
+            self._hold(entry)
+            present = self._inventory.present(new.by_key)
+            return {*{key: n for n, key in enumerate(keys) if key not in present}.values()}
+
+    def take_base(self, content: bytes) -> None:
+        """Move the copied files to the others. The content stays incoming."""
+        with self._changes.of(content):
+            self._take_arrived(self._layout.incoming(content))
+
+    def _check_present(
+        self,
+        entry: ContentDirectory,
+        manifest: Manifest,
+        new: ContentFiles,
+        progress: Callable[[int], object],
+    ) -> None:
+        """Hash the files of a content that are here already."""
+        keys = self._inventory.keys(manifest)
         with self._changes.of():
             self._take_arrived(entry)
         if absent := self._layout.absent(new.by_key):  # other contents may have lost them
             self._changes.take_out(dict.fromkeys(absent))
         files = (file for file, key in zip(manifest.files, keys, strict=True) if key not in absent)
         self._integrity.check((PublishedFile(one, manifest.piece_bytes) for one in files), progress)
-        with self._changes.of(content):
-            self._changes.demote([self._layout.stored(content)])
-            self._room.make((content, replaces), new, limit_bytes)
-            self._disk.mkdir(entry.path, exist_ok=True)
-            if self._disk.read(entry.manifest) != encoded:
-                # A power cut took the manifest, so what had arrived was not hashed above.
-                if self._disk.exists(entry.arrived):
-                    self._disk.remove(entry.arrived)
-                self._disk.replace(entry.manifest, encoded, sync=False)
-            self._disk.set_time(entry.manifest)
-            entry.set_verified(synced=False)
-            failpoints.reach("store.reserved")
-            missing = self._take_arrived(entry) or 0
-            if missing > self._room.free_bytes():
-                self._repair_in_place(entry, manifest)
-            if (lock := entry.lock(exclusive=False)) is not None:
-                self._fetches[content] = lock
-                self._room.note_use(content)
-            return missing
+
+    def _open(self, entry: ContentDirectory, encoded: bytes) -> int:
+        """Write the manifest, which reserves the room. Returns the bytes that are missing."""
+        if self._disk.read(entry.manifest) != encoded:
+            # A power cut took the manifest, so what had arrived was not hashed.
+            if self._disk.exists(entry.arrived):
+                self._disk.remove(entry.arrived)
+            self._disk.replace(entry.manifest, encoded, sync=False)
+        self._disk.set_time(entry.manifest)
+        entry.set_verified(synced=False)
+        failpoints.reach("store.reserved")
+        return self._take_arrived(entry) or 0
+
+    def _hold(self, entry: ContentDirectory) -> None:
+        """Nobody removes it until :meth:`give_up`."""
+        if (lock := entry.lock(exclusive=False)) is not None:
+            self._fetches[entry.content] = lock
+            self._room.note_use(entry.content)
 
     def _repair_in_place(self, entry: ContentDirectory, manifest: Manifest) -> None:
         """The disk has no room to copy the good pieces: the damaged files become the partial."""

@@ -36,6 +36,7 @@ class Known:
     whole: bool
     durable: bool
     damaged: bool
+    base: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +50,8 @@ class Snapshot:
     """The stored contents that survive a power cut."""
     damaged: frozenset[bytes]
     """The unfinished contents that were whole once. A fetch repairs them."""
+    bases: frozenset[bytes] = frozenset()
+    """The unfinished contents that pushes have left (:mod:`peer.store.bases`)."""
 
 
 class Catalog:
@@ -154,7 +157,10 @@ class Catalog:
             if entry is stored and not self._inventory.refuses(files):
                 return Known(entry, files, described, True, entry.is_synced(), damaged=False)
             damaged = entry.is_damaged() or self._inventory.refuses(files)
-            return Known(entry, files, described, whole=False, durable=False, damaged=damaged)
+            base = not damaged and entry.is_base()
+            return Known(
+                entry, files, described, whole=False, durable=False, damaged=damaged, base=base
+            )
         return None
 
     def _put(self, content: bytes, new: Known | None) -> None:
@@ -227,6 +233,7 @@ class Catalog:
                     {content: one.described for content, one in known if not one.whole},
                     frozenset(content for content, one in known if one.durable),
                     frozenset(content for content, one in known if one.damaged),
+                    frozenset(content for content, one in known if one.base),
                 )
             return self._snapshot
 

@@ -14,7 +14,7 @@ import errno
 import fcntl
 import logging
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from pathlib import Path
 
 from peer.content.file_filter import select_files
@@ -33,7 +33,7 @@ from peer.files.merging import deliver
 from peer.files.open_files import sync_path, write_all
 from peer.files.partial import Partial, create
 from peer.files.removal import remove
-from peer.files.scan import Scanned
+from peer.files.scan import Scanned, SourceFile
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.store.disk import DISK
 from peer.store.file_times import date_after, state_of
@@ -61,10 +61,11 @@ def copy_out(
     link: bool = False,
     durable: bool = False,
     progress: CopyProgress | None = None,
+    only: Container[int] | None = None,
 ) -> None:
-    """Create a stored content at ``destination``. Raises :class:`LocalError`,
-    :class:`DamagedFile`, and :class:`BadRequest` for ``include``; the destination is then as it
-    was."""
+    """Create a content at ``destination``. ``only``: the numbers of the files whose data is needed.
+    Raises :class:`LocalError`, :class:`DamagedFile`, and :class:`BadRequest` for ``include``; the
+    destination is then as it was."""
     manifest = scanned.manifest
     selected = select_files(manifest, include)
     tree = manifest.kind is Kind.TREE
@@ -72,7 +73,9 @@ def copy_out(
     check_kind(destination, tree=tree)
     part = part_path(destination, content_id(scanned.encoded or manifest.encode()))
     check_names(manifest, part)
-    copier = _Copier(part.parent, selected.size, link=link, progress=progress)
+    files = [file for file in selected.files if only is None or file in only]
+    total = sum(manifest.files[file].size for file in files)
+    copier = _Copier(part.parent, total, link=link, progress=progress)
     # A linked file is never a partial: the next fetch would write to it.
     whole = Path(f"{part}.old") if link and not tree and manifest.size else part
     partial = Partial(part, destination, manifest, selected)
@@ -80,8 +83,8 @@ def copy_out(
         partial.lock()
         try:
             partial.prepare()
-            for file in selected.files:
-                entry, source = manifest.files[file], scanned.sources[file].path
+            for file in files:
+                entry, source = manifest.files[file], scanned.sources[file]
                 if entry.size:
                     target = f"{whole}/{entry.path}" if tree else str(whole)
                     copier.create(source, target, PublishedFile(entry, manifest.piece_bytes))
@@ -133,15 +136,15 @@ class _Copier:
         self._clones = True
         """Until the file system has refused it once."""
 
-    def create(self, source: str, target: str, file: PublishedFile) -> None:
+    def create(self, source: SourceFile, target: str, file: PublishedFile) -> None:
         """Raises :class:`OSError`, :class:`DamagedFile`, and :class:`LocalError` if no link is
         possible."""
-        if self._links and _linked(source, target):
+        if self._links and _linked(source.path, target):
             self._created.append((target, state_of(os.lstat(target))))
             self._report(file.entry.size)
             return
         try:
-            reading = os.open(source, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+            reading = os.open(source.path, source.flags)
         except OSError as error:
             if error.errno in SHORT:
                 raise

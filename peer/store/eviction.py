@@ -1,7 +1,8 @@
 """Decides which contents leave the store. Pure.
 
-What was used longest ago goes first. A content that would free nothing, because others have the
-same files, stays. So does one that the cluster needs, or of which the trackers cannot be asked.
+Bases go first, then what was used longest ago. A content that would free nothing, because others
+have the same files, stays. So does one that the cluster needs, or of which the trackers cannot be
+asked.
 """
 
 from __future__ import annotations
@@ -31,6 +32,8 @@ class Holding:
     """All of its files are here."""
     damaged: bool = False
     """It was whole once."""
+    base: bool = False
+    """It only makes the next push smaller."""
 
     @property
     def needs_consent(self) -> bool:
@@ -78,7 +81,7 @@ def to_evict(holdings: Iterable[Holding], new: FileSizes, limit_bytes: int) -> l
     for holding in holdings:
         total.add(holding.files)
     gone: list[Holding] = []
-    for holding in sorted(holdings, key=lambda one: (one.used_s, one.content)):
+    for holding in sorted(holdings, key=lambda one: (not one.base, one.used_s, one.content)):
         if total.bytes <= limit_bytes:
             break
         if not holding.kept:

@@ -14,6 +14,7 @@
     incoming/ID/             a content of which files are missing, otherwise as above
         content              what has arrived
         damaged              exists if it was whole once
+        base                 exists if a push left it (:mod:`peer.store.bases`)
     damaged/abcd...          files with wrong pieces, by key, until they are repaired
     removed/                 what is being removed
     placed                   the ids of the contents that are placed here, one in a line
@@ -127,6 +128,13 @@ class ContentDirectory:
     def set_pinned(self, pinned: bool) -> None:
         """It survives a power cut once :meth:`StoreLayout.sync_entries` has returned."""
         self._mark(self.pinned, pinned)
+
+    def is_base(self) -> bool:
+        """Of an incoming content. Release 0.4.0 stores a base without removing its mark."""
+        return self.disk.exists(self.path / "base") and not self.is_damaged()
+
+    def set_base(self, base: bool) -> None:
+        self._mark(self.path / "base", base)
 
     def is_damaged(self) -> bool:
         return self.disk.exists(self.path / "damaged")

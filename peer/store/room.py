@@ -25,6 +25,7 @@ from peer.store.eviction import (
     Space,
     bytes_of,
     to_collect,
+    to_evict,
     to_free,
     with_consent,
 )
@@ -66,8 +67,9 @@ def spare_bytes(directory: Path, disk: Disk) -> int:
 
 
 class Room:
-    """The space of a store. ``free``: bytes that the disk has left. :meth:`make` and
-    :meth:`collect` run under the lock of the store. The methods raise :class:`OSError`."""
+    """The space of a store. ``free``: bytes that the disk has left. :meth:`make`,
+    :meth:`make_spare` and :meth:`collect` run under the lock of the store. The methods raise
+    :class:`OSError`."""
 
     def __init__(
         self,
@@ -113,6 +115,19 @@ class Room:
                 raise self._too_little(new, space.bytes_max, held, consent)
             if self._remove(consent.going):
                 return  # else somebody began to use one: decide again
+
+    def make_spare(self, new: ContentFiles, limit_bytes: int | None, *, evict_bases: bool) -> bool:
+        """Whether ``new`` fits within the limit and leaves others their part of the disk. Nothing
+        is removed for it but bases, and those only if that is enough."""
+        spare = spare_bytes(self._layout.top, self._layout.disk)
+        if self._fits_easily(new, limit_bytes, spare):
+            return True
+        held = self._holdings()
+        bases = self._look(one for one in held if evict_bases and one.base)
+        held = [bases.get(one.content, replace(one, kept=True)) for one in held]
+        space = Space(self._possible_bytes(held, new) - spare, limit_bytes)
+        going = to_evict(held, new.by_key, space.bytes_max)
+        return going is not None and self._remove(going)
 
     def _fits_easily(self, new: ContentFiles, limit_bytes: int | None, spare: int) -> bool:
         """Whether it fits even if it shares no file, and nothing of other fetches has arrived."""
@@ -167,7 +182,7 @@ class Room:
         one = known.described
         kept = one.pinned or one.placed or self._is_used(known)
         files = known.files.by_key
-        return Holding(one.content, files, one.used_s, kept, known.whole, known.damaged)
+        return Holding(one.content, files, one.used_s, kept, known.whole, known.damaged, known.base)
 
     def _is_used(self, known: Known) -> bool:
         content = known.described.content

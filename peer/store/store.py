@@ -17,6 +17,7 @@ from peer.content.manifest import Manifest
 from peer.files.destination import explained
 from peer.files.scan import Scanned
 from peer.store.arrivals import Arrivals
+from peer.store.bases import Bases
 from peer.store.catalog import Catalog, Snapshot
 from peer.store.changes import Changes
 from peer.store.checked_file import DamagedFile, PublishedFile
@@ -62,6 +63,16 @@ class ContentStore:
         self._room = Room(layout, inventory, catalog, changes, free or disk.free_bytes)
         self._integrity = Integrity(layout, inventory, changes)
         self._arrivals = Arrivals(layout, inventory, changes, self._integrity, self._room)
+        self.bases = Bases(
+            layout,
+            inventory,
+            catalog,
+            changes,
+            self._integrity,
+            self._arrivals,
+            lambda: self.limit_bytes,
+        )
+        """What this machine has pushed."""
         self.pieces = StoredPieces(layout, inventory, catalog)
         """For a fetch into the store: what is here already is neither fetched nor written again."""
         with explained(f"open the store {self.directory}"):

@@ -11,6 +11,7 @@ from peer_limits import be_patient
 from test_push import run
 
 import peer
+from peer.store import ContentStore
 from tracker_raft.testing import ChaosCluster
 
 
@@ -59,3 +60,26 @@ def test_the_files_of_the_push_before_are_a_base(cluster, tmp_path, earlier):
         (tmp_path / "step 1/b").write_bytes(b"secret" + data[900_006:])
     share = push(2) / len(data)
     assert share < 0.03 if earlier == "kept" else share >= 1
+
+
+@pytest.mark.full
+def test_the_agent_of_this_machine_keeps_the_base_of_an_overwritten_file(own_machine, tmp_path):
+    data, path = bytearray(random.Random(0).randbytes(2_000_000)), tmp_path / "model.bin"
+
+    def save(step):
+        data[step::200] = bytes(value ^ 1 for value in data[step::200])
+        path.write_bytes(data)
+        return path
+
+    with ChaosCluster.up(1, agents=2, secure=False) as cluster:
+        local, store = cluster.agents.socket("a1"), ContentStore(cluster.agents.store("a1"))
+        own = {"trackers": cluster.endpoints, "agent": local, "copies": 1}
+        assert peer.push(save(1), "m", **own).advice == ""
+        pushed = peer.push(save(2), "m", **own)
+        assert (pushed.bytes_sent < 0.03 * len(data), pushed.advice) == (True, "")
+        assert store.snapshot().bases == {pushed.record.content}
+        assert cluster.agents.holders(pushed.record.content) == ("a2",)
+
+        done = run(cluster, "push", save(3), "--name", "m", "--on", "host=a2", "--json")
+        assert [*map(json.loads, done.stdout.splitlines())][-1]["version"] == 3
+        assert done.stderr.count("note: this machine lacked m@v2 as a base") == 1

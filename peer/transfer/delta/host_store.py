@@ -72,7 +72,7 @@ class HostStore:
             if (place := find_socket(self._agent)) is None or not self._may_read(content):
                 return None
             directory = Path(str(LocalAgent(place).about().get("store")))
-            stored = ContentStore(directory).find(content) if directory.is_dir() else None
+            stored = ContentStore(directory).bases.find(content) if directory.is_dir() else None
         except (AgentFailed, P2PError, OSError) as error:
             _log.info("no base on this machine: %s", error)
             return None
