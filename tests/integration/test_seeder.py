@@ -21,7 +21,7 @@ from peer.transfer.protocol.connection import Lost, PeerConnection
 from peer.transfer.protocol.messages import Answered, GetManifest, GetPieces, Have, Hello
 from peer.transfer.upload import connection as upload
 from peer.transfer.upload import seeder as seeder_module
-from peer.transfer.upload import send_queue, slots
+from peer.transfer.upload import send_queue, slots, uplink
 from peer.transfer.upload.seeder import CONNECT_AGAIN_S, Seeder
 from tracker_raft import wire
 from tracker_raft.config import Address
@@ -309,7 +309,7 @@ def test_who_reads_nothing_takes_nothing_from_other_addresses(
     with path.open("wb") as file:
         file.truncate(64 * 1024 * 1024)
     piece = 512 * 1024
-    greedy = send_queue.SENDING_MAX
+    greedy = uplink.SENDING_MAX
     limits = dataclasses.replace(QUICK, upload_slots_max=greedy)
     content = world.seed(path, piece_bytes=piece, limits=limits)
     host, port = dataclasses.astuple(world.seeders["seeder"].address)

@@ -14,6 +14,7 @@ from types import SimpleNamespace
 
 import pytest
 from fake_tracker import FakeTracker, dead_address, silent
+from fixed_uplink import fix_uplink
 from hypothesis import given
 from hypothesis import strategies as st
 from patient import patient_client
@@ -41,7 +42,6 @@ from peer.transfer.swarm import brain
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.upload import connection as upload
 from peer.transfer.upload import seeder as seeder_module
-from peer.transfer.upload import send_queue
 from peer.transfer.upload.bans import BAN_S, BREACHES_MAX, SOURCES_MAX, WINDOW_S, Bans
 from peer.transfer.upload.seeder import Seeder
 from peer.transfer.upload.slots import SLOT_IDLE_S, Slots
@@ -462,8 +462,7 @@ def test_rate_limits_hold(world: World, side: str, monkeypatch: pytest.MonkeyPat
 
 def seed_for_one(world: World, monkeypatch: pytest.MonkeyPatch) -> bytes:
     """A content of 128 pieces, at a seeder that sends to one peer at a time."""
-    monkeypatch.setattr(send_queue, "SENDING_MAX", 1)
-    monkeypatch.setattr(send_queue, "SENDING_S", 1000.0)
+    fix_uplink(monkeypatch, runs=1, late_s=1000.0)
     path = world.directory / "large"
     with path.open("wb") as file:
         file.truncate(64 * 1024 * 1024)
@@ -491,7 +490,10 @@ def test_a_request_that_would_wait_is_given_back(
         assert two.ask(GetPieces(content, 7, 1, queue=True))["bytes"] == 512 * 1024
 
 
-def test_each_run_for_a_crowd_proposes_a_piece_that_was_not_sent(world: World) -> None:
+def test_each_run_for_a_crowd_proposes_a_piece_that_was_not_sent(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fix_uplink(monkeypatch, runs=4, late_s=1000.0)
     content = world.seed(world.random_file(12))
     address = world.seeders["seeder"].address
     with Asker(address) as one, Asker(address) as two:
@@ -530,7 +532,7 @@ def test_requests_behind_one_that_would_wait_are_given_back_too(
 
 def test_a_crowd_takes_turns(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if a download does not understand that it has to wait, or misses its turn."""
-    monkeypatch.setattr(send_queue, "SENDING_MAX", 1)
+    fix_uplink(monkeypatch, runs=1, late_s=0.2)
     monkeypatch.setattr(Channel, "stays_here", False)
     waits: list[str] = []
     queued = Swarm.queued
@@ -556,7 +558,7 @@ def test_a_crowd_takes_turns(world: World, monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr(
         seeder._send_queue,
         "ask",
-        lambda who, at_s, *whose: ask(who, at_s if waits else now_s, *whose),
+        lambda who, at_s, *whose, **named: ask(who, at_s if waits else now_s, *whose, **named),
     )
     traders = [Trader(world, f"trader{number}", content) for number in range(6)]
     threads = [threading.Thread(target=trader.download.run) for trader in traders]
@@ -576,8 +578,7 @@ def test_a_turn_is_not_waited_for_after_its_connection_has_ended(
 ) -> None:
     """Broken: a download gives back its second connection while that waits in the queue of a
     seeder, and requests nothing over the first one."""
-    monkeypatch.setattr(send_queue, "SENDING_MAX", 1)
-    monkeypatch.setattr(send_queue, "SENDING_S", 3600.0)
+    fix_uplink(monkeypatch, runs=1, late_s=3600.0)
     monkeypatch.setattr(brain, "IDLE_CLOSE_S", 3600.0)
     monkeypatch.setattr(Channel, "stays_here", False)
     monkeypatch.setattr(Swarm, "in_crowd", True)
@@ -591,7 +592,7 @@ def test_a_turn_is_not_waited_for_after_its_connection_has_ended(
 
     with Asker(seeder.address), ThreadPoolExecutor(1) as pool:
         (sending,) = seeder._sessions
-        assert seeder.may_send(sending)
+        assert seeder.may_send(sending, size=1)
         fetching = pool.submit(download.run)
         try:
             wait_until(is_queued_beside_another, "one of two connections waits for its turn")
@@ -663,4 +664,4 @@ def test_a_hello_says_what_is_understood(world: World) -> None:
     world.seed(world.random_file(1))
     with Asker(world.seeders["seeder"].address) as asker:
         again = asker.ask(Hello(PEER_PROTOCOL_VERSION, "asker"))
-        assert set(again["features"]) == {"news", "cancel", "turns", "delta"}
+        assert set(again["features"]) == {"news", "cancel", "turns", "delta", "xor"}

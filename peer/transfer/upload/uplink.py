@@ -10,7 +10,9 @@ other runs is a share of a quarter second.
 
 Rules, each tested under its name (``tests/unit/peer/transfer/upload/test_uplink.py``):
 
-* **two at first**: a seeder that has measured nothing sends :data:`SENDING_MIN` runs at a time.
+* **one at first**: the first run goes alone, to show what the uplink can do. Runs that are too
+  short to measure do not keep it at one.
+* **few on a slow uplink**: afterwards it sends :data:`SENDING_MIN` runs at a time.
 * **more on a fast uplink**: it sends as many as end within :data:`SENDING_S`, up to
   :data:`SENDING_MAX`. They cover the pauses between runs.
 * **more to slow receivers**: while long runs are as fast as the fastest one so far, their number

@@ -289,6 +289,29 @@ def test_nobody_steals_what_comes_in_a_moment() -> None:
     assert swarm.next("b", NOW_S) == Wait()
 
 
+def test_a_piece_is_late_only_after_the_usual_time_of_a_piece() -> None:
+    """Broken if peers on slow links request pieces twice, because each takes over a second."""
+    swarm = swarm_of(2)
+    swarm.connected("a", Ranges((0, 1)))
+    swarm.connected("b")
+    held, brought = ask(swarm, "a"), ask(swarm, "b")
+    swarm.arrived("b", brought, brought.first, brought.count, NOW_S + 1)
+    swarm.ended("b", brought)
+    assert swarm.next("b", NOW_S + 1.5) == Wait(0.5)
+    assert swarm.next("b", NOW_S + stealing.STEAL_AFTER_PIECES) == RequestRun(held)
+
+
+def test_a_peer_without_a_missing_piece_is_not_polled() -> None:
+    """Broken if each idle connection of a crowd asks ten times a second what to do."""
+    swarm = swarm_of(8, "a")
+    swarm.connected("idle", Ranges())
+    requested = ask(swarm, "a")
+    assert swarm.next("idle", NOW_S) == Wait(1.0)
+    assert not swarm.could_send("idle", requested)
+    swarm.announced("idle", requested.first, 1)
+    assert swarm.could_send("idle", requested)
+
+
 def test_endgame_is_the_last_resort_and_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if the end of a download waits for one peer, or doubles its traffic."""
     monkeypatch.setattr(stealing, "ENDGAME_BYTES_MAX", 2 * PIECE)

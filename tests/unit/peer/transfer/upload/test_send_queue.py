@@ -7,15 +7,14 @@ the others out.
 from __future__ import annotations
 
 import pytest
+from fixed_uplink import fix_uplink
 
-from peer.transfer.upload import send_queue
 from peer.transfer.upload.send_queue import SendQueue
 
 
 @pytest.fixture(autouse=True)
 def two_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(send_queue, "SENDING_MAX", 2)
-    monkeypatch.setattr(send_queue, "SENDING_S", 0.5)
+    fix_uplink(monkeypatch, runs=2, late_s=0.5)
 
 
 def test_few_are_sent_at_a_time_and_the_others_come_in_order() -> None:
