@@ -300,7 +300,10 @@ async def _as_raised(genuine: Any, *args: Any) -> Any:
     try:
         return await genuine(*args)
     except OSError as error:
-        raise error.__cause__ or error from None
+        first: BaseException = error
+        while first.__cause__ is not None:
+            first = first.__cause__
+        raise first from None
 
 
 A_MALFORMED_ADDRESS_ENDS_DIALLING = both(

@@ -499,6 +499,9 @@ async def test_a_member_whose_address_is_malformed_is_found_by_what_it_says(tmp_
     one, two = configs(tmp_path, "n1", "n2")
     malformed = Member("n1", Address("tracker..one", 7001))
     misled = replace(two, members=(malformed, two.members[1]))
-    async with running(misled) as (links, _), running(one):
-        await until(lambda: links.connected or links._dialling["n1"].done())
-        assert links.connected, "nobody dials it any more"
+    async with running(misled) as (links, _):
+        with patch.object(links, "_addresses", wraps=links._addresses) as looked:
+            await until(lambda: looked.call_count > 1 or links._dialling["n1"].done())
+        assert not links._dialling["n1"].done(), "nobody dials it any more"
+        async with running(one):
+            await until(lambda: links.connected)
