@@ -159,7 +159,7 @@ def growth(result: harness.Result, name: str, sizes: Sequence[int]) -> Chart:
 def table(result: harness.Result) -> list[str]:
     keys = (
         "median_s", "p99_s", "last_s", "bound_s", "last_to_bound", "tree_s", "server_s",
-        "seeder_copies", "tracker_peak_per_s", "wall_s",
+        "seeder_copies", "sent_copies", "tracker_peak_per_s", "wall_s",
     )  # fmt: skip
     short = [key.replace("_s", "").replace("tracker_peak_per", "asked/s") for key in keys]
     lines = [f"{'':20}" + "".join(f"{word:>14}" for word in short)]
@@ -185,7 +185,7 @@ def fitted(
 
 
 @click.command()
-@click.option("--peers", multiple=True, type=click.IntRange(2), help="Default: 1000; kraken: 2600.")
+@click.option("--peers", multiple=True, type=click.IntRange(2), help="Default: the scenario's.")
 @click.option(
     "--scenario", "names", default=("flash",), multiple=True, type=click.Choice([*SCENARIOS, "all"])
 )

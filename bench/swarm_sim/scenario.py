@@ -6,8 +6,10 @@ A scenario and a seed make a run; both together replay it exactly.
 from __future__ import annotations
 
 import dataclasses
+import math
 from dataclasses import dataclass, field
 
+from peer.content.manifest import piece_bytes_for
 from peer.limits import PeerLimits
 
 MIB = 1024 * 1024
@@ -94,6 +96,21 @@ class Scenario:
         return dataclasses.replace(self, **changes)  # type: ignore[arg-type]  # names are checked there
 
 
+def fleet(peers: int, megabytes: int, uplink_mbit: int) -> Scenario:
+    """A shape that ``bench report`` measures in real processes: only the uplinks are limited."""
+    host = Kind(1.0, uplink_mbit * MBIT, 10_000 * MBIT)
+    piece_bytes = piece_bytes_for(megabytes * 10**6)
+    return Scenario(
+        f"fleet-{peers}x{uplink_mbit}",
+        peers=peers,
+        pieces=math.ceil(megabytes * 10**6 / piece_bytes),
+        piece_bytes=piece_bytes,
+        kinds=(host,),
+        seeder=host,
+        latency_s=0.01,  # requests wait behind pieces in the queue of the uplink
+    )
+
+
 SCENARIOS = {
     one.name: one
     for one in (
@@ -103,6 +120,10 @@ SCENARIOS = {
         Scenario("racks-blind", racks=25, zones=False),
         Scenario("churn", kinds=UNEQUAL, arrive_s=30.0, stay=False, lifetime_s=60.0),
         Scenario("degrading", kinds=UNEQUAL, degrading=Degrading(0.3)),
+        fleet(peers=8, megabytes=100, uplink_mbit=40),
+        fleet(peers=16, megabytes=80, uplink_mbit=20),
+        fleet(peers=16, megabytes=40, uplink_mbit=10),
+        fleet(peers=32, megabytes=40, uplink_mbit=10),
         Scenario(
             "kraken",
             peers=2600,
