@@ -30,7 +30,7 @@ import msgpack
 from peer.content import manifest
 from peer.content.pieces import PieceMap
 from peer.files import hash_cache
-from peer.transfer.delta import matching, outline, parts
+from peer.transfer.delta import matching, outline, parts, xor_patch
 from peer.transfer.protocol import messages
 from tests.drivers.journal_driver import Memory
 from tests.drivers.replica_driver import Node
@@ -357,6 +357,13 @@ def delta_parts(data: bytes) -> None:
 def delta_patch(data: bytes) -> None:
     """A patch that a peer sent."""
     found = parts.apply_patch(data, _BASE, len(_PIECE))
+    assert found is None or len(found) == len(_PIECE)
+
+
+@target(seeds=lambda: [xor_patch.make_xor_patch(b"changed" + _PIECE[7:], _PIECE)])
+def delta_xor_patch(data: bytes) -> None:
+    """An XOR patch that a peer sent."""
+    found = xor_patch.apply_xor_patch(data, _PIECE)
     assert found is None or len(found) == len(_PIECE)
 
 

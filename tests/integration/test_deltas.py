@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import threading
 from array import array
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -20,9 +21,10 @@ from test_seeder import Asker
 from waiting import wait_until
 
 from peer import Fetched, Peer
-from peer.transfer.delta import parts, receiving, sending
-from peer.transfer.delta.exchange import DeltaExchange
+from peer.transfer.delta import parts, receiving, sending, xor_patch
+from peer.transfer.delta.base import Base
 from peer.transfer.delta.matching import AnchorIndex
+from peer.transfer.delta.trend import Change, Trend
 from peer.transfer.download import downloader
 from peer.transfer.protocol.messages import Answered, GetDelta, GetOutline
 from peer.transfer.upload import announcements
@@ -180,14 +182,81 @@ def test_a_patch_is_made_once_and_passed_on(
     versions: Versions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # A guess asks for other parts than an outline does, and timing decides which pieces get one.
-    monkeypatch.setattr(DeltaExchange, "guessed", lambda *_: None)
-    made = spy(monkeypatch, sending, "make_patch")
+    monkeypatch.setattr(Trend, "guess", lambda *_, **__: Change.UNKNOWN)
+    made = spy(monkeypatch, sending, "make_xor_patch")
     versions.publish(noise(3 * MB), stepped(noise(3 * MB)), keeps_old=True)
     versions.update("first")
     versions.update("second", seed=True)
     versions.publisher.close()
     assert travelled(versions.update("third")) <= 0.03 * 3 * MB  # the second has no base any more
     assert len(made) == 6, "one for each piece"
+
+
+def test_a_sender_without_the_xor_feature_is_not_asked_for_it(versions, monkeypatch):
+    monkeypatch.setattr(upload, "FEATURES", ("news", "cancel", "turns", "delta"))
+    answered = spy(monkeypatch, upload.UploadConnection, "_answer")
+    versions.publish(noise(2 * MB), stepped(noise(2 * MB)), keeps_old=True)
+    assert travelled(versions.update()) <= 0.03 * 2 * MB
+    assert {one.xor for one in asked(answered, GetDelta)} == {False}
+
+
+@pytest.fixture
+def sender(versions):
+    """A seeder's deltas, and the arguments that ask it for the first two pieces of a step."""
+    versions.publish(noise(2 * MB), stepped(noise(2 * MB)), keeps_old=True)
+    seeder = versions.publisher._service.start().seeder
+    content = seeder.announcements.find(versions.shared.record.content)
+    spans = content.manifest.pieces.spans(0, 2)
+    requests = [(content, one, [parts.Part(0, one.length, one.offset)], b"old") for one in spans]
+    base = Base.at(versions.directory / "v1")
+    return SimpleNamespace(deltas=seeder.deltas, requests=requests, base=base)
+
+
+@pytest.mark.parametrize("has_base", [True, False], ids=["made", "passed on"])
+@pytest.mark.parametrize("first_xor", [True, False])
+def test_a_cached_xor_patch_goes_only_to_peers_that_ask_for_one(
+    versions, sender, has_base, first_xor
+):
+    request, deltas, base = sender.requests[0], sender.deltas, sender.base
+    content, span, wanted, named = request
+    old, new = versions.old[: span.length], versions.new[: span.length]
+    [first] = deltas.payload(*request, base, xor=first_xor)
+    assert xor_patch.is_xor_patch(first) == first_xor
+    if not has_base:
+        deltas, base = sending.DeltaSender(), None
+        deltas.pass_on(content.id, span, wanted, named, first)
+        assert deltas.payload(*request, base, xor=True) == [first]
+    [patch] = deltas.payload(*request, base, xor=False)
+    assert len(patch) < 0.03 * len(new)
+    assert parts.apply_patch(patch, old, len(new)) == new
+
+
+@pytest.mark.parametrize("shifted_bytes", [100_000, 2**19])
+def test_bytes_that_are_out_of_step_get_the_other_kind_of_patch(versions, shifted_bytes):
+    old = noise(2**19)
+    new = b"x" + old[: shifted_bytes - 1] + old[shifted_bytes:]
+    versions.publish(old, new, keeps_old=True)
+    seeder = versions.publisher._service.start().seeder
+    content = seeder.announcements.find(versions.shared.record.content)
+    [span], base = content.manifest.pieces.spans(0, 1), Base.at(versions.directory / "v1")
+    wanted = [parts.Part(0, span.length, 0)]
+    [patch] = seeder.deltas.payload(content, span, wanted, b"old", base, xor=True)
+    assert len(patch) < 0.01 * len(new)
+    assert parts.apply_patch(patch, old, len(new)) == new
+
+
+def test_prepared_patches_are_made_at_the_same_time_and_once(sender, monkeypatch):
+    both, made = threading.Barrier(2), []
+
+    def make(data, reference):
+        made.append(both.wait(60))
+        return b"patch"
+
+    monkeypatch.setattr(sending, "make_xor_patch", make)
+    sender.deltas.prepare_payload(*sender.requests[1], sender.base, xor=True)
+    payloads = [sender.deltas.payload(*one, sender.base, xor=True) for one in sender.requests]
+    assert payloads == [[b"patch"]] * 2
+    assert len(made) == 2
 
 
 def test_unrelated_versions_are_probed_and_then_fetched_plain(
@@ -219,13 +288,16 @@ def test_a_peer_without_the_feature_is_asked_for_plain_pieces(
         lambda data, reference: parts.make_patch(bytes(len(data)), reference),
         lambda data, reference: parts.make_patch(bytes(8 * len(data)), reference),
         lambda data, reference: parts.make_patch(data, reference)[:-9],
+        lambda data, reference: xor_patch.make_xor_patch(reference, reference),
+        lambda data, reference: xor_patch.make_xor_patch(data, reference)[:-9],
     ],
-    ids=["garbage", "other bytes", "too long", "cut off"],
+    ids=["garbage", "other bytes", "too long", "cut off", "wrong XOR", "XOR cut off"],
 )
 def test_after_a_bad_patch_the_plain_piece_comes(
     versions: Versions, monkeypatch: pytest.MonkeyPatch, patch: Any
 ) -> None:
     monkeypatch.setattr(sending, "make_patch", patch)
+    monkeypatch.setattr(sending, "make_xor_patch", patch)
     versions.publish(noise(3 * MB), stepped(noise(3 * MB)), keeps_old=True)
     assert versions.update().bytes_saved == 0
 
@@ -292,6 +364,15 @@ def test_outlines_are_left_out_while_values_stay_in_place(
     assert outlined < sum(one.count for one in asked(answered, GetDelta)) * 2 / 3
 
 
+def test_moved_pieces_are_found_without_their_outlines(versions, monkeypatch):
+    answered = spy(monkeypatch, upload.UploadConnection, "_answer")
+    old = noise(20 * MB)
+    versions.publish(old, b"step2000" + old[: 9 * MB] + b"x" + old[9 * MB :], keeps_old=False)
+    assert travelled(versions.update()) <= 0.01 * len(old)
+    pieces = len(old) // 2**19
+    assert sum(one.count for one in asked(answered, GetOutline)) < pieces
+
+
 def test_an_agent_updates_a_placed_name_from_its_store(versions: Versions) -> None:
     """The publisher of the second version has the first only in the store of that agent."""
     old, trackers = noise(3 * MB), versions.trackers
@@ -305,7 +386,8 @@ def test_an_agent_updates_a_placed_name_from_its_store(versions: Versions) -> No
         versions.publisher.close()
         publisher = versions.peer(agent=str(one.socket))
         publisher.share(write(versions.directory / "v2", stepped(old)), "m", replace=True)
-        wait_until(lambda: any("deltas saved 2.9" in line for line in one.said), "it has both")
+        wait_until(lambda: sum("here after" in line for line in one.said) == 2, "it has both")
+        assert any("deltas saved" in line for line in one.said)
         assert publisher.bytes_served < 0.05 * len(old)
 
         third = b"x" + stepped(old)
@@ -340,7 +422,7 @@ def test_no_patch_is_made_against_a_base_that_was_overwritten(
     versions: Versions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: until the file monitor notices, wrong patches are sent and cached."""
-    made = spy(monkeypatch, sending, "make_patch")
+    made = spy(monkeypatch, sending, "make_xor_patch")
     versions.publisher = versions.peer(watch_s=3600.0)
     versions.publish(noise(2 * MB), stepped(noise(2 * MB)), keeps_old=True)
     versions.peer().fetch("m@v1", versions.directory / "first")  # so its file is open

@@ -3,9 +3,10 @@
 1. The receiver asks for the outline of a piece: the checksums of its chunks (:mod:`.outline`).
 2. It finds those chunks in its base (:mod:`.matching`). The sender needs no base for that.
 3. It asks for the parts that it lacks, and says which bytes of the base they resemble. A sender
-   that has the same base compresses them against those bytes (:mod:`.parts`).
+   that has the same base compresses them against those bytes (:mod:`.xor_patch`,
+   :mod:`.parts`).
 4. It puts the piece together, and verifies it by its hash like any other.
 
-:mod:`.receiving` and :mod:`.sending` hold the state of each side. :mod:`.choice` says where plain
-pieces are faster. The libraries for chunking and compression are imported at their first use.
+:mod:`.receiving` and :mod:`.sending` hold the state of each side. :mod:`.trend` says where outlines
+can be left out. The libraries for chunking, XOR and compression are imported at their first use.
 """

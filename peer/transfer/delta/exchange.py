@@ -1,12 +1,9 @@
-"""The requests and replies of deltas on one connection of a download.
-
-Between training steps every value stays in its place. Once the peer has sent a patch that shows
-this, outlines are left out and patches are requested at once, until one of them is of no use.
-"""
+"""The requests and replies of deltas on one connection of a download."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from itertools import takewhile
 from typing import NamedTuple
 
 from peer.content.pieces import Run, Span
@@ -14,6 +11,7 @@ from peer.transfer.delta.matching import Plan
 from peer.transfer.delta.outline import decode_outlines, outline_bytes_max
 from peer.transfer.delta.parts import NOWHERE, bytes_of, encode_parts
 from peer.transfer.delta.receiving import DeltaReceiver
+from peer.transfer.delta.trend import Change, Trend
 from peer.transfer.protocol.messages import PARTS_MAX, GetDelta, Result
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import check_int
@@ -33,9 +31,10 @@ class RunDelta(NamedTuple):
     def is_all_here(self) -> bool:
         return not any(plan.lacking for plan in self.plans)
 
-    def request(self, content: bytes, queue: bool) -> GetDelta:
+    def request(self, content: bytes, queue: bool, *, xor: bool) -> GetDelta:
         parts = tuple(encode_parts(plan.lacking) for plan in self.plans)
-        return GetDelta(content, self.spans[0].piece, len(self.spans), queue, parts, self.base)
+        first, count = self.spans[0].piece, len(self.spans)
+        return GetDelta(content, first, count, queue, parts, self.base, xor)
 
     def sizes(self, result: Result) -> Sequence[int]:
         """The payload of each piece, by the reply to :meth:`request`. Raises
@@ -49,40 +48,55 @@ class RunDelta(NamedTuple):
         return sizes
 
 
+class Start(NamedTuple):
+    """How a run begins. By default its pieces are requested plain."""
+
+    needs_outline: bool = False
+    delta: RunDelta | None = None
+    """What to request without an outline."""
+    stored: int = 0
+    """So many of its first pieces were found in the base and stored. Nothing is requested."""
+
+
 class DeltaExchange:
     """``receive`` returns exactly so many bytes of the connection to ``peer``. One thread."""
 
     def __init__(self, deltas: DeltaReceiver, peer: str, receive: Callable[[int], bytes]) -> None:
         self.deltas, self._peer, self._receive = deltas, peer, receive
-        self._in_place = self._guessed_wrong = False
-        self._outline_s = 0.0
-        """Spent on outlines since a run last came by deltas."""
+        self._trend = Trend()
+        self._is_metered = False
+        """Whether the peer limits its upload."""
+        self._shift = 0
+        """From the joined files of the content to the base, where moved bytes were found last."""
 
-    def suits(self, run: Run, *, saves_bytes: bool = True) -> bool:
-        """Whether to request ``run`` by deltas. ``saves_bytes``: even if that takes longer."""
+    def start(self, run: Run, *, saves_bytes: bool) -> Start:
+        """``saves_bytes``: traffic matters more than CPU time. Raises :class:`LocalError`."""
         if not self.deltas.suits(self._peer, run):
-            return False
-        is_metered = self.deltas.metered.get(self._peer, False)
-        return saves_bytes or is_metered or not self.deltas.is_faster_plain(run)
-
-    def took(self, run: Run, seconds: float, *, is_plain: bool, goes_on: bool = False) -> None:
-        """A reply has kept the connection for ``seconds``. ``goes_on``: it was an outline, and the
-        rest of the run is still to come."""
-        if goes_on:
-            self._outline_s += seconds
-        elif is_plain:
-            self.deltas.took(run, seconds, is_plain=True)
-        else:
-            self.deltas.took(run, seconds + self._outline_s, is_plain=False)
-            self._outline_s = 0.0
-
-    def guessed(self, run: Run) -> RunDelta | None:
-        """What to request without an outline; None: one is needed."""
-        if not self._in_place or self._guessed_wrong:
-            return None
+            return Start()
+        change = self._trend.guess(saves_bytes=saves_bytes or self._is_metered)
+        if change is Change.NEW:
+            return Start()
         spans = self.deltas.spans(run)
-        plans = [plan for span in spans if (plan := self.deltas.in_place(span)) is not None]
-        return self.to_request(RunDelta(spans, plans)) if len(plans) == len(spans) else None
+        if change is Change.MOVED:
+            if stored := len(list(takewhile(self._put_moved, spans))):
+                return Start(stored=stored)
+            self._trend.outlined(Change.UNKNOWN)
+        elif change is Change.IN_PLACE and self.deltas.is_base_hashed:
+            plans = [plan for span in spans if (plan := self.deltas.in_place(span)) is not None]
+            if len(plans) == len(spans):
+                return Start(delta=self.to_request(RunDelta(spans, plans)))
+        return Start(needs_outline=True)
+
+    def _put_moved(self, span: Span) -> bool:
+        position = self.deltas.position(span)
+        sources = [position + self._shift]
+        if (in_place := self.deltas.in_place(span)) is not None:
+            sources.append(in_place.lacking[0].source)
+        for source in dict.fromkeys(sources):
+            if source >= 0 and self.deltas.put_from_base(span, source):
+                self._shift = source - position
+                return True
+        return False
 
     def outlined(self, run: Run, result: Result) -> RunDelta:
         """Read the reply to an ``outline``. Raises :class:`BadRequest`."""
@@ -90,12 +104,23 @@ class DeltaExchange:
         size = check_int("bytes", result.get("bytes"), 1, outline_bytes_max(spans))
         outlines = decode_outlines(self._receive(size), spans)
         self.deltas.spent(size)
-        self.deltas.metered[self._peer] = result.get("metered") is True
+        self._is_metered = result.get("metered") is True
         for span, chunks in zip(spans, outlines, strict=True):
             plan = self.deltas.plan(span, chunks)
             fits = len(plan.lacking) <= PARTS_MAX // len(spans)
             plans.append(plan if fits else Plan.whole(span.length))
+        changes = {self._change(span, plan) for span, plan in zip(spans, plans, strict=True)}
+        self._trend.outlined(changes.pop() if len(changes) == 1 else Change.UNKNOWN)
+        if here := plans[-1].here:
+            self._shift = here[-1].source - here[-1].offset - self.deltas.position(spans[-1])
         return RunDelta(spans, plans, size)
+
+    def _change(self, span: Span, plan: Plan) -> Change:
+        if not plan.lacking:
+            return Change.MOVED
+        if (in_place := self.deltas.in_place(span)) and plan.lacking == in_place.lacking:
+            return Change.IN_PLACE
+        return Change.NEW if plan == Plan.whole(span.length) else Change.UNKNOWN
 
     def to_request(self, delta: RunDelta) -> RunDelta | None:
         """With the base named, if a patch may help. None: plain pieces are as good."""
@@ -110,11 +135,10 @@ class DeltaExchange:
         for span, plan, size in zip(delta.spans, delta.plans, sizes, strict=True):
             payload = self._receive(size)
             is_right = is_right and self.deltas.put(self._peer, span, plan, delta.base, payload)
-            is_small = is_right and size <= span.length // 4
-            if not delta.outline_bytes:
-                self._guessed_wrong |= not is_small and span.length >= self.deltas.piece_bytes
-            elif is_small and (guess := self.deltas.in_place(span)) is not None:
-                self._in_place |= plan.lacking == guess.lacking
+            is_full = span.length >= self.deltas.piece_bytes
+            if is_full and self._change(span, plan) is Change.IN_PLACE:
+                is_small = is_right and size <= span.length // 4
+                self._trend.patched(is_small=is_small, was_guessed=not delta.outline_bytes)
             if is_right:
                 yield span.piece, size + extra
                 extra = 0

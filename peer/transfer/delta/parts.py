@@ -1,7 +1,8 @@
 """Parts of a piece, and the patch that stands for them. Pure.
 
 A patch is one Zstandard frame of the joined parts. Its dictionary is the *reference*: the joined
-bytes of the base that the parts name. Unlike XOR, that also serves where the two are out of step.
+bytes of the base that the parts name. It is slower than :mod:`.xor_patch`, but also serves where
+the two are out of step.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ def reference_of(parts: Sequence[Part], read: Read) -> bytes:
     return b"".join(read(part.source, part.length) for part in parts)
 
 
-def make_patch(data: bytes, reference: bytes) -> bytes:
+def make_patch(data: bytes | memoryview, reference: bytes | memoryview) -> bytes:
     import zstandard
 
     window_log = max((len(data) + len(reference)).bit_length(), 14)
@@ -66,7 +67,9 @@ def make_patch(data: bytes, reference: bytes) -> bytes:
         hash_log=max((len(reference) - 1).bit_length() - 3, 12),
         min_match=6,
     )
-    known = zstandard.ZstdCompressionDict(reference, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
+    known = zstandard.ZstdCompressionDict(
+        bytes(reference), dict_type=zstandard.DICT_TYPE_RAWCONTENT
+    )
     return zstandard.ZstdCompressor(dict_data=known, compression_params=parameters).compress(data)
 
 

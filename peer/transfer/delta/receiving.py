@@ -29,11 +29,11 @@ from peer.files.store import Store
 from peer.limits import DELTA_BYTES_MAX
 from peer.tasks import Cancel
 from peer.transfer.delta.base import Base
-from peer.transfer.delta.choice import Choice
 from peer.transfer.delta.matching import AnchorIndex, Plan, plan_piece
 from peer.transfer.delta.outline import Chunk, average_bytes
 from peer.transfer.delta.parts import apply_patch, bytes_of, reference_of
 from peer.transfer.delta.sending import WORKERS, DeltaSender
+from peer.transfer.delta.xor_patch import apply_xor_patch, is_xor_patch
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.system import real_time as time
 
@@ -95,15 +95,11 @@ class DeltaReceiver:
         self._seen = self._common_bytes = self._similar_bytes = self._saved_bytes = 0
         self._last_shift: int | None = None
         """From the joined files of the content to the base, in the piece that was planned last."""
-        self._is_hashed = False
+        self.is_base_hashed = False
         self._published: tuple[bytes, Base] | None = None
         self._named, self._ask_at_s = b"", 0.0
         self._plain, self._built = Ranges(), Ranges()
         self._bad = Counter[str]()
-        self._choice = Choice(self._missing_bytes)
-        self.metered: dict[str, bool] = {}
-        """Whether a peer limits its upload. Only outlines say so, and a connection that is added
-        later may ask for none."""
 
     @property
     def bytes_saved(self) -> int:
@@ -139,16 +135,6 @@ class DeltaReceiver:
             is_plain = self._bad[peer] >= BAD_MAX or self._plain.within(run.first, run.end)
         fits = PIECE_BYTES_MIN * run.count <= size <= DELTA_BYTES_MAX
         return fits and not is_plain and self._is_of_use
-
-    def is_faster_plain(self, run: Run) -> bool:
-        """See :meth:`Choice.takes_plain`."""
-        with self._lock:
-            return self._choice.takes_plain(self._pieces.bytes_of(run.first, run.count))
-
-    def took(self, run: Run, seconds: float, *, is_plain: bool) -> None:
-        size = self._pieces.bytes_of(run.first, run.count)
-        with self._lock:
-            self._choice.took(size, seconds, time.monotonic(), is_plain=is_plain)
 
     @contextmanager
     def probe(self, has: Ranges) -> Iterator[list[int]]:
@@ -216,7 +202,7 @@ class DeltaReceiver:
         """Find the chunks of a piece in the base."""
         with self._reading:
             index, extents = self._index, self._extents
-        position = self._pieces.bytes_of(0, span.piece) if span.piece else 0
+        position = self.position(span)
         path, shift = self._store.manifest.files[span.file].path, self._last_shift
         guesses = [extents[path][0] + span.offset if path in extents else position]
         if (in_place := self.in_place(span)) is not None:
@@ -251,8 +237,8 @@ class DeltaReceiver:
         if self._similar_bytes <= SIMILAR_MIN * self._base.size:
             return b""
         with self._reading:
-            if not self._is_hashed:
-                self._is_hashed, self._published = True, self._hashed()
+            if not self.is_base_hashed:
+                self.is_base_hashed, self._published = True, self._hashed()
             if self._published is not None and time.monotonic() >= self._ask_at_s:
                 content, base = self._published
                 try:
@@ -291,6 +277,26 @@ class DeltaReceiver:
     def spans(self, run: Run) -> list[Span]:
         return list(self._pieces.spans(run.first, run.count))
 
+    def position(self, span: Span) -> int:
+        """Where a piece begins in the joined files of the content."""
+        return self._pieces.bytes_of(0, span.piece) if span.piece else 0
+
+    def put_from_base(self, span: Span, source: int) -> bool:
+        """Store a piece if the base has it at ``source``. Raises :class:`LocalError`."""
+        is_new = not self._store.has(span.piece)
+        with self._building:
+            found = memoryview(self._base.read(source, span.length))
+            is_right = len(found) == span.length and self._store.put([span], found) == 1
+        if is_right and is_new:
+            self._count_built(span, span.length)
+        return is_right
+
+    def _count_built(self, span: Span, saved_bytes: int) -> None:
+        with self._lock:
+            if span.piece not in self._built:
+                self._built.add(span.piece, span.piece + 1)
+                self._saved_bytes += saved_bytes
+
     def put(self, peer: str, span: Span, plan: Plan, named: bytes, payload: bytes) -> bool:
         """Put a piece together from the base and the ``payload`` for its lacking parts, and store
         it. False: that gave another piece. Raises :class:`LocalError`."""
@@ -298,24 +304,27 @@ class DeltaReceiver:
         with self._building:
             piece = self._build(span, plan, payload)
             is_right = piece is not None and self._store.put([span], piece) == 1
-        with self._lock:
-            if not is_right:
+        if not is_right:
+            with self._lock:
                 self._plain.add(span.piece, span.piece + 1)
                 self._bad[peer] += 1
                 self._saved_bytes -= len(payload)
-            elif is_new and span.piece not in self._built:
-                self._built.add(span.piece, span.piece + 1)
-                self._saved_bytes += span.length - len(payload)
+        elif is_new:
+            self._count_built(span, span.length - len(payload))
         if is_right and self._sender is not None and len(payload) < bytes_of(plan.lacking):
             self._sender.pass_on(self._store.id, span, plan.lacking, named, payload)
         return is_right
 
     def _build(self, span: Span, plan: Plan, payload: bytes) -> memoryview | None:
         read, size = self._base.read, bytes_of(plan.lacking)
-        data: bytes | None = payload
+        data: bytes | memoryview | None = payload
         if len(payload) < size:
-            data = apply_patch(payload, reference_of(plan.lacking, read), size)
-        if data is None:
+            reference = reference_of(plan.lacking, read)
+            if is_xor_patch(payload):
+                data = apply_xor_patch(payload, reference)
+            else:
+                data = apply_patch(payload, reference, size)
+        if data is None or len(data) != size:
             return None
         arrived = memoryview(data)
         if not plan.here:

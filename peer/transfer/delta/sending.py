@@ -4,6 +4,7 @@ Rules
 -----
 * Each is made once for all who ask while it is in the cache. A patch that arrived and gave a right
   piece is in the cache as well, so it is passed on.
+* Only a peer that asks for XOR patches gets them. Any peer may get the other kind.
 * The work for a request is linear in the pieces that it names, and all requests together take
   :data:`WORKERS` cores at most.
 * Requests that wait on a connection are prepared meanwhile, so one connection uses many cores.
@@ -35,6 +36,7 @@ from peer.transfer.delta.parts import (
     make_patch,
     reference_of,
 )
+from peer.transfer.delta.xor_patch import apply_xor_patch, is_xor_patch, make_xor_patch
 from tracker_raft.errors import P2PError
 
 CACHE_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -44,6 +46,8 @@ WORKERS: Final = min(max(os.cpu_count() or 1, 2), 16)
 """Pieces that are worked on at a time; each takes a few times its size in memory."""
 USEFUL: Final = 0.75
 """The largest patch that is sent, beside its parts."""
+IN_STEP: Final = 1 / 12
+"""A larger XOR patch may be of bytes that are partly out of step, so the other kind is tried."""
 
 FindBase = Callable[[bytes], Base | None]
 
@@ -74,12 +78,19 @@ class DeltaSender:
         self._prepare(_key(content.id, span, b"", ()), partial(_outline, content, span))
 
     def prepare_payload(
-        self, content: Content, span: Span, parts: Sequence[Part], named: bytes, base: Base
+        self,
+        content: Content,
+        span: Span,
+        parts: Sequence[Part],
+        named: bytes,
+        base: Base,
+        *,
+        xor: bool,
     ) -> None:
         """Begin what :meth:`payload` will need, if a core is free."""
         if any(part.source < NOWHERE for part in parts):
-            key = _key(content.id, span, named, parts)
-            self._prepare(key, partial(_patch, content, span, parts, base))
+            key = _key(content.id, span, named, parts, xor=xor)
+            self._prepare(key, partial(_patch, content, span, parts, base, xor=xor))
 
     def base(self, content: bytes) -> Base | None:
         for find in self._finders:
@@ -88,17 +99,25 @@ class DeltaSender:
         return None
 
     def payload(
-        self, content: Content, span: Span, parts: Sequence[Part], named: bytes, base: Base | None
+        self,
+        content: Content,
+        span: Span,
+        parts: Sequence[Part],
+        named: bytes,
+        base: Base | None,
+        *,
+        xor: bool,
     ) -> list[Span] | list[bytes]:
         """What to send for ``parts``: a patch against the base ``named``, or their places in the
-        content. ``base``: that one, if it is here. Raises what :meth:`Content.read` raises."""
+        content. ``base``: that one, if it is here. ``xor``: the receiver can apply XOR patches.
+        Raises what :meth:`Content.read` raises."""
         patch = None
         if named and any(part.source < NOWHERE for part in parts):
-            key = _key(content.id, span, named, parts)
             if base is None:
-                patch = self._cached(key)
+                patch = self._passed_on(content, span, parts, named, xor=xor)
             else:
-                patch = self._once(key, lambda: _patch(content, span, parts, base))
+                key = _key(content.id, span, named, parts, xor=xor)
+                patch = self._once(key, partial(_patch, content, span, parts, base, xor=xor))
         if patch:
             return [patch]
         return [span._replace(offset=span.offset + one.offset, length=one.length) for one in parts]
@@ -107,7 +126,19 @@ class DeltaSender:
         self, content: bytes, span: Span, parts: Sequence[Part], named: bytes, patch: bytes
     ) -> None:
         """Keep a patch that has given a verified piece."""
-        self._keep(_key(content, span, named, parts), patch)
+        self._keep(_key(content, span, named, parts, xor=is_xor_patch(patch)), patch)
+
+    def _passed_on(
+        self, content: Content, span: Span, parts: Sequence[Part], named: bytes, *, xor: bool
+    ) -> bytes | None:
+        """A patch from the cache, of a kind that the receiver can apply."""
+        key = _key(content.id, span, named, parts)
+        patch = self._cached(_key(content.id, span, named, parts, xor=True))
+        if not patch:
+            return self._cached(key)
+        if xor or not is_xor_patch(patch):
+            return patch
+        return self._once(key, partial(_converted, content, span, parts, patch))
 
     def _prepare(self, key: bytes, make: Callable[[], bytes]) -> None:
         """An error is dropped: the request meets it again."""
@@ -152,8 +183,11 @@ class DeltaSender:
                 self._cache_bytes -= len(self._cache.popitem(last=False)[1]) + ENTRY_BYTES
 
 
-def _key(content: bytes, span: Span, base: bytes, parts: Sequence[Part]) -> bytes:
-    return hashlib.sha256(content + span.piece.to_bytes(8) + base + encode_parts(parts)).digest()
+def _key(
+    content: bytes, span: Span, base: bytes, parts: Sequence[Part], *, xor: bool = False
+) -> bytes:
+    asked = bytes([xor]) + content + span.piece.to_bytes(8) + base + encode_parts(parts)
+    return hashlib.sha256(asked).digest()
 
 
 def _read(content: Content, span: Span) -> memoryview:
@@ -166,13 +200,33 @@ def _outline(content: Content, span: Span) -> bytes:
     return encode_outline(_read(content, span), average_bytes(content.manifest))
 
 
-def _patch(content: Content, span: Span, parts: Sequence[Part], base: Base) -> bytes:
+def _joined(content: Content, span: Span, parts: Sequence[Part]) -> bytes | memoryview:
+    piece = _read(content, span)
+    if bytes_of(parts) == span.length:
+        return piece
+    return b"".join(piece[part.offset : part.offset + part.length] for part in parts)
+
+
+def _patch(content: Content, span: Span, parts: Sequence[Part], base: Base, *, xor: bool) -> bytes:
     """Empty: it is of no use."""
     reference = reference_of(parts, base.read)
     expected = sum(min(part.length, max(base.size - part.source, 0)) for part in parts)
     if not 0 < len(reference) == expected:  # else a file of the base has changed
         return b""
-    piece = _read(content, span)
-    data = b"".join(piece[part.offset : part.offset + part.length] for part in parts)
-    patch = make_patch(data, reference)
+    data = _joined(content, span, parts)
+    patch = make_xor_patch(data, reference) if xor else None
+    if patch is None or len(patch) > IN_STEP * len(data):
+        other = make_patch(data, reference)
+        patch = other if patch is None else min(patch, other, key=len)
+    return _if_useful(patch, parts)
+
+
+def _converted(content: Content, span: Span, parts: Sequence[Part], xor_patch: bytes) -> bytes:
+    """The other kind of patch. It needs no base, because XOR leads back to the reference."""
+    data = _joined(content, span, parts)
+    reference = apply_xor_patch(xor_patch, data)
+    return b"" if reference is None else _if_useful(make_patch(data, reference), parts)
+
+
+def _if_useful(patch: bytes, parts: Sequence[Part]) -> bytes:
     return patch if len(patch) <= USEFUL * bytes_of(parts) else b""

@@ -231,7 +231,7 @@ class DownloadConnection:
                 self.missed_work = False
                 decision = self._ask_ahead(0 if self._retired else depth)
                 if self._pending:
-                    self._receive_timed()
+                    self._receive_run()
                 elif self._retired:
                     return
                 elif isinstance(decision, RequestManifest):
@@ -316,9 +316,13 @@ class DownloadConnection:
                 self._task.waiting.add(self)
         frames = [self._new_ticket(self._task.content)]
         for one in asked:
-            if self._exchange is not None and self._exchange.suits(one.run, saves_bytes=frugal):
-                one.delta = self._exchange.guessed(one.run)
-                one.is_outline = one.delta is None
+            if self._exchange is not None:
+                start = self._exchange.start(one.run, saves_bytes=frugal)
+                if start.stored:
+                    self._end_from_base(one, start.stored)
+                    decision = None  # it was made while this run was outstanding
+                    continue
+                one.delta, one.is_outline = start.delta, start.needs_outline
             frames.append(self._request(one, queue))
         if self._has_turn and not any(one.is_outline for one in self._pending):
             frames.append(messages.encode_request(0, Pass()))
@@ -342,7 +346,8 @@ class DownloadConnection:
             plain = GetPieces(content, run.first, run.count, queue)
             return messages.encode_request(pending.number, plain)
         ticket = self._new_ticket(delta.base) if delta.base else b""
-        return ticket + messages.encode_request(pending.number, delta.request(content, queue))
+        request = delta.request(content, queue, xor="xor" in self._features)
+        return ticket + messages.encode_request(pending.number, request)
 
     def _cancel_unneeded(self, *, in_crowd: bool) -> list[int]:
         """Mark the requests that other peers have served, and those from before a crowd formed:
@@ -392,15 +397,6 @@ class DownloadConnection:
                 self._task.wake()
 
     # -- receiving --------------------------------------------------------------------------------
-
-    def _receive_timed(self) -> None:
-        """Receive the oldest outstanding run, and measure it for the choice of deltas."""
-        one, before, began_s = self._pending[0], self.bytes_verified, time.monotonic()
-        self._receive_run()
-        goes_on = bool(self._pending) and one.is_outline and self._pending[-1].run == one.run
-        if self._exchange is not None and (goes_on or self.bytes_verified > before):
-            is_plain, seconds = one.delta is None and not one.is_outline, time.monotonic() - began_s
-            self._exchange.took(one.run, seconds, is_plain=is_plain, goes_on=goes_on)
 
     def _receive_run(self) -> None:
         """Receive the oldest outstanding run and report its verified pieces."""
@@ -583,6 +579,13 @@ class DownloadConnection:
         self._send(self._request(rest, queue))
         self._pending.append(rest)
         return True
+
+    def _end_from_base(self, pending: _Pending, stored: int) -> None:
+        """The first pieces of a run came from the base without a request. The others are free
+        again."""
+        self._report(pending.run, pending.run.first, stored, 0)
+        self._pending.remove(pending)
+        self._end_run(pending.run)
 
     def _receive_deltas(self, run: Run, delta: RunDelta, sizes: Sequence[int]) -> None:
         """A piece that comes out wrong is free again, with those after it."""

@@ -174,14 +174,17 @@ class GetOutline(Operation):
 class GetDelta(GetPieces):
     """Requests only ``parts`` of each piece (:mod:`peer.transfer.delta.parts`); otherwise as
     :class:`GetPieces`. Reply: ``{"bytes": n, "sizes": [...]}``, then a payload for each piece: its
-    parts, or a shorter patch against the content ``base``."""
+    parts, or a shorter patch against the content ``base``. With ``xor`` that may be an XOR patch
+    (:mod:`peer.transfer.delta.xor_patch`)."""
 
     op: ClassVar[str] = "delta"
     parts: tuple[bytes, ...] = ()
     base: bytes = b""
+    xor: bool = False
 
     def __post_init__(self) -> None:
         GetPieces.__post_init__(self)
+        check_bool("xor", self.xor)
         if self.base != b"":
             check_content("base", self.base)
         is_list = isinstance(self.parts, list | tuple) and len(self.parts) == self.count

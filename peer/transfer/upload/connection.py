@@ -82,7 +82,7 @@ PAYLOAD_TURN_BYTES = 64 * 1024
 CLEAR_REFUSAL = "this peer serves only peers with a certificate of its cluster"
 SENT_LAST = 8
 """The most requests that a peer sends ahead: it received nothing after a run that it refused."""
-FEATURES = ("news", "cancel", "turns", "delta")
+FEATURES = ("news", "cancel", "turns", "delta", "xor")
 """Sent in the hello: what this version supports beyond the first one."""
 
 _log = logging.getLogger(__name__)
@@ -502,9 +502,10 @@ class UploadConnection:
             for span, encoded in self._ahead(content, request):
                 with contextlib.suppress(BadRequest):  # it is refused in its turn
                     parts = decode_parts(encoded, span.length)
-                    deltas.prepare_payload(content, span, parts, named, base)
+                    deltas.prepare_payload(content, span, parts, named, base, xor=request.xor)
         for span, encoded in zip(spans, request.parts, strict=True):
-            found = deltas.payload(content, span, decode_parts(encoded, span.length), named, base)
+            parts = decode_parts(encoded, span.length)
+            found = deltas.payload(content, span, parts, named, base, xor=request.xor)
             sizes.append(sum(one.length if isinstance(one, Span) else len(one) for one in found))
             payload += found
         return {"bytes": sum(sizes), "sizes": sizes}, payload

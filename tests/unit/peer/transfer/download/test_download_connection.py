@@ -33,6 +33,7 @@ def test_a_request_that_was_cancelled_too_late_may_have_to_wait_for_a_turn() -> 
         swarm=swarm,
         store=SimpleNamespace(manifest=SimpleNamespace(pieces=PIECES)),
         wake=lambda: None,
+        waiting=set(),
     )
     record = PeerRecord("a", "127.0.0.1:1", True)
     connection = DownloadConnection(task, record, PeerLimits(), link)
