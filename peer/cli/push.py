@@ -270,6 +270,7 @@ def _as_json(pushed: Pushed) -> dict[str, Any]:
         "before": pushed.before,
         "moved": dict(pushed.tags),
         "sent": pushed.bytes_sent,
+        "advice": pushed.advice,
     }
 
 

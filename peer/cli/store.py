@@ -16,7 +16,7 @@ from peer.agent.client.connection import AgentFailed, LocalAgent
 from peer.agent.client.location import find_socket
 from peer.cli.display import progress
 from peer.cli.options import default_store, store_option
-from peer.store import ContentStore, StoredContent
+from peer.store import ContentStore, Snapshot, StoredContent
 from peer.store.layout import StoreLayout
 from peer.store.local.bindings import Bindings
 from peer.store.local.location import find_store
@@ -134,32 +134,30 @@ def ls(store: Path | None, as_json: bool) -> None:
     """List the stored versions, most recently used first."""
     opened = _open(store)
     stored, unfinished = opened.contents(), opened.unfinished()
-    known, damaged = _Versions(opened), opened.snapshot().damaged
+    known, here = _Versions(opened), opened.snapshot()
     if as_json:
         emit_json(
             {
                 "directory": str(opened.directory),
                 "used_bytes": opened.used_bytes(),
-                "contents": [_json(one, known, whole=True, damaged=False) for one in stored]
-                + [
-                    _json(one, known, whole=False, damaged=one.content in damaged)
-                    for one in unfinished
-                ],
+                "contents": [_json(one, known, here, whole=True) for one in stored]
+                + [_json(one, known, here, whole=False) for one in unfinished],
             }
         )
         return
     now_s = time.time()
     rows = [_row(one, known, now_s, "") for one in stored]
     for one in unfinished:
-        state = "incomplete damaged" if one.content in damaged else "incomplete"
-        rows.append(_row(one, known, now_s, state))
+        state = "incomplete damaged" if one.content in here.damaged else "incomplete"
+        rows.append(_row(one, known, now_s, "base" if one.content in here.bases else state))
     print_table(("content", "size", "used", "notes", "names"), rows)
     echo(f"{size(opened.used_bytes())} in {opened.directory}, equal files counted once")
 
 
-def _json(one: StoredContent, known: _Versions, *, whole: bool, damaged: bool) -> dict[str, Any]:
+def _json(one: StoredContent, known: _Versions, here: Snapshot, *, whole: bool) -> dict[str, Any]:
     versions = {"versions": known.versions(one), "current": known.current(one)}
-    return {**asdict(one), "complete": whole, "damaged": damaged, **versions}
+    damaged, base = one.content in here.damaged, one.content in here.bases
+    return {**asdict(one), "complete": whole, "damaged": damaged, "base": base, **versions}
 
 
 def _row(one: StoredContent, known: _Versions, now_s: float, state: str) -> tuple[str, ...]:
@@ -229,7 +227,7 @@ def _gc_limit(value: str) -> int:
 @trackers_option
 @json_option
 def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: bool) -> None:
-    """Remove the remains of abandoned fetches, and with --limit also evict versions.
+    """Remove abandoned fetches and the bases of pushes, and with --limit also evict versions.
 
     Versions that are pinned, placed on this host or in use always stay. So do the copies that the
     cluster needs, such as the last copy of a tagged version. If the trackers do not answer, all

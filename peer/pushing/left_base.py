@@ -12,6 +12,7 @@ Rules
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, wait
 from enum import Enum
@@ -51,6 +52,10 @@ class Outcome(Enum):
     )
     NO_ROOM = "to get one, free disk space for this machine's agent, or raise its --limit"
     TOO_MANY_FILES = "to get one, 'place' the name on this machine"
+    OTHER_USER = (
+        "to get one, push as the user of this machine's agent, or keep the files of the last push "
+        "unchanged"
+    )
     FAILED = "to get one, keep the files of the last push unchanged; the store took none"
 
 
@@ -105,11 +110,21 @@ class LeftBase:
             return ""
         if bytes_sent < max(BYTES_MIN, SENT_SHARE_MIN * self._scanned.manifest.size):
             return ""
-        why = f" ({self._problem})" if self._outcome is Outcome.FAILED else ""
+        outcome = self._outcome
+        if outcome is Outcome.FAILED and self._is_foreign():
+            outcome = Outcome.OTHER_USER
+        why = f" ({self._problem})" if outcome is Outcome.FAILED else ""
         return (
             f"this machine lacked {self._previous.versioned} as a base for deltas; "
-            f"{self._outcome.value}{why}"
+            f"{outcome.value}{why}"
         )
+
+    def _is_foreign(self) -> bool:
+        """Whether the store belongs to another user. Not even root writes into it."""
+        try:
+            return Path(str(self._agent.get("store"))).stat().st_uid != os.geteuid()
+        except OSError as error:
+            return isinstance(error, PermissionError)
 
     def _start(self, work: Callable[[], None]) -> None:
         def attempt() -> None:

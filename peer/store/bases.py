@@ -81,6 +81,10 @@ class Bases:
         manifest = scanned.manifest
         content = content_id(scanned.encoded or manifest.encode())
         entry = self._layout.incoming(content)
+
+        def copied(_done: int, _total: int) -> None:
+            progress(0)
+
         with explained(f"keep a base in the store {self._layout.top}"):
             if self._layout.stored(content).exists() or (entry.exists() and not entry.is_base()):
                 return True  # the agent has it, or fetches it
@@ -89,9 +93,7 @@ class Bases:
                     content, manifest, name, progress, self._limit_bytes(), evict_bases=evict_bases
                 )
                 if lacking:
-                    copy_out(
-                        scanned, entry.arrived, only=lacking, progress=lambda done, _: progress(0)
-                    )
+                    copy_out(scanned, entry.arrived, only=lacking, progress=copied)
                     self._arrivals.take_base(content)
             except BaseException:
                 self._arrivals.give_up(content)

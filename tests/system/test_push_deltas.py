@@ -81,5 +81,5 @@ def test_the_agent_of_this_machine_keeps_the_base_of_an_overwritten_file(own_mac
         assert cluster.agents.holders(pushed.record.content) == ("a2",)
 
         done = run(cluster, "push", save(3), "--name", "m", "--on", "host=a2", "--json")
-        assert [*map(json.loads, done.stdout.splitlines())][-1]["version"] == 3
+        assert "lacked m@v2" in json.loads(done.stdout.splitlines()[-1])["advice"]
         assert done.stderr.count("note: this machine lacked m@v2 as a base") == 1

@@ -79,7 +79,7 @@ def test_an_agent_that_fetches_the_version_needs_no_base(trainer):
         ("no agent", "run 'p2p-cluster agent'"),
         ("small", "raise its --limit"),
         ("invisible", "is not visible here"),
-        ("foreign", "user"),
+        ("foreign", "push as the user"),
         ("many files", "'place' the name"),
         ("collected", "the base of the next push"),
     ],
@@ -106,6 +106,7 @@ def test_a_push_without_a_base_names_the_cure(trainer, tmp_path, monkeypatch, ca
         assert advice.startswith("this machine lacked m@v1 ") and cure in advice
         assert "\n" not in advice and trainer.push(sent=100) == ""
     assert not (tmp_path / "outside").exists()
+    assert case != "foreign" or not [*trainer.store.directory.glob("incoming/*")]
 
 
 def test_a_locked_store_does_not_hold_up_the_push(trainer, monkeypatch):
