@@ -39,6 +39,7 @@ from peer.pushing.staged import Transaction
 from peer.pushing.unstaged import Unstaged
 from peer.tasks import Cancel, interrupted_by
 from peer.tasks.foreign import cancelled_after
+from peer.trackers import is_outage
 from peer.transfer.announce.publishing import check_holds, version_meant
 from peer.transfer.delta import pushed_files
 from peer.transfer.download import time_limits
@@ -46,7 +47,7 @@ from peer.transfer.download.downloader import Cancelled
 from peer.transfer.fetcher.cancelling import cancellable, reading_until
 from tracker_raft.client import AgentRecord, Rollout
 from tracker_raft.client.calls.copies import VersionCopies
-from tracker_raft.client.calls.waiting import Waiter
+from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, is_unreachable
 from tracker_raft.client.rollout_wait import RolloutFailed
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
@@ -66,6 +67,8 @@ from tracker_raft.system.cancel import interrupting
 from tracker_raft.versions import WIDE_TAGS_SINCE
 
 POLL_S: Final = 0.2
+RETRY_S: Final = 1.0
+"""Until a call is repeated that the trackers have not answered."""
 STARTING_S: Final = 3.0
 """An agent that was started just before the push has reported by then."""
 CANCELLED: Final = "the push was cancelled; no tag was moved"
@@ -75,7 +78,8 @@ _T = TypeVar("_T")
 
 
 class Release(Protocol):
-    """The version that a push makes, at the trackers. Methods raise what trackers raise."""
+    """The version that a push makes, at the trackers. Methods raise what trackers raise, and may
+    be repeated after an outage."""
 
     is_newest: bool
     """After the commit: the push has given its version the bare name."""
@@ -138,6 +142,8 @@ class Push:
         self._base: LeftBase | None = None
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
+        self._doubt: OutcomeUnknown | None = None
+        """The error of a commit that may have taken effect."""
         self.moved: list[str] = []
         """After :meth:`run` of a push that waits: the placed names that it has moved."""
 
@@ -153,16 +159,17 @@ class Push:
                 f"{os.fspath(request.path)} does not exist; nothing was published. Check the path"
             )
         with self._checking():
-            self._check_cluster()
-            version = version_meant(self._client, request.name)
-            release = self._release(version)
+            self._patiently(self._check_cluster)
+            version = self._patiently(lambda: version_meant(self._client, request.name))
+            release = self._patiently(lambda: self._release(version))
             if request.wait:
-                rollouts.check_placed(self._client, request)
-            self._find_agents()
-            self._with_hosts(release.check)
-            doubt = self._check_signer() if version is None else ""  # else it keeps its signature
+                self._patiently(lambda: rollouts.check_placed(self._client, request))
+            self._patiently(self._find_agents)
+            self._patiently(lambda: self._with_hosts(release.check))
+            # A version that exists keeps its signature.
+            doubt = self._patiently(self._check_signer) if version is None else ""
             listing = list_path(request.path, request.follow_links, request.selection)
-            checks.check_empty(self._peer, request, listing)
+            self._patiently(lambda: checks.check_empty(self._peer, request, listing))
             checks.check_room(expected(self._agents, request.on), request, listing)
         self._about_local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
         self._local = str(self._about_local.get("peer", ""))
@@ -170,22 +177,27 @@ class Push:
         file, change = self._serve(listing, version, on_hashed)
         placed: set[str] = set()
         try:
-            first = self._with_hosts(lambda: release.begin(file, self._apart(), time.monotonic()))
+            first = self._patiently(lambda: self._begin(release, file))
             if self._base is not None:
                 self._base.begin(agent_fetches=any(one.peer == self._local for one in first.hosts))
             held, done = self._held(release, first, on_copies or (lambda _: None)), None
             while done is None:
                 found = next(held)
                 if request.wait:  # before the commit, so that nothing can fail after it
-                    placed = {one.name for one in self._client.placements(request.bare_name)}
+                    placed = self._patiently(self._placed_names)
                 if changed := change():
                     raise NotPushed(f"during the push {changed}; {release.left}. {WHEN_WRITTEN}")
                 self._check_cancelled()
-                done = release.commit()
-        except BaseException:
+                done = self._patiently(lambda: self._commit(release))
+        except BaseException as error:
             release.abort()
             self._close_base(published=False)
-            raise
+            if self._doubt is None or error is self._doubt or not isinstance(error, P2PError):
+                raise
+            # The error may claim that nothing was published.
+            if isinstance(error, Cancelled):
+                raise Cancelled(f"the push was cancelled; {self._doubt.message}") from error
+            raise self._doubt from error
         record, before, warning = done
         self.moved = rollouts.moved(placed, request, record, release.is_newest)
         holders = tuple(one for one in found.hosts if one.state is RolloutState.HAS)
@@ -198,6 +210,37 @@ class Push:
             record, holders, failed, is_local, tag, former, warning or doubt, sent, tags
         )
         return replace(pushed, advice=self._leave_base(sent))
+
+    def _patiently(self, call: Callable[[], _T]) -> _T:
+        """Repeat ``call`` while the trackers are slow or absent: until the time limit, or without
+        one for :data:`OUTAGE_S`. A push that has never reached a tracker does not wait."""
+        until_s = self._began_s + self._limit_s
+        if self._limit is None:
+            until_s = time.monotonic() + OUTAGE_S
+        while True:
+            try:
+                return call()
+            except P2PError as error:
+                if not is_outage(error) or is_unreachable(self._client, error):
+                    raise
+                _log.info("the push waits for the trackers: %s", error)
+                self._cancel.wait(max(0, min(RETRY_S, until_s - time.monotonic())))
+                self._check_cancelled()
+                if time.monotonic() >= until_s:
+                    raise
+
+    def _begin(self, release: Release, file: NewFile) -> VersionCopies:
+        return self._with_hosts(lambda: release.begin(file, self._apart(), time.monotonic()))
+
+    def _placed_names(self) -> set[str]:
+        return {one.name for one in self._client.placements(self._request.bare_name)}
+
+    def _commit(self, release: Release) -> tuple[FileRecord, dict[str, int], str] | None:
+        try:
+            return release.commit()
+        except OutcomeUnknown as error:
+            self._doubt = error
+            raise
 
     def _leave_base(self, bytes_sent: int) -> str:
         """After the commit. Returns the advice for a push that lacked a base."""
@@ -372,7 +415,7 @@ class Push:
             check_holds(version, scanned)
         encoded = scanned.encoded or manifest.encode()
         content = content_id(encoded)
-        self._peer.serve(scanned, self._withdrawn.append)
+        self._patiently(lambda: self._peer.serve(scanned, self._withdrawn.append))
         pushed_files.remember(content, scanned)
         if version is None and manifest.size >= BYTES_MIN:  # an old version is no base
             self._base = self._base_of(scanned, content)
@@ -383,7 +426,7 @@ class Push:
     def _base_of(self, scanned: Scanned, content: bytes) -> LeftBase:
         name, previous = self._request.bare_name, None
         with self._interruptible(), self._until_late(), suppress(P2PError):
-            previous = self._client.lookup(name)
+            previous = self._patiently(lambda: self._client.lookup(name))
         return LeftBase(scanned, content, name, previous, self._about_local, self._is_over)
 
     def _is_over(self) -> bool:

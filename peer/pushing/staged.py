@@ -49,7 +49,8 @@ class Transaction:
             "piece_bytes": file.piece_bytes,
             "apart": apart,
         }
-        self._stage(now_s, anew=self._request.anew)
+        if self._staged is None:  # else only the poll has failed
+            self._stage(now_s, anew=self._request.anew)
         return self.poll(now_s)
 
     def choose_again(self, apart: str, now_s: float) -> None:

@@ -232,6 +232,28 @@ def the_reply_to_a_commit_is_lost(fleet):
     _is_released(_succeeds(fleet.start(OLD).finish()))
 
 
+@story
+def the_first_answer_to_each_kind_of_call_is_lost(fleet):
+    _begin(fleet)
+    push = fleet.start(OLD)
+    push.fault = lambda operation: operation.op not in {o.op for o in push.sent} and "unanswered"
+    _is_released(_succeeds(push.finish()))
+
+
+@story
+def a_push_is_overtaken_after_a_commit_without_a_reply(fleet):
+    """Its second commit is refused, and it must not say that nothing was changed."""
+    _begin(fleet)
+    slow = fleet.start(OLD)
+    slow.fault = lambda one: slow.commits(one) and one.op not in slow.writes and "unanswered"
+    slow.is_paused = lambda one: slow.commits(one) and one.op in slow.writes
+    fleet.run(10, lambda: slow.is_waiting)
+    fix = _succeeds(fleet.start(FIX).finish())
+    slow.is_paused = lambda operation: False
+    require(slow.finish().error, Promise.ORDER, f"{slow} took the tag back")
+    _is_released(fix)
+
+
 def _overtaken(fleet, slow):
     fix = _succeeds(fleet.start(FIX).finish(), Promise.ORDER)
     slow.is_paused = lambda operation: False
@@ -326,6 +348,8 @@ def sweep(fleet, fault, at):
         push.fail_at(at, fault)
         push.finish()
         hits += push.hits
+        if not fault.startswith("killed"):
+            _succeeds(push)  # the trackers have only delayed it
         if then == "lease":
             fleet.trackers.deliver()
             _nothing_is_left(fleet)

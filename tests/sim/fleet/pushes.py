@@ -30,6 +30,8 @@ FAULTS = ("killed", "killed-after", "killed-late", *FAILURES, "outage", "frozen"
 """The publisher dies before a call, before its reply, or before it arrives. Or the call fails. Or
 for longer than its lease all calls fail, or the publisher stands still."""
 AWAY_S = LEASE_S + 10
+PATIENCE_S = AWAY_S + 5
+"""A publisher repeats a call for so long."""
 LONGEST_S = 200.0
 
 _log = logging.getLogger(__name__)
@@ -46,6 +48,7 @@ class PushFleet(Fleet):
         self._patches.enter_context(
             patch.object(run, "time", SimpleNamespace(monotonic=self.now_s))
         )
+        self._patches.enter_context(patch.object(run, "OUTAGE_S", PATIENCE_S))
         self.directory.mkdir(parents=True)
         (self.directory / "source").write_text("It is listed, and stands for the version.")
         return super().__enter__()
@@ -130,7 +133,8 @@ class _Push(run.Push):
     def _serve(self, *_):
         push, manifest = self._push, self._push.version.manifest
         push.pause_at("hash")
-        push.client.join(push.peer_id, "127.0.0.1:1", push.content, complete=True, lease_s=3600)
+        source = push.peer_id, "127.0.0.1:1", push.content
+        self._patiently(lambda: push.client.join(*source, complete=True, lease_s=3600))
         numbers = manifest.size, len(manifest.encode()), PIECE
         return commands.NewFile(NAME, push.content, *numbers), lambda: ""
 

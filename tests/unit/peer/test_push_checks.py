@@ -7,7 +7,7 @@ import pytest
 from peer.files.listing import walk
 from peer.pushing import NotPushed, Push, PushRequest, checks, run
 from tracker_raft.client import AgentRecord, Rollout, RolloutHost
-from tracker_raft.errors import LocalError
+from tracker_raft.errors import LocalError, NoTracker
 from tracker_raft.protocol.agents import AgentState
 from tracker_raft.protocol.placements import RolloutState
 
@@ -63,3 +63,34 @@ def test_a_change_while_hashing_names_its_cure(tmp_path, change):
     change(tmp_path / "a")
     with pytest.raises(LocalError, match=r"nothing was published\. Push again when no program"):
         job(tmp_path, rehash=True)._serve(listing, None, None)
+
+
+def test_a_late_tracker_delays_the_serving(tmp_path, monkeypatch):
+    monkeypatch.setattr(run, "RETRY_S", 0)
+    (tmp_path / "a").write_text("a")
+    push, errors = job(tmp_path), [NoTracker("late")] * 2
+
+    def serve(*_):
+        if errors:
+            raise errors.pop()
+
+    push._peer.serve, push._client._requester = serve, SimpleNamespace(has_reached=True)
+    file, _ = push._serve(walk(tmp_path, False, None), None, None)
+    assert (file.size, errors) == (1, [])
+
+
+@pytest.mark.parametrize(("has_reached", "deadline_s"), [(False, None), (False, 60), (True, 0.01)])
+def test_a_wrong_address_or_the_time_limit_ends_a_push(tmp_path, has_reached, deadline_s):
+    calls = []
+
+    def ask(name):
+        calls.append(name)
+        raise NoTracker("no tracker answers")
+
+    client = SimpleNamespace(
+        missing_copies=ask, _requester=SimpleNamespace(has_reached=has_reached)
+    )
+    push = Push(SimpleNamespace(client=client), PushRequest(tmp_path, "m"), None, deadline_s)
+    with pytest.raises(NoTracker, match="no tracker answers"):
+        push.run()
+    assert calls == ["m"]
