@@ -66,6 +66,19 @@ class Base:
                 offset += wanted
         return b"".join(found)
 
+    def read_into(self, offset: int, into: memoryview) -> int:
+        """As :meth:`read`, without allocating. Returns the number of bytes."""
+        done, length = 0, min(len(into), self.size - offset)
+        with suppress(OSError, P2PError):
+            while done < length:
+                file = bisect_right(self._starts, offset + done) - 1
+                end = min(length, self._starts[file + 1] - offset)
+                with self._open(file) as fd:
+                    done += os.preadv(fd, [into[done:end]], offset + done - self._starts[file])
+                if done < end:
+                    break
+        return done
+
 
 def _open_served(content: Content, file: int) -> AbstractContextManager[int]:
     content.check(file)  # it may be open from before a change

@@ -33,7 +33,7 @@ from peer.transfer.delta.matching import AnchorIndex, Plan, plan_piece
 from peer.transfer.delta.outline import Chunk, average_bytes
 from peer.transfer.delta.parts import apply_patch, bytes_of, reference_of
 from peer.transfer.delta.sending import WORKERS, DeltaSender
-from peer.transfer.delta.xor_patch import apply_xor_patch, is_xor_patch
+from peer.transfer.delta.xor_patch import is_xor_patch, patch_in_place
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.system import real_time as time
 
@@ -90,6 +90,8 @@ class DeltaReceiver:
         self._reading = threading.Lock()
         """Held while the base is listed, indexed or hashed."""
         self._building = threading.Semaphore(WORKERS)
+        self._buffers: list[bytearray] = []
+        """The unused ones. New memory for each piece would cost a page fault for each page."""
         self._probe: threading.Event | None = None
         self._probed = False
         self._seen = self._common_bytes = self._similar_bytes = self._saved_bytes = 0
@@ -281,12 +283,24 @@ class DeltaReceiver:
         """Where a piece begins in the joined files of the content."""
         return self._pieces.bytes_of(0, span.piece) if span.piece else 0
 
+    @contextmanager
+    def _buffer(self, size: int) -> Iterator[memoryview]:
+        """Memory for one piece. At most :data:`WORKERS` pieces are built at a time."""
+        with self._building:
+            with self._lock:
+                buffer = self._buffers.pop() if self._buffers else bytearray(self.piece_bytes)
+            try:
+                yield memoryview(buffer)[:size]
+            finally:
+                with self._lock:
+                    self._buffers.append(buffer)
+
     def put_from_base(self, span: Span, source: int) -> bool:
         """Store a piece if the base has it at ``source``. Raises :class:`LocalError`."""
         is_new = not self._store.has(span.piece)
-        with self._building:
-            found = memoryview(self._base.read(source, span.length))
-            is_right = len(found) == span.length and self._store.put([span], found) == 1
+        with self._buffer(span.length) as piece:
+            is_whole = self._base.read_into(source, piece) == span.length
+            is_right = is_whole and self._store.put([span], piece) == 1
         if is_right and is_new:
             self._count_built(span, span.length)
         return is_right
@@ -301,8 +315,8 @@ class DeltaReceiver:
         """Put a piece together from the base and the ``payload`` for its lacking parts, and store
         it. False: that gave another piece. Raises :class:`LocalError`."""
         is_new = not self._store.has(span.piece)
-        with self._building:
-            piece = self._build(span, plan, payload)
+        with self._buffer(span.length) as buffer:
+            piece = self._build(span, plan, payload, buffer)
             is_right = piece is not None and self._store.put([span], piece) == 1
         if not is_right:
             with self._lock:
@@ -315,15 +329,18 @@ class DeltaReceiver:
             self._sender.pass_on(self._store.id, span, plan.lacking, named, payload)
         return is_right
 
-    def _build(self, span: Span, plan: Plan, payload: bytes) -> memoryview | None:
+    def _build(
+        self, span: Span, plan: Plan, payload: bytes, buffer: memoryview
+    ) -> memoryview | None:
         read, size = self._base.read, bytes_of(plan.lacking)
         data: bytes | memoryview | None = payload
-        if len(payload) < size:
-            reference = reference_of(plan.lacking, read)
-            if is_xor_patch(payload):
-                data = apply_xor_patch(payload, reference)
-            else:
-                data = apply_patch(payload, reference, size)
+        if len(payload) < size and is_xor_patch(payload):
+            filled = 0
+            for _, length, source in plan.lacking:
+                filled += self._base.read_into(source, buffer[filled : filled + length])
+            data = buffer[:filled] if patch_in_place(payload, buffer[:filled]) else None
+        elif len(payload) < size:
+            data = apply_patch(payload, reference_of(plan.lacking, read), size)
         if data is None or len(data) != size:
             return None
         arrived = memoryview(data)

@@ -50,6 +50,12 @@ def make_xor_patch(data: bytes | memoryview, reference: bytes) -> bytes | None:
 def apply_xor_patch(patch: bytes, reference: bytes | memoryview) -> memoryview | None:
     """The bytes that ``patch`` stands for, or None. Applied to those, it gives the reference again.
     Whatever it contains, at most five times the size of ``reference`` is allocated."""
+    data = memoryview(bytearray(reference))
+    return data if patch_in_place(patch, data) else None
+
+
+def patch_in_place(patch: bytes, reference: memoryview) -> bool:
+    """Turn ``reference`` into the bytes that ``patch`` stands for. False: the patch is invalid."""
     import numpy as np
     import zstandard
 
@@ -57,10 +63,10 @@ def apply_xor_patch(patch: bytes, reference: bytes | memoryview) -> memoryview |
     try:
         size = zstandard.frame_content_size(frame)
         if not 0 <= size <= len(reference) or size % PLANES:
-            return None
+            return False
         listed = zstandard.ZstdDecompressor().decompress(frame, allow_extra_data=False)
     except zstandard.ZstdError:
-        return None
+        return False
     planes = np.frombuffer(listed, np.uint8).reshape(PLANES, size // PLANES)
     places = planes[0].astype(np.int64)
     for plane in planes[1:3]:
@@ -69,7 +75,6 @@ def apply_xor_patch(patch: bytes, reference: bytes | memoryview) -> memoryview |
     places[1:] += 1
     places.cumsum(out=places)
     if size and places[-1] >= len(reference):
-        return None
-    data = np.frombuffer(reference, np.uint8).copy()
-    data[places] ^= planes[3]
-    return data.data
+        return False
+    np.frombuffer(reference, np.uint8)[places] ^= planes[3]
+    return True
