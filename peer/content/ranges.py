@@ -187,12 +187,13 @@ class Ranges:
     def minus(self, other: Ranges) -> Ranges:
         """The difference, in one walk over both sets."""
         left = Ranges()
-        theirs = bisect_right(other._ends, self._starts[0]) if self else 0
+        theirs = bisect_right(other._ends, self._starts[0]) if self._starts else 0
+        theirs_max = len(other._starts)
         for start, end in self:
-            while theirs < len(other) and other._ends[theirs] <= start:
+            while theirs < theirs_max and other._ends[theirs] <= start:
                 theirs += 1
             place = theirs
-            while place < len(other) and other._starts[place] < end:
+            while place < theirs_max and other._starts[place] < end:
                 if start < other._starts[place]:
                     left._append(start, other._starts[place])
                 start = other._ends[place]

@@ -76,6 +76,8 @@ if TYPE_CHECKING:
 
 TICK_S = 0.1
 """Interval of time checks and progress reports."""
+SLOW_TICK_S = 0.5
+"""In a crowd the interval grows with the time of a piece, up to this."""
 TURN_S_MAX = 1.0
 """Longer turns count as this much silence of the peers: the process was stopped or the machine
 suspended, and did not listen."""
@@ -506,7 +508,7 @@ class Download:
                     self._connections.connect(now_s)
                     self._service.invite(partial(self._peers.unreached, now_s))
                     self._search.wake()  # a neighbour ends without a notification
-                    self.changed.wait(TICK_S)
+                    self.changed.wait(self._tick_s())
                 done = self.swarm.done and self._failure is None
                 moment = self._moment()
                 now_payload_bytes = self._connections.payload_bytes
@@ -536,6 +538,12 @@ class Download:
                 error = NoSource(self._what_is_missing(now_s - alive_at_s))
                 error.timed_out = not hopeless
                 raise error
+
+    def _tick_s(self) -> float:
+        """Every tick looks at all known peers, which is wasted while few pieces arrive."""
+        if not self.swarm.in_crowd:
+            return TICK_S
+        return max(TICK_S, min(self.swarm.piece_s, SLOW_TICK_S))
 
     def _check_deadline(self, now_s: float) -> None:
         if self._options.until_s is not None and now_s >= self._options.until_s:

@@ -20,10 +20,22 @@ from tracker_raft.protocol.commands import INVITED_MAX, PeerRecord
 
 UNANSWERED_S = 0.25
 """A dialled peer that has not sent its hello after this time no longer holds a place."""
+ANSWERING_S = 5.0
+"""The same for a peer that has accepted the connection, while another one is connected. It is
+probably busy, and more dials and invitations would only add to the load of the swarm."""
 DIALLED_MAX = 64
 """Peers dialled at a time, in a swarm where many do not answer."""
 
 Entry = KnownPeer[DownloadConnection]
+
+
+def _is_overdue(entry: Entry, now_s: float, *, has_company: bool) -> bool:
+    """Whether a dialled peer should have sent its hello by now."""
+    for connection in entry.connections:
+        patience_s = ANSWERING_S if has_company and connection.is_open else UNANSWERED_S
+        if now_s - connection.dialled_at_s >= patience_s:
+            return True
+    return False
 
 
 class PeerTable(KnownPeers[DownloadConnection]):
@@ -96,15 +108,15 @@ class PeerTable(KnownPeers[DownloadConnection]):
         allows one more dial, so hundreds of dead peers hide a live one for a second or two.
         """
         held = dialled = silent = 0
+        has_company = self._has_company()
         for entry in self:
             if any(connection.greeted for connection in entry.connections):
                 held += 1
             elif entry.connections:
-                oldest_s = min(connection.dialled_at_s for connection in entry.connections)
-                if now_s - oldest_s < UNANSWERED_S:
-                    dialled += 1
-                else:
+                if _is_overdue(entry, now_s, has_company=has_company):
                     silent += 1
+                else:
+                    dialled += 1
             elif entry.silent:
                 silent += 1
         free = self._places_max - held
@@ -155,20 +167,24 @@ class PeerTable(KnownPeers[DownloadConnection]):
         """Peers that do not answer and are to be invited now
         (:mod:`peer.transfer.download.inviting`)."""
         found: list[str] = []
+        has_company = self._has_company()
         for entry in self:
             if len(found) == INVITED_MAX:
                 break
-            dialled = [connection.dialled_at_s for connection in entry.connections]
             if any(
                 connection.greeted or connection.was_invited for connection in entry.connections
             ):
                 continue
-            waited = bool(dialled) and now_s - min(dialled) >= UNANSWERED_S
+            waited = _is_overdue(entry, now_s, has_company=has_company)
             if not (waited or entry.silent) or self.useless(entry) is not None:
                 continue
             if self.invite(entry, now_s):
                 found.append(entry.peer)
         return found
+
+    def _has_company(self) -> bool:
+        """Whether some peer has sent its hello and is still connected."""
+        return any(connection.greeted for entry in self for connection in entry.connections)
 
     @property
     def wants_network(self) -> bool:

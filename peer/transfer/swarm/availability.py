@@ -28,16 +28,25 @@ class Availability:
     def gained(self, pieces: Ranges) -> None:
         """One more partial peer has ``pieces``, none of which was counted for it before."""
         if len(pieces) == 1:
-            # Most announcements are one run of pieces that are all equally rare, so one level has
-            # them all.
+            # Most announcements are a piece or two, which are found without a look at all levels.
             start, end = pieces.nth(0)
-            for number, whole in enumerate(self._levels):
-                if whole.covers(start, end):
-                    whole.remove(start, end)
-                    self._level(number + 1).add(start, end)
-                    return
+            if end - start <= FEW_RANGES:
+                while start < end:
+                    start = self._raise_first(start, end)
+                return
         for level in reversed(range(len(self._levels))):
             self._move(pieces, level, level + 1)
+
+    def _raise_first(self, start: int, end: int) -> int:
+        """Count one more peer for the first pieces of a run that are equally rare. Returns the
+        piece after them."""
+        for number, level in enumerate(self._levels):
+            if (found := level.at(start)) is not None:
+                end = min(end, found[1])
+                level.remove(start, end)
+                self._level(number + 1).add(start, end)
+                break
+        return end
 
     def dropped(self, pieces: Ranges) -> None:
         """One partial peer fewer has ``pieces``; all of them were counted for it."""

@@ -32,6 +32,8 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_brain.p
 * **receivers take turns, too**: while :data:`DELIVERING_MAX` crowded peers deliver, another one of
   them gets no request, unless it is much faster or a reader waits. Otherwise some peers receive
   from many at a time, and others from few.
+* **times follow the pieces**: what counts as late or slow grows with the measured time of a piece
+  (:class:`~peer.transfer.swarm.rates.PieceTime`), so slow links cause no duplicate requests.
 * **the seeder is spared**: while enough partial peers have requests, a complete peer gets one
   request at a time. Many peers ask it, so its uplink stays busy, and the partial peers do the rest.
 * **one copy from the publisher**: among few peers, a seeder that proposed pieces is not asked for
@@ -378,6 +380,11 @@ class Swarm:
             return True
         is_shared = len(peers) > 1 and any(one.has is not None for one in peers)
         return is_shared and all(one.is_fetcher or one.distance == 1 for one in peers)
+
+    @property
+    def piece_s(self) -> float:
+        """How long a piece usually takes to arrive."""
+        return self._piece_time.usual_s
 
     @property
     def done(self) -> bool:

@@ -4,8 +4,9 @@ Both give work to an idle peer, and both estimate how late the requests of other
 A silent peer is expected to stay silent for as long again.
 
 * **stealing**: the thief takes over the end of the latest request, if the owner would deliver it
-  :data:`STEAL_FACTOR` times later than the thief and not within :data:`STEAL_AFTER_S`. The piece in
-  transit stays with its owner, unless that is silent.
+  :data:`STEAL_FACTOR` times later than the thief, and neither within :data:`STEAL_AFTER_S` nor
+  within :data:`STEAL_AFTER_PIECES` usual times of a piece. The piece in transit stays with its
+  owner, unless that is silent.
 * **endgame**: one late piece is requested from a second peer, and from a third if the second is
   silent as well. The first one to deliver wins. Duplicate requests to peers that do send are
   limited to :data:`ENDGAME_BYTES_MAX`.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from bench.swarm_sim.scenario import MIB, UNEQUAL, Degrading, Scenario
+from bench.swarm_sim.scenario import MBIT, MIB, SCENARIOS, UNEQUAL, Degrading, Scenario
 from bench.swarm_sim.world import Outcome, simulate
 
 SMALL = Scenario("small", peers=12, pieces=24, piece_bytes=MIB)
@@ -45,3 +45,13 @@ def test_a_seed_replays_a_run() -> None:
     churn = RUNS["churn"]
     assert essence(simulate(churn, 7)) == essence(simulate(churn, 7))
     assert essence(simulate(churn, 7)) != essence(simulate(churn, 8))
+
+
+@pytest.mark.full
+def test_a_fleet_on_slow_uplinks_needs_little_more_than_one_copy_each() -> None:
+    """Broken: rules with fixed times take every piece for late, and hosts send much twice."""
+    fleet = SCENARIOS["fleet-16x10"]
+    outcome = simulate(fleet, 1)
+    one_copy_s = fleet.size / (10 * MBIT)
+    assert outcome.last_s <= 1.2 * one_copy_s
+    assert outcome.sent_copies <= 1.05
