@@ -10,9 +10,11 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
+from typing import TypeVar
 
 import click
 
@@ -23,6 +25,8 @@ from tracker_raft.testing.namespaces import Namespace, why_unavailable
 PROGRAM = (sys.executable, "-m", "peer")
 FRAME_OVERHEAD = 1514 / 1448
 """Bytes on an Ethernet link for each byte of TCP."""
+
+_Outcome = TypeVar("_Outcome")
 
 
 class Host:
@@ -118,8 +122,14 @@ class Host:
         return int(table.partition("eth0:")[2].split()[8])
 
 
+def on_each(some: Iterable[Host], action: Callable[[Host], _Outcome]) -> list[_Outcome]:
+    """Act on several hosts in parallel, but on so few that no command starves and times out."""
+    with ThreadPoolExecutor(2 * len(os.sched_getaffinity(0))) as pool:
+        return list(pool.map(action, some))
+
+
 @contextmanager
-def hosts(count: int, folder: Path) -> Iterator[list[Host]]:
+def hosts(count: int, folder: Path, *, tracker_nice: int = 0) -> Iterator[list[Host]]:
     """``count`` hosts that have joined as publishers. The first one runs the tracker."""
     if (why := why_unavailable()) is not None:
         raise click.UsageError(why)
@@ -133,17 +143,15 @@ def hosts(count: int, folder: Path) -> Iterator[list[Host]]:
             host.space.ip(
                 "link set lo up", f"addr add {host.address}/24 dev eth0", "link set eth0 up"
             )
-        _form_cluster(made)
+        _form_cluster(made, tracker_nice)
         yield made
 
 
-def _form_cluster(made: list[Host]) -> None:
+def _form_cluster(made: list[Host], tracker_nice: int) -> None:
     first = made[0]
     listen = f"{first.address}:7000"
-    first.start(
-        *PROGRAM, "node", "--id", "n1", "--data-dir", "n1", "--listen", listen, ready="leader"
-    )
+    node = "node", "--id", "n1", "--data-dir", "n1", "--listen", listen
+    first.start("nice", "-n", tracker_nice, *PROGRAM, *node, ready="leader")
     invited = first.p2p("invite", "--as", "publisher", "--uses", len(made), "--data-dir", "n1")
     line = re.findall(r"p2p\+join://[^\s']+", invited)[0]
-    for host in made:
-        host.p2p("join", line)
+    on_each(made, lambda host: host.p2p("join", line))

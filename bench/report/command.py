@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import tempfile
 import tomllib
+from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from pathlib import Path
 from subprocess import SubprocessError
@@ -11,12 +12,29 @@ from subprocess import SubprocessError
 import click
 
 from bench.harness import measure
-from bench.report import costs, delegated, first_push, page, published, training, transfers, turns
-from bench.report.figure import Measured
+from bench.report import (
+    costs,
+    delegated,
+    first_push,
+    fleet,
+    page,
+    published,
+    training,
+    transfers,
+    turns,
+)
+from bench.report.figure import Figure, Measured
 
-CASES = {
-    case.__name__.replace("_", "-"): case
-    for case in (
+Case = Callable[[Path, transfers.Scale], Iterator[Figure]]
+
+
+def _named(*cases: Case) -> dict[str, Case]:
+    return {case.__name__.replace("_", "-"): case for case in cases}
+
+
+CASES: dict[str, Case] = {
+    **{name: shape.measure for name, shape in fleet.SHAPES.items()},
+    **_named(
         transfers.large_file,
         costs.cpu,
         costs.lock,
@@ -25,7 +43,6 @@ CASES = {
         transfers.far_seeder,
         transfers.memory,
         transfers.many_files,
-        transfers.swarm,
         first_push.first_push,
         training.step,
         turns.turn,
@@ -34,7 +51,7 @@ CASES = {
         delegated.deltas,
         delegated.mirror,
         delegated.lost_copy,
-    )
+    ),
 }
 MACHINE = "{cores} cores ({cpu}), Linux {kernel}, Python {python}"
 
@@ -48,7 +65,7 @@ MACHINE = "{cores} cores ({cpu}), Linux {kernel}, Python {python}"
     type=click.FloatRange(0, min_open=True),
     help="Multiply the sizes by this, for a quick look.",
 )
-@click.option("--write", is_flag=True, help="Replace these cases' rows in docs/performance.md.")
+@click.option("--write", is_flag=True, help="Replace these cases' rows in the documentation.")
 @measure.common_options
 def report(
     chosen: tuple[str, ...], runs: int, scale: float, write: bool, as_json: bool, out: Path

@@ -20,7 +20,7 @@ CEILINGS = (
 )
 
 
-def _shown(value: float, unit: str) -> str:
+def shown(value: float, unit: str) -> str:
     if unit == "s" and value < 1:
         value, unit = 1000 * value, "ms"
     return f"{value:,.0f} {unit}" if value >= 100 else f"{value:.3g} {unit}"
@@ -32,7 +32,7 @@ def rows_of(cases: Mapping[str, Measured]) -> list[Row]:
 
 def line(row: Row, release: str) -> str:
     case = f"{row.case} ({row.note})" if row.note else row.case
-    ours, theirs = _shown(row.ours, row.unit), _shown(row.theirs, row.unit)
+    ours, theirs = shown(row.ours, row.unit), shown(row.theirs, row.unit)
     cells = case, ours, row.beside, theirs, f"**{row.ratio:.2f}**", str(row.rounds), release
     return f"| {' | '.join(cells)} |"
 
@@ -51,7 +51,7 @@ def ceilings(rows: Sequence[Row]) -> list[str]:
     for row in rows:
         if row.limit:
             rate = 2**30 / 1e9 / row.ours
-            cost = _shown(row.ours, row.unit)
+            cost = shown(row.ours, row.unit)
             lines.append(f"| {row.limit} | {cost} | {rate:.2f} GB/s | {8 * rate:.1f} Gbit/s |")
     if not lines:
         return []

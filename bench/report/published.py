@@ -1,4 +1,4 @@
-"""The published figures: ``published.json``, and the page and the plot that are made from it."""
+"""The published figures: ``published.json``, and the pages and the plot that are made from it."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-from bench.report import page
+from bench.report import headlines, page
 from bench.report.figure import Measured, Row
 
 RECORD, PAGE = Path("bench/report/published.json"), Path("docs/performance.md")
 """Within a checkout."""
+README = Path("README.md")
+"""It gets the table of :mod:`headlines` if it has the markers of :mod:`page`."""
 
 
 def load(root: Path) -> dict[str, Measured]:
@@ -31,6 +33,9 @@ def update(root: Path, new: Mapping[str, Measured], order: Sequence[str]) -> Non
         PAGE: page.replaced((root / PAGE).read_text(encoding="utf-8"), page.section(cases)),
         PAGE.parent / page.PLOT: page.plot(page.rows_of(cases)),
     }
+    readme = (root / README).read_text(encoding="utf-8")
+    if page.BEGIN in readme:
+        texts[README] = page.replaced(readme, headlines.section(cases))
     for path, text in texts.items():
         draft = root / path.with_suffix(".new")
         draft.write_text(text, encoding="utf-8")

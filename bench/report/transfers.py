@@ -16,11 +16,9 @@ from bench.harness.children import End
 from bench.harness.hosts import FRAME_OVERHEAD, PROGRAM, Host, hosts
 from bench.harness.measure import MIB, random_file, same_and_remove
 from bench.harness.memory import WarmMemory
-from bench.harness.waiting import wait_until
 from bench.report.figure import Figure
 from bench.rivals import libtorrent_ends
 
-AGENTS, UPLINK_MBIT = 8, 40
 LINK_MBIT, FLOW_MBIT = 400, 50
 DELAY_S = 0.075
 """In each direction."""
@@ -212,34 +210,6 @@ def many_files(folder: Path, scale: Scale) -> Iterator[Figure]:
             through_a_new_agent,
             pair.get(source, "--no-agent"),
         )
-
-
-def swarm(folder: Path, scale: Scale) -> Iterator[Figure]:
-    size, rounds = scale.of(100) * 10**6, min(scale.rounds, 3)
-    with hosts(1 + AGENTS, folder) as every:
-        giver, *takers = every
-        for host in every:
-            host.limit_uplink(UPLINK_MBIT)
-        for host in takers:
-            host.serve("agent")
-        wait_until(lambda: giver.p2p("agents").count(" live") == AGENTS, "all agents report")
-        seconds = []
-        for number in range(rounds):
-            random_file(giver.home / f"m{number}", size)
-            giver.serve("share", f"m{number}", "--name", f"m{number}")
-            giver.p2p("place", f"m{number}")
-            begun_s = time.perf_counter()
-            giver.p2p("rollout", f"m{number}", "--wait")
-            seconds.append(time.perf_counter() - begun_s)
-        copies = [host.sent_bytes() / FRAME_OVERHEAD / size / rounds for host in every]
-    yield Figure(
-        f"{size // 10**6} MB on the last of {AGENTS} agents, uplinks of {UPLINK_MBIT} Mbit/s",
-        "one copy over one uplink",
-        "s",
-        seconds,
-        [size * FRAME_OVERHEAD * 8 / (UPLINK_MBIT * 10**6)] * rounds,
-        f"the seeder sent {copies[0]:.2f} copies, all hosts {sum(copies):.2f}",
-    )
 
 
 def memory(folder: Path, scale: Scale) -> Iterator[Figure]:

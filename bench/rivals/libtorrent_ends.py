@@ -1,4 +1,4 @@
-"""libtorrent as the rival of ``download``: ``python -m bench.rivals.libtorrent_ends ROLE ...``.
+"""libtorrent as a rival: ``python -m bench.rivals.libtorrent_ends ROLE ...``.
 
 * ``torrent SOURCE OUT [TRACKER]``: make a torrent of a file.
 * ``seed TORRENT DIRECTORY [HOST]``: says ``{"port": n}``; each line it is then sent is answered
@@ -6,11 +6,14 @@
 * ``fetch TORRENT DIRECTORY [HOST SEEDER_HOST]``: says ``{"port": n}``; the line it is then sent
   is a list of ports to connect to; says ``{"begun", "ended"}`` on the monotonic clock, and serves
   on until its standard input ends.
+* ``member TORRENT DIRECTORY HOST seed|fetch``: one host of a swarm, with libtorrent's defaults for
+  a local network. Says ``{"port": n}``; the line it is then sent lists ``[host, port]`` of the
+  members to connect to; says ``{"ended"}`` when it has the file, and serves on in the same way.
 
-It is driven at its best: its own preset for seeding boxes, plain TCP without encryption, no
-choking, queues as deep as they pay (deeper ones are slower: the seeder searches them), SHA-1
-torrents, which cost it less than SHA-256. Counted from the first connection until it says that
-every piece is verified and written.
+In the other roles it is driven at its best: its own preset for seeding boxes, plain TCP without
+encryption, no choking, queues as deep as they pay (deeper ones are slower: the seeder searches
+them), SHA-1 torrents, which cost it less than SHA-256. Counted from the first connection until it
+says that every piece is verified and written.
 """
 
 from __future__ import annotations
@@ -62,25 +65,44 @@ def settings(lt: Any, host: str = HOST) -> dict[str, Any]:
     return {name: value for name, value in chosen.items() if name in known}
 
 
-def make_torrent(source: Path, out: Path, tracker: str = "") -> None:
+def default_settings(lt: Any, host: str) -> dict[str, Any]:
+    return {
+        "listen_interfaces": f"{host}:0",
+        "alert_mask": int(lt.alert.category_t.status_notification),
+        "enable_dht": False,
+        "enable_lsd": False,
+        "enable_natpmp": False,
+        "enable_upnp": False,
+        # It chokes no peer at a private address, but does not count 198.18.0.0/15 among those.
+        "unchoke_slots_limit": -1,
+    }
+
+
+def make_torrent(source: Path, out: Path, tracker: str = "", *, tuned: bool = True) -> None:
+    """Unless it is ``tuned``, libtorrent chooses the size of the pieces and their hashes."""
     import libtorrent as lt
 
     # The old calls: they are in every 2.x, their successors in the newest only.
     warnings.simplefilter("ignore", DeprecationWarning)
     files = lt.file_storage()
     lt.add_files(files, str(source))
-    torrent = lt.create_torrent(files, PIECE_BYTES, lt.create_torrent.v1_only)
+    if tuned:
+        torrent = lt.create_torrent(files, PIECE_BYTES, lt.create_torrent.v1_only)
+    else:
+        torrent = lt.create_torrent(files)
     if tracker:
         torrent.add_tracker(tracker)
     lt.set_piece_hashes(torrent, str(source.parent))
     out.write_bytes(lt.bencode(torrent.generate()))
 
 
-def _start(torrent: str, directory: str, seeding: bool, host: str) -> tuple[Any, Any]:
+def _start(
+    torrent: str, directory: str, seeding: bool, host: str, *, tuned: bool = True
+) -> tuple[Any, Any]:
     """A session with the torrent in it, listening."""
     import libtorrent as lt
 
-    chosen: Any = settings(lt, host)
+    chosen: Any = settings(lt, host) if tuned else default_settings(lt, host)
     session = lt.session(chosen)
     until_s = time.monotonic() + STARTED_S
     parameters = lt.add_torrent_params()
@@ -119,6 +141,16 @@ def fetch(torrent: str, directory: str, host: str = HOST, seeders: str = HOST) -
     sys.stdin.read()
 
 
+def member(torrent: str, directory: str, host: str, *, seeding: bool) -> None:
+    session, handle = _start(torrent, directory, seeding=seeding, host=host, tuned=False)
+    for address, port in json.loads(sys.stdin.readline()):
+        handle.connect_peer((address, port))
+    if not seeding:
+        _wait_until_finished(session)
+    say(ended=time.monotonic())
+    sys.stdin.read()
+
+
 def _wait_until_finished(session: Any) -> None:
     import libtorrent as lt
 
@@ -139,6 +171,8 @@ def main(role: str, *rest: str) -> None:
             seed(torrent, directory, *hosts)
         case "fetch", torrent, directory, *hosts:
             fetch(torrent, directory, *hosts)
+        case "member", torrent, directory, host, ("seed" | "fetch") as part:
+            member(torrent, directory, host, seeding=part == "seed")
         case _:
             raise SystemExit(__doc__)
 

@@ -73,6 +73,11 @@ RUNS = [
         "a turn passes to the next of 4 hosts",
         needs_namespaces,
     ),
+    run(
+        "report --case swarm --runs 1 --scale 0.01",
+        "1 MB on the last of 8 agents, uplinks of 40 Mbit/s",
+        needs_namespaces,
+    ),
     *(
         slow(f"report --case {case} --runs 1 --scale 0.125", figure, needs_namespaces, *marks)
         for case, figure, *marks in (

@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 
 from bench.harness.measure import ROOT
-from bench.report import page, published
+from bench.report import headlines, page, published
+from bench.report.command import CASES
 from bench.report.figure import Figure, Measured, Row
 
 PLOT = published.PAGE.parent / page.PLOT
-FILES = published.RECORD, published.PAGE, PLOT
+FILES = published.RECORD, published.PAGE, PLOT, published.README
 
 
 @pytest.fixture
@@ -39,7 +40,7 @@ def test_a_ceiling_is_one_gib_divided_by_its_cost() -> None:
     assert table.splitlines()[2:] == ["| a core | 0.5 s/GiB | 2.15 GB/s | 17.2 Gbit/s |"]
 
 
-def test_the_page_and_the_plot_show_the_stored_figures(checkout: Path) -> None:
+def test_the_pages_and_the_plot_show_the_stored_figures(checkout: Path) -> None:
     published.update(checkout, {}, list(published.load(checkout)))
     for path in FILES:
         assert (checkout / path).read_bytes() == (ROOT / path).read_bytes()
@@ -61,3 +62,25 @@ def test_measuring_one_case_replaces_only_its_rows(checkout: Path) -> None:
     }
     assert "- Release 9.9.9 on 96 cores: `small-file`." in after
     assert "a tiny get" in (checkout / PLOT).read_text("utf-8")
+
+
+def test_every_headline_names_a_case() -> None:
+    assert {one.case for one in headlines.HEADLINES} <= set(CASES)
+
+
+def test_the_readme_leads_with_the_fleet_and_shows_what_was_not_measured(checkout: Path) -> None:
+    readme = checkout / published.README
+    readme.write_text(f"before\n{page.BEGIN}\nold\n{page.END}\nafter\n", "utf-8")
+    fleet = [
+        Row("the last agent", "one copy", "s", 22, 20, 1),
+        Row("8 hosts", "libtorrent", "s", 22, 36, 1, "left out"),
+    ]
+    step = [Row("a step", "the first push", "s", 0.5, 4, 1, "2 % were sent")]
+    new = {"swarm": Measured("9", "m", fleet), "step": Measured("9", "m", step)}
+    published.update(checkout, new, list(new))
+    lines = readme.read_text("utf-8").splitlines()
+    _, _, first, second, *others = (line for line in lines if line.startswith("|"))
+    assert (lines[0], lines[-1]) == ("before", "after")
+    assert first == "| 8 hosts | 22 s | libtorrent: 36 s |"
+    assert second == "| `swarm-32` | not measured | |"
+    assert "| a step (2 % were sent) | 500 ms | the first push: 4 s |" in others

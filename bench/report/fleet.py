@@ -1,0 +1,174 @@
+"""One file reaches many hosts with limited uplinks: agents, then libtorrent on the same links."""
+
+from __future__ import annotations
+
+import os
+import statistics
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from importlib.util import find_spec
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import psutil
+
+from bench.harness.children import End
+from bench.harness.hosts import FRAME_OVERHEAD, PROGRAM, Host, hosts, on_each
+from bench.harness.measure import random_file, same_and_remove
+from bench.harness.waiting import LIMIT_S
+from bench.report.figure import Figure
+from bench.report.transfers import Scale
+from bench.rivals import libtorrent_ends
+
+NAME = "model"
+ROUNDS_MAX = 3
+TRACKER_NICE = -15
+"""In a fleet, the tracker and the operator's commands do not share their cores with the agents."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cost:
+    """What one distribution took. The bytes and the CPU time are divided among the receivers."""
+
+    seconds: float
+    copies_sent: float
+    cpu_s: float
+
+
+def _busy_s() -> float:
+    """The whole machine's CPU time, because the kernel charges no process for much of a network."""
+    spent = psutil.cpu_times()
+    return float(spent.user + spent.nice + spent.system + spent.irq + spent.softirq)
+
+
+class Fleet:
+    """The tracker's host, a seeder with the file, and the receivers."""
+
+    def __init__(self, every: Sequence[Host], size: int, mbit: int) -> None:
+        self._every, self._size = every, size
+        self._tracker, self._seeder, *self._receivers = every
+        self._source = self._seeder.home / NAME
+        random_file(self._source, size)
+        on_each([self._seeder, *self._receivers], lambda host: host.limit_uplink(mbit))
+
+    def _sent_bytes(self) -> int:
+        return sum(host.sent_bytes() for host in self._every)
+
+    def _cost(self, distribute: Callable[[], None]) -> Cost:
+        os.sync()
+        sent, busy_s, begun_s = self._sent_bytes(), _busy_s(), time.perf_counter()
+        distribute()
+        count = len(self._receivers)
+        return Cost(
+            seconds=time.perf_counter() - begun_s,
+            copies_sent=(self._sent_bytes() - sent) / self._size / count,
+            cpu_s=(_busy_s() - busy_s) / count,
+        )
+
+    def by_agents(self) -> Cost:
+        sharing = self._seeder.serve("share", NAME, "--name", NAME)
+        # The paths show each agent's copy. A `get` would fetch what the agent lacks.
+        agents = on_each(
+            self._receivers, lambda host: host.serve("agent", "--paths", host.home / "paths")
+        )
+        self._tracker.p2p("agents", "--wait", len(agents))
+
+        def roll_out() -> None:
+            for words in (("place", NAME), ("rollout", NAME, "--wait")):
+                self._tracker.run("nice", "-n", TRACKER_NICE, *PROGRAM, *words)
+
+        cost = self._cost(roll_out)
+        for host in self._receivers:
+            subprocess.run(["cmp", self._source, host.home / "paths" / NAME], check=True)
+        for process in (sharing, *agents):  # idle agents would count as the rival's CPU time
+            process.kill()
+            process.wait()
+        return cost
+
+    def by_libtorrent(self) -> Cost:
+        torrent = self._seeder.home / "torrent"
+        libtorrent_ends.make_torrent(self._source, torrent, tuned=False)
+        swarm = [self._seeder, *self._receivers]
+        with ExitStack() as ends:
+
+            def start(host: Host) -> End:
+                part = "seed" if host is self._seeder else "fetch"
+                arguments = "member", str(torrent), str(host.home), host.address, part
+                end = End(*arguments, module=libtorrent_ends.__name__, enter=host.space.enter)
+                return ends.enter_context(end)
+
+            members = on_each(swarm, start)
+            places = [
+                (host.address, member.said["port"])
+                for host, member in zip(swarm, members, strict=True)
+            ]
+
+            def connect_and_wait() -> None:
+                for number, member in enumerate(members):
+                    member.tell(places[:number])  # one connection joins each pair
+                for member in members:
+                    if not member.speaks_within(LIMIT_S):
+                        raise TimeoutError(f"libtorrent did not finish within {LIMIT_S:g} s")
+                    member.hear()
+
+            cost = self._cost(connect_and_wait)
+        for host in self._receivers:
+            same_and_remove(self._source, host.home / NAME)
+        return cost
+
+
+def _spent(costs: Sequence[Cost]) -> str:
+    copies = statistics.median(cost.copies_sent for cost in costs)
+    cpu_s = statistics.median(cost.cpu_s for cost in costs)
+    return f"hosts sent {100 * copies:.0f} %, and each used {cpu_s:.1f} s of CPU"
+
+
+@dataclass(frozen=True, slots=True)
+class Shape:
+    agents: int
+    megabytes: int
+    mbit: int
+
+    def measure(self, folder: Path, scale: Scale) -> Iterator[Figure]:
+        """Without libtorrent, this gives our own row and then raises ImportError."""
+        megabytes, has_rival = scale.of(self.megabytes), find_spec("libtorrent") is not None
+        ours, theirs = [], []
+        for _ in range(min(scale.rounds, ROUNDS_MAX)):
+            with (
+                TemporaryDirectory(dir=folder) as homes,
+                hosts(2 + self.agents, Path(homes), tracker_nice=TRACKER_NICE) as every,
+            ):
+                fleet = Fleet(every, megabytes * 10**6, self.mbit)
+                ours.append(fleet.by_agents())
+                if has_rival:
+                    theirs.append(fleet.by_libtorrent())
+        seconds = [cost.seconds for cost in ours]
+        yield Figure(
+            f"{megabytes} MB on the last of {self.agents} agents, uplinks of {self.mbit} Mbit/s",
+            "one copy over one uplink",
+            "s",
+            seconds,
+            [megabytes * FRAME_OVERHEAD * 8 / self.mbit] * len(seconds),
+            f"our {_spent(ours)}",
+        )
+        if not has_rival:
+            raise ImportError("the rival libtorrent is absent: pip install '.[bench]'")
+        yield Figure(
+            f"{self.agents} hosts fetch {megabytes} MB, uplinks of {self.mbit} Mbit/s",
+            "libtorrent",
+            "s",
+            seconds,
+            [cost.seconds for cost in theirs],
+            f"libtorrent's {_spent(theirs)}",
+        )
+
+
+SHAPES = {
+    "swarm": Shape(agents=8, megabytes=100, mbit=40),
+    "swarm-16": Shape(agents=16, megabytes=80, mbit=20),
+    "swarm-16-slow": Shape(agents=16, megabytes=40, mbit=10),
+    "swarm-32": Shape(agents=32, megabytes=40, mbit=10),
+}
