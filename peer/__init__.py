@@ -15,7 +15,7 @@ The packages, in the order to read them. The docstring of each one lists its mod
 
 * :mod:`peer.content`: manifests, pieces and ranges. Pure.
 * :mod:`peer.tasks`: scopes, loops and shared jobs, which own the threads.
-  :mod:`peer.http_thread` runs an HTTP port as such a task.
+  :mod:`peer.support.http_thread` runs an HTTP port as such a task.
 * :mod:`peer.trackers`: the one interface to the trackers.
 * :mod:`peer.files`: the user's files, shared or being written by a download.
 * :mod:`peer.transfer`: moves pieces between peers, and from origins.
@@ -32,8 +32,7 @@ The packages, in the order to read them. The docstring of each one lists its mod
 import logging
 from typing import TYPE_CHECKING
 
-from peer import former_modules
-from tracker_raft import exports
+from tracker_raft.support import exports
 
 if TYPE_CHECKING:
     from peer.api import fetch as fetch
@@ -47,6 +46,7 @@ if TYPE_CHECKING:
     from peer.content.manifest import Manifest as Manifest
     from peer.content.manifest import Symlink as Link  # noqa: F401 deprecated
     from peer.content.manifest import Symlink as Symlink
+    from peer.fetching.resolver import Resolved as Resolved
     from peer.files.partial import BeingFetched as BeingFetched
     from peer.limits import PeerLimits as PeerLimits
     from peer.node import Peer as Peer
@@ -60,7 +60,6 @@ if TYPE_CHECKING:
     from peer.transfer.download.downloader import Cancelled as Cancelled
     from peer.transfer.download.downloader import Download as Download
     from peer.transfer.download.downloader import NoSource as NoSource
-    from peer.transfer.fetcher.resolver import Resolved as Resolved
     from tracker_raft.settings import Settings as Settings
 
 
@@ -72,7 +71,7 @@ else:
             "api": "fetch follow list_files open path share",
             "content.manifest": "FileEntry Kind Manifest Symlink",
             "transfer.download.downloader": "Cancelled Download NoSource",
-            "transfer.fetcher.resolver": "Resolved",
+            "fetching.resolver": "Resolved",
             "limits": "PeerLimits",
             "node": "Peer Settings",
             "progress": "Fetched Progress",
@@ -81,8 +80,6 @@ else:
         },
         renamed={"Link": "Symlink"},
     )
-
-former_modules.install()
 
 # The program that uses the package configures logging.
 logging.getLogger(__name__).addHandler(logging.NullHandler())

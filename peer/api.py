@@ -17,15 +17,15 @@ from peer.content.manifest import Manifest
 from peer.node import Peer
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.publishing import Shared
-from tracker_raft.arguments import (
+from tracker_raft.config import Address
+from tracker_raft.settings import Settings
+from tracker_raft.support.arguments import (
     Duration,
     Rate,
     checked,
     in_seconds,
 )
-from tracker_raft.config import Address
-from tracker_raft.settings import Settings
-from tracker_raft.unused import must_enter, must_iterate
+from tracker_raft.support.unused import must_enter, must_iterate
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 

@@ -10,19 +10,19 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from peer.fetching.cancelling import cancellable
 from peer.files.destination import partials_of_others
 from peer.files.partial import remove_left
 from peer.node import Peer
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download.latest_version import RETRY_S, Follow, check_followed
-from peer.transfer.fetcher.cancelling import cancellable
-from tracker_raft.backoff import backoff_s
 from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.errors import BadRequest, LocalError, NotFound, NotTrusted, P2PError
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord
-from tracker_raft.system import real_time as time
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.system import real_time as time
 
 STALLED_S: Final = 1.0
 """A fetch without progress for this long checks for a newer version, and again at this interval."""

@@ -9,14 +9,14 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Any
 
-from peer.former_limits import Former, with_former_fields
-from tracker_raft import deprecated
-from tracker_raft.arguments import (
-    check_fields,
-)
+from peer.support.former_limits import Former, with_former_fields
 from tracker_raft.config import KIB, MIB
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN
-from tracker_raft.structs import dataclass
+from tracker_raft.support import deprecated
+from tracker_raft.support.arguments import (
+    check_fields,
+)
+from tracker_raft.support.structs import dataclass
 
 PEER_PROTOCOL_VERSION = 1
 """Version of the peer protocol, sent in the first frame of a connection."""
@@ -85,7 +85,7 @@ class PeerLimits:
     """An incoming connection whose peer reads nothing for this long is closed."""
 
     former_fields: tuple[tuple[str, Any], ...] = field(default=(), repr=False, kw_only=True)
-    """Internal: the deprecated fields that were given (:mod:`peer.former_limits`)."""
+    """Internal: the deprecated fields that were given (:mod:`peer.support.former_limits`)."""
     patience_s = deprecated.attribute("patience_s", "stall_timeout_s")
 
     def __post_init__(self) -> None:

@@ -18,9 +18,12 @@ from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Self
 
-from peer.collector import close_outside_collector
 from peer.content.manifest import Manifest
-from peer.counters import FetchCounters
+from peer.fetching.cancelling import cancellable
+from peer.fetching.fetcher import Fetcher
+from peer.fetching.host import Host
+from peer.fetching.resolver import Resolved, Resolver
+from peer.fetching.sources import Sources
 from peer.files import scan
 from peer.files.listing import list_path
 from peer.files.resume import LocalPieces
@@ -28,11 +31,13 @@ from peer.files.selection import Selection
 from peer.files.shareable import check_each
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
+from peer.support.collector import close_outside_collector
+from peer.support.counters import FetchCounters
 from peer.tasks import Scope
 from peer.trackers import Trackers, adapted, native
-from peer.transfer.announce.copies import COPIES_POLL_S, wait_for_copies
 from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
+from peer.transfer.announce.other_seeders import COPIES_POLL_S, wait_for_copies
 from peer.transfer.announce.publishing import (
     Shared,
     publish_each,
@@ -43,19 +48,8 @@ from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from peer.transfer.fetcher.cancelling import cancellable
-from peer.transfer.fetcher.fetcher import Fetcher
-from peer.transfer.fetcher.host import Host
-from peer.transfer.fetcher.resolver import Resolved, Resolver
-from peer.transfer.fetcher.sources import Sources
 from peer.transfer.protocol.replies import asked_text
 from peer.transfer.protocol.tls import PeerTls
-from tracker_raft.arguments import (
-    Duration,
-    Rate,
-    checked_methods,
-    in_seconds,
-)
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
@@ -68,18 +62,24 @@ from tracker_raft.protocol.commands import (
     parse_content_hex,
 )
 from tracker_raft.settings import NO_AGENT, PieceEncryption, Settings, pieces_of, trackers_meant
-from tracker_raft.system import real_time as time
-from tracker_raft.system.cancel import interrupting
-from tracker_raft.system.this_machine import host_name
+from tracker_raft.support.arguments import (
+    Duration,
+    Rate,
+    checked_methods,
+    in_seconds,
+)
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.cancel import interrupting
+from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
-    from peer.monitoring import PeerMonitoring
+    from peer.fetching.opening import Opener
     from peer.reading.index import Index
     from peer.store import ContentStore
-    from peer.transfer.fetcher.opening import Opener
+    from peer.transfer.monitoring import PeerMonitoring
     from peer.transfer.origin.fetching import Read
     from peer.transfer.origin.lingering import Lingering
-    from tracker_raft.http.port import Handler
+    from tracker_raft.support.http.port import Handler
 
 
 @checked_methods
@@ -219,7 +219,7 @@ class Peer:
 
     def _serve_http(self, bind: str) -> PeerMonitoring:
         # Imported here: it loads libraries that others do not need.
-        from peer.monitoring import PeerMonitoring
+        from peer.transfer.monitoring import PeerMonitoring
 
         return PeerMonitoring(
             bind, self._service, self._fetches, self.trackers.identity, self.scope
@@ -603,8 +603,8 @@ class Peer:
         """That of this process: a forked one cannot use the threads of its parent."""
         if (opener := self._openers.get(os.getpid())) is None:
             # Imported here: most programs open nothing.
+            from peer.fetching.opening import Opener
             from peer.reading.reader import Reader
-            from peer.transfer.fetcher.opening import Opener
 
             made = Opener(self.sources, lambda scope: Reader(self, scope))
             if (opener := self._openers.setdefault(os.getpid(), made)) is not made:

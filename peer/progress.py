@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import deque
 from pathlib import Path
 
-from tracker_raft import deprecated
 from tracker_raft.protocol.commands import ContentId
-from tracker_raft.structs import dataclass
+from tracker_raft.support import deprecated
+from tracker_raft.support.structs import dataclass
 
 RATE_WINDOW_S = 3.0
 

@@ -20,7 +20,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from peer.files.hash_cache import ENVIRONMENT
-from tracker_raft.system import port_range
+from tracker_raft.support.system import port_range
 from tracker_raft.testing.plugin import reserve_ports
 
 os.environ[ENVIRONMENT] = "off"  # for the processes that tests start as well

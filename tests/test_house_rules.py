@@ -68,7 +68,7 @@ PURE_WITHOUT_LABEL = {
     "tracker_raft/server/invitations.py",
     "tracker_raft/server/peer_polls.py",
     "tracker_raft/versions.py",
-    "tracker_raft/wire.py",
+    "tracker_raft/protocol/wire.py",
 }
 
 EDGES = {
@@ -197,9 +197,9 @@ PRINTS = {"echo", "secho", "style", "echo_via_pager", "prompt", "confirm", "prog
 """What click prints with."""
 LOG_SET_UP = {"StreamHandler", "FileHandler", "Formatter", "basicConfig", "lastResort", "handlers"}
 PRINTING_ROOMS = {
-    "tracker_raft/output/printing.py",  # the one place
-    "tracker_raft/output/log_format.py",  # the formatters of the log
-    "tracker_raft/output/screen.py",  # lines that replace each other
+    "tracker_raft/support/output/printing.py",  # the one place
+    "tracker_raft/support/output/log_format.py",  # the formatters of the log
+    "tracker_raft/support/output/screen.py",  # lines that replace each other
     "peer/cli/bar.py",  # progress bars, of texts that pass through `shown` in display.py
 }
 
@@ -239,7 +239,8 @@ def test_everything_that_is_shown_passes_through_one_function() -> None:
         for what, line in printing(path)
     ]
     offenders(
-        found, "what is shown goes through tracker_raft.output.printing or a formatter of the log"
+        found,
+        "what is shown goes through tracker_raft.support.output.printing or a formatter of the log",
     )
     assert all(list(printing(ROOT / room)) for room in PRINTING_ROOMS), "a room that prints nothing"
 
@@ -263,7 +264,7 @@ def test_pure_modules_use_no_clock_socket_task_or_file() -> None:
 
 
 WALL_CLOCK = {
-    "tracker_raft/system/process_start.py": "the start of a process, for earlier releases",
+    "tracker_raft/support/system/process_start.py": "the start of a process, for earlier releases",
     "peer/cli/store.py": "how long ago, for people",
     "peer/agent/guard.py": "the age of a file, also after a restart",
     "peer/gateways/hub/xet.py": "clients expect the end of a token by it",
@@ -283,18 +284,18 @@ WALL_CLOCK = {
     "tracker_raft/cli/status.py": "days that are left of certificates",
     "tracker_raft/server/authorities.py": "from when on a certificate is valid",
     "tracker_raft/server/own_certificate.py": "certificates end by it",
-    "tracker_raft/monitoring/monitor.py": "what happened when, for people",
-    "tracker_raft/monitoring/stats.py": "when it was made",
+    "tracker_raft/admin/monitoring/monitor.py": "what happened when, for people",
+    "tracker_raft/admin/monitoring/stats.py": "when it was made",
     "tracker_raft/server/requests.py": "no signature is from the future",
     "tracker_raft/server/server.py": "certificates end by it",
-    "tracker_raft/backup/take.py": "when it was made",
-    "tracker_raft/backup/authorities.py": "when it was made",
-    "tracker_raft/backup/regular.py": "the age of backups, also after a restart",
-    "tracker_raft/doctor/cluster.py": "compares the clocks of machines",
+    "tracker_raft/admin/backup/take.py": "when it was made",
+    "tracker_raft/admin/backup/authorities.py": "when it was made",
+    "tracker_raft/admin/backup/regular.py": "the age of backups, also after a restart",
+    "tracker_raft/admin/doctor/cluster.py": "compares the clocks of machines",
     "tracker_raft/server/admin.py": "others compare their clocks with it",
     "tracker_raft/cluster/launch.py": "when it was made",
-    "tracker_raft/backup/recover.py": "age of what lies on disk",
-    "tracker_raft/backup/restore.py": "when it was made",
+    "tracker_raft/admin/backup/recover.py": "age of what lies on disk",
+    "tracker_raft/admin/backup/restore.py": "when it was made",
     "tracker_raft/testing/campaign.py": "when it was made",
 }
 """Modules that look at the wall clock, each with what for."""

@@ -26,20 +26,24 @@ The modules, in the order to read them:
 
 * :mod:`tracker_raft.errors`: all errors, divided by whether the operation happened
 * :mod:`tracker_raft.config`, :mod:`tracker_raft.settings`: limits and timing; settings of the user
-* :mod:`tracker_raft.switch_settings`: the commands that an agent runs for a switch. Pure
-* :mod:`tracker_raft.values`: sizes, rates, durations, hashes and labels as people type them. Pure
-* :mod:`tracker_raft.arguments`, :mod:`tracker_raft.unused`: check the calls of the public API
-* :mod:`tracker_raft.wire`: frames; :mod:`tracker_raft.protocol`: operations, replies and log
-  entries
+* :mod:`tracker_raft.support.switch_settings`: the commands that an agent runs for a switch. Pure
+* :mod:`tracker_raft.support.values`: sizes, rates, durations, hashes and labels as people type
+  them. Pure
+* :mod:`tracker_raft.support.arguments`, :mod:`tracker_raft.support.unused`: check the calls of the
+  public API
+* :mod:`tracker_raft.protocol.wire`: frames; :mod:`tracker_raft.protocol`: operations, replies and
+  log entries
 * :mod:`tracker_raft.machine`: the replicated state machine. Pure
 * :mod:`tracker_raft.raft`: consensus
 * :mod:`tracker_raft.server`: serves clients; :mod:`tracker_raft.node`: one tracker process
 * :mod:`tracker_raft.client`: ``TrackerClient``; :mod:`tracker_raft.cluster`: ``Cluster``
-* :mod:`tracker_raft.backup`: backup, restore and recovery; :mod:`tracker_raft.cli`: the commands
+* :mod:`tracker_raft.admin.backup`: backup, restore and recovery; :mod:`tracker_raft.cli`: the
+  commands
 * :mod:`tracker_raft.testing`: chaos testing
-* :mod:`tracker_raft.boundary`, :mod:`tracker_raft.versions`, :mod:`tracker_raft.exports`,
-  :mod:`tracker_raft.net`, :mod:`tracker_raft.output`, :mod:`tracker_raft.structs`,
-  :mod:`tracker_raft.system`: used by all of them
+* :mod:`tracker_raft.support.boundary`, :mod:`tracker_raft.versions`,
+  :mod:`tracker_raft.support.exports`, :mod:`tracker_raft.support.net`,
+  :mod:`tracker_raft.support.output`, :mod:`tracker_raft.support.structs`,
+  :mod:`tracker_raft.support.system`: used by all of them
 
 The package does not depend on ``peer``.
 """
@@ -47,7 +51,7 @@ The package does not depend on ``peer``.
 import logging
 from typing import TYPE_CHECKING
 
-from tracker_raft import exports
+from tracker_raft.support import exports, former_modules
 from tracker_raft.versions import SOFTWARE
 
 if TYPE_CHECKING:
@@ -178,6 +182,8 @@ else:
     )
 
 __version__ = SOFTWARE
+
+former_modules.install()
 
 # A program that uses the package decides what becomes of its log.
 logging.getLogger(__name__).addHandler(logging.NullHandler())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tracker_raft.system import entry
+from tracker_raft.support.system import entry
 
 if TYPE_CHECKING:
     import click

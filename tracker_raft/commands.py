@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tracker_raft import deprecated
 from tracker_raft.protocol import commands
+from tracker_raft.support import deprecated
 
 _RENAMED = {"BY_WORD": "BY_NAME", "UNSOURCED_MAX_MS": "UNSEEDED_MAX_MS", "Watch": "WatchChanges"}
 

@@ -13,11 +13,11 @@ import re
 from dataclasses import field
 from pathlib import Path
 
-from tracker_raft.arguments import (
+from tracker_raft.errors import BadRequest
+from tracker_raft.support.arguments import (
     check_fields,
 )
-from tracker_raft.errors import BadRequest
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 KIB = 1024
 MIB = 1024 * KIB
@@ -319,7 +319,7 @@ HTTP_PORT_OFFSET = 80
 
 @dataclass(frozen=True, slots=True)
 class HttpConfig:
-    """The HTTP port of one tracker (:mod:`tracker_raft.monitoring`)."""
+    """The HTTP port of one tracker (:mod:`tracker_raft.admin.monitoring`)."""
 
     bind: Address
     is_default: bool = False

@@ -22,14 +22,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
-from tracker_raft.boundary import Boundary
+from tracker_raft.admin.monitoring.monitor import Monitor
+from tracker_raft.admin.monitoring.source import DiskFacts, Source
 from tracker_raft.config import Member, NodeConfig
 from tracker_raft.errors import LocalError, Removed
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import Protection
-from tracker_raft.monitoring.monitor import Monitor
-from tracker_raft.monitoring.source import DiskFacts, Source
 from tracker_raft.raft.log.directory import Directory, DiskWriter, ThreadWriter
 from tracker_raft.raft.log.inline_sync import DiskTrust
 from tracker_raft.raft.log.segments import Identity
@@ -41,9 +40,10 @@ from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server.admin import Admin
 from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.server import Server
-from tracker_raft.system import descriptors, readiness
-from tracker_raft.system.few_events import FewEvents
-from tracker_raft.system.own_files import FILE_MODE, make_directories, open_own
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.system import descriptors, readiness
+from tracker_raft.support.system.few_events import FewEvents
+from tracker_raft.support.system.own_files import FILE_MODE, make_directories, open_own
 
 log = logging.getLogger(__name__)
 

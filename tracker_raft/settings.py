@@ -17,26 +17,26 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final, Self
 
-from tracker_raft.arguments import (
-    check_fields,
-    checked,
-)
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.protocol.fields import brief
-from tracker_raft.structs import dataclass
-from tracker_raft.switch_settings import (
+from tracker_raft.support.arguments import (
+    check_fields,
+    checked,
+)
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.switch_settings import (
     SWITCH_TIMEOUT_S,
     NameCommand,
     command_of,
     name_commands_of,
     timeout_of,
 )
-from tracker_raft.system.own_files import read_own
-from tracker_raft.system.user_dirs import APP, user_config, user_state
-from tracker_raft.values import decoded, rate_of, switch_of, text_of
+from tracker_raft.support.system.own_files import read_own
+from tracker_raft.support.system.user_dirs import APP, user_config, user_state
+from tracker_raft.support.values import decoded, rate_of, switch_of, text_of
 
 TRACKERS_ENV: Final = "P2P_TRACKERS"
 CONFIG_ENV: Final = "P2P_CONFIG"

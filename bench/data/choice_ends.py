@@ -24,7 +24,7 @@ import peer
 from bench.harness.ends import HOST, reserved_port, say
 from bench.swarm_sim.selections import CHOICES
 from peer.limits import PeerLimits
-from peer.throttle import TokenBucket
+from peer.support.throttle import TokenBucket
 from peer.transfer.announce.trackers import PeerFinder
 from peer.transfer.download.downloader import Download
 from peer.transfer.download.interfaces import TrackerView

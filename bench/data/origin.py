@@ -32,7 +32,7 @@ from bench.data.small import TMPFS
 from bench.harness import measure
 from bench.harness.children import End
 from bench.harness.fleets import OurFleet
-from peer.throttle import Throttle
+from peer.support.throttle import Throttle
 from tracker_raft import TrackerClient
 from tracker_raft.cluster.ports import HOST
 from tracker_raft.testing.namespaces import NamespaceNetwork, why_unavailable

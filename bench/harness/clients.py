@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 
 from bench.harness import measure
 from tracker_raft.config import Address
-from tracker_raft.net import sockets
+from tracker_raft.support.net import sockets
 
 Place = tuple[str, int]
 """Host and port."""

@@ -19,7 +19,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, Self
 from urllib.parse import parse_qs, quote, unquote, urlsplit
 
-from peer.throttle import Throttle
+from peer.support.throttle import Throttle
 
 LFS_BYTES = 10_000
 PAGE = 3

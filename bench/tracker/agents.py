@@ -23,9 +23,9 @@ import click
 
 from bench.harness import fleets, measure
 from bench.tracker.load import FRAME_BYTES_MAX
-from tracker_raft import wire
 from tracker_raft.client import TrackerClient
 from tracker_raft.config import PROTOCOL_VERSION, Address
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import (
     AgentReport,
     AwaitAssignments,

@@ -26,8 +26,8 @@ from pathlib import Path
 import msgpack
 
 from peer.limits import PEER_PROTOCOL_VERSION
-from tracker_raft import wire
 from tracker_raft.config import PROTOCOL_VERSION, Address, is_loopback
+from tracker_raft.protocol import wire
 
 IDLE_CONNECTIONS = 500
 """At each address; of the other kinds:"""

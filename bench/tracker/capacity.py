@@ -21,7 +21,7 @@ import click
 import psutil
 
 from bench.harness import measure
-from tracker_raft.backup.take import take_snapshot
+from tracker_raft.admin.backup.take import take_snapshot
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.config import Address, ClientConfig

@@ -22,10 +22,9 @@ from typing import Any
 import msgpack
 
 from bench.harness import measure
-from tracker_raft import wire
 from tracker_raft.config import PROTOCOL_VERSION, MachineLimits
 from tracker_raft.errors import Refused, from_wire
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, wire
 
 FRAME_BYTES_MAX = 1024 * 1024
 FIRST_ID = 1 << 20

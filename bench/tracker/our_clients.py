@@ -12,9 +12,8 @@ from collections.abc import Callable, Sequence
 
 from bench.harness.clients import Client, Place, Tally
 from bench.tracker.load import FIRST_ID, FRAME_BYTES_MAX, PIECE_BYTES, packed, sessions
-from tracker_raft import wire
 from tracker_raft.config import PROTOCOL_VERSION
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, wire
 from tracker_raft.protocol.commands import Level, Lookup, NewFile
 from tracker_raft.protocol.entries import pack_operation
 

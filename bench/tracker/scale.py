@@ -32,7 +32,7 @@ from bench.harness.clients import Client, Tally
 from bench.tracker.our_clients import OurLookups, our_publishes
 from bench.tracker.publish import Contender
 from bench.tracker.snapshot import filled
-from tracker_raft.backup.take import take_snapshot
+from tracker_raft.admin.backup.take import take_snapshot
 from tracker_raft.client import TrackerClient
 from tracker_raft.config import Address
 from tracker_raft.machine import TrackerMachine

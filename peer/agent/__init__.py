@@ -28,5 +28,5 @@ In the order to read it:
 * :mod:`watchdog`: ends an agent that has lost its store, socket or threads
 * :mod:`ownership`: one agent for each store, and one socket; :mod:`process` finds and stops it
 
-Programs reach it through :mod:`peer.gateways`, and find it by :mod:`peer.agent.client`.
+Programs reach it through :mod:`peer.gateways`, and find it by :mod:`peer.support.agent_socket`.
 """

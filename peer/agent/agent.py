@@ -27,7 +27,7 @@ from peer.store.local.directory import Readers
 from peer.store.local.location import advertised
 from peer.trackers import Trackers
 from tracker_raft.errors import LocalError
-from tracker_raft.system.user_dirs import user_state
+from tracker_raft.support.system.user_dirs import user_state
 
 WATCH_S: Final = 1.0
 """Between two looks at what the agent needs."""

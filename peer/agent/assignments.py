@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from peer.agent.heartbeat import CALL_S, RETRY_S, Heartbeat
 from peer.agent.interfaces import Transfers
 from peer.agent.plan import Duty, is_staged
-from peer.boundary import BOUNDARY
+from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.trackers import Trackers, is_outage
 from tracker_raft.client import Assignments

@@ -24,8 +24,8 @@ from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.origin.fetching import Read
 from tracker_raft.errors import Forbidden, NotFound, P2PError
-from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import AgentReport
+from tracker_raft.support.output.units import size
 
 AT_ONCE_MAX: Final = 4
 """Placed names that are read at a time."""

@@ -7,8 +7,8 @@ from collections import deque
 from itertools import islice
 from typing import Final
 
-from tracker_raft.output.escape import shown
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
+from tracker_raft.support.output.escape import shown
 
 FIRST_LINES: Final = 200
 """Logged as they come."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 
 from peer.agent.assignments import AssignmentWatch
-from peer.agent.copies import CopyReports
+from peer.agent.copy_reports import CopyReports
 from peer.agent.fetches import Fetches
 from peer.agent.guard import FORMER_S, TrackerGuard, forget_former, note_holder
 from peer.agent.heartbeat import Heartbeat

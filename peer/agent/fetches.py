@@ -19,8 +19,8 @@ from peer.tasks import Job, Jobs, Scope
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import ContentId
+from tracker_raft.support.output.units import size
 
 FETCHES_MAX: Final = 64
 """At a time. Each has some threads."""

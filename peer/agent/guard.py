@@ -10,7 +10,7 @@ from peer.agent.heartbeat import CALL_S, LEASE_S
 from peer.files.destination import explained
 from peer.store.disk import DISK, Disk
 from peer.trackers import Trackers
-from peer.transfer.announce.copies import PEERS_ASKED
+from peer.transfer.announce.other_seeders import PEERS_ASKED
 from tracker_raft.errors import LocalError, NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol.commands import AgentState, FileRecord
 

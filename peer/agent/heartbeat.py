@@ -26,7 +26,7 @@ from tracker_raft.errors import (
     Unsupported,
 )
 from tracker_raft.protocol.commands import FAILURES_MAX, REPORTS_MAX, AgentReport
-from tracker_raft.system.this_machine import host_name
+from tracker_raft.support.system.this_machine import host_name
 
 LEASE_S: Final = 60.0
 REPORTS_PER_LEASE: Final = 3

@@ -13,19 +13,19 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from peer.agent.client.location import connect, sockets_of
 from peer.files.destination import explained
 from peer.store.disk import DISK
+from peer.support.agent_socket.location import connect, sockets_of
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import check_peer
 from tracker_raft.settings import NO_AGENT
-from tracker_raft.system.own_files import (
+from tracker_raft.support.system.own_files import (
     FILE_MODE,
     make_directories,
     open_own,
     require_own_directory,
 )
-from tracker_raft.system.this_machine import host_name
+from tracker_raft.support.system.this_machine import host_name
 
 OWNER_NAME: Final = "agent"
 """The file in a store that its agent has locked. It has the peer id."""

@@ -15,11 +15,11 @@ from typing import Final
 from peer.agent.reports import cut_message
 from peer.tasks import Cancel, Job, Jobs, Scope
 from peer.trackers import is_outage
-from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.agents import AgentReport, FetchState
 from tracker_raft.protocol.placed_repos import mark_of
-from tracker_raft.structs import dataclass
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.structs import dataclass
 
 RETRY_S: Final = 10.0
 """After a failure. Doubled each time: an origin may be large, and its hash wrong."""

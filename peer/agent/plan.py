@@ -22,12 +22,12 @@ from typing import Final, NamedTuple, Protocol
 
 from peer.agent.reports import failure_report, progress_report
 from peer.progress import Progress
-from tracker_raft.backoff import backoff_s
 from tracker_raft.protocol.agents import AgentReport
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import time_of
 from tracker_raft.protocol.staging import STAGED_AT_MS
-from tracker_raft.structs import dataclass
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.structs import dataclass
 
 RETRY_MIN_S: Final = 5.0
 RETRY_MAX_S: Final = 60.0

@@ -17,15 +17,15 @@ from typing import Final
 
 import psutil
 
-from peer.agent.client.connection import AgentFailed, LocalAgent
-from peer.agent.client.location import connect, sockets_of
 from peer.agent.ownership import OWNER_NAME
 from peer.store.local.location import store_beside
+from peer.support.agent_socket.connection import AgentFailed, LocalAgent
+from peer.support.agent_socket.location import connect, sockets_of
 from tracker_raft.cluster.process import GONE_POLL_S, KILL_TIMEOUT_S
 from tracker_raft.cluster.state import ProcessMark
 from tracker_raft.errors import LocalError
-from tracker_raft.structs import dataclass
-from tracker_raft.system.own_files import is_locked
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.own_files import is_locked
 
 STOP_GRACE_S: Final = 30.0
 """Between SIGTERM and SIGKILL."""

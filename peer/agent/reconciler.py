@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, Final
 
 from peer.agent.assignments import Assigned
-from peer.agent.copies import UNLISTED, UNLISTED_S, CopyReports
+from peer.agent.copy_reports import UNLISTED, UNLISTED_S, CopyReports
 from peer.agent.fetches import ContentFetch, Fetches
 from peer.agent.heartbeat import CALL_S, LEASE_S, RETRY_S, Heartbeat
 from peer.agent.interfaces import Origins
@@ -40,8 +40,8 @@ from peer.agent.plan import (
 from peer.agent.reports import failure_report, has_grown
 from peer.agent.serving import StoreServing
 from peer.agent.switches import Switches, Versions
-from peer.boundary import BOUNDARY
 from peer.store import ContentStore, Snapshot
+from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.trackers import Trackers, had_outage, is_outage
 from peer.transfer.download.downloader import NoSource
@@ -49,7 +49,7 @@ from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import AgentReport, FileRecord
 from tracker_raft.protocol.failure_phrases import NO_PEER
 from tracker_raft.protocol.placed_repos import mark_of
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 LOOK_S: Final = 2.0
 """Between two looks at the store, which other processes change too."""

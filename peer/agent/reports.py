@@ -15,7 +15,7 @@ from tracker_raft.protocol.agents import (
     FetchState,
 )
 from tracker_raft.protocol.copies import CONTENTS_MAX
-from tracker_raft.system.user_dirs import APP
+from tracker_raft.support.system.user_dirs import APP
 
 _CAUSE_BYTES: Final = 70
 _CURE_BYTES: Final = 80

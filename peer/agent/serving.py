@@ -14,9 +14,9 @@ from functools import partial
 from typing import Final
 
 from peer.agent.interfaces import Transfers
-from peer.boundary import BOUNDARY
 from peer.files.scan import Scanned
 from peer.store import ContentStore
+from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
 

@@ -30,13 +30,13 @@ from peer.agent.switch_commands import Interrupted, Switch
 from peer.tasks import Cancel
 from peer.tasks.scope import Closing
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.output.escape import shown
 from tracker_raft.protocol.fields import brief
 from tracker_raft.settings import Settings
-from tracker_raft.switch_settings import command_and_limit
-from tracker_raft.system.locks import lock_within
-from tracker_raft.system.own_files import make_directories, open_own, other_writer
-from tracker_raft.system.readiness import SOCKET_ENV
+from tracker_raft.support.output.escape import shown
+from tracker_raft.support.switch_settings import command_and_limit
+from tracker_raft.support.system.locks import lock_within
+from tracker_raft.support.system.own_files import make_directories, open_own, other_writer
+from tracker_raft.support.system.readiness import SOCKET_ENV
 
 LOCKS: Final = "switch-locks"
 """A directory of the store."""

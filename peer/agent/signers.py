@@ -15,7 +15,7 @@ from tracker_raft.errors import P2PError
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.agents import LABELS_MAX
-from tracker_raft.system.own_files import read_own
+from tracker_raft.support.system.own_files import read_own
 
 SIGNERS_LABEL: Final = "signers"
 FIRST_ONLY: Final = "first"

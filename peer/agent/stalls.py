@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from typing import Final
 
-from peer.agent.copies import CopyReports
+from peer.agent.copy_reports import CopyReports
 from peer.agent.heartbeat import CALL_S, Heartbeat
 from peer.agent.interfaces import Transfers
 from peer.agent.reports import failure_report

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from peer.tasks import Cancel
 from tracker_raft.errors import LocalError
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 class Interrupted(LocalError):

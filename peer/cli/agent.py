@@ -28,16 +28,16 @@ from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_o
 from tracker_raft.cli.value_types import SIZE, Duration, Parsed
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.escape import shown
-from tracker_raft.output.printing import echo, echo_lines
-from tracker_raft.output.units import duration, size
 from tracker_raft.protocol.agents import HOST_LABEL
-from tracker_raft.switch_settings import SWITCH_TIMEOUT_S, command_of
-from tracker_raft.system.descriptors import raise_limit
-from tracker_raft.system.readiness import pauses_until_ready
-from tracker_raft.system.stopping import stopped_by_signals
-from tracker_raft.system.streams import as_text
-from tracker_raft.values import labels_of
+from tracker_raft.support.output.escape import shown
+from tracker_raft.support.output.printing import echo, echo_lines
+from tracker_raft.support.output.units import duration, size
+from tracker_raft.support.switch_settings import SWITCH_TIMEOUT_S, command_of
+from tracker_raft.support.system.descriptors import raise_limit
+from tracker_raft.support.system.readiness import pauses_until_ready
+from tracker_raft.support.system.stopping import stopped_by_signals
+from tracker_raft.support.system.streams import as_text
+from tracker_raft.support.values import labels_of
 
 if TYPE_CHECKING:
     from peer.agent.core import AgentCore

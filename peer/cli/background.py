@@ -22,11 +22,11 @@ from peer.store.local.places import Kind, recorded
 from tracker_raft.cli.common import APP, EXIT_FAILED
 from tracker_raft.cluster.process import child_environment, release, start_logged
 from tracker_raft.errors import LocalError
-from tracker_raft.output.printing import echo, echo_lines
 from tracker_raft.settings import NO_AGENT
-from tracker_raft.system.own_files import make_directories, require_own_directory
-from tracker_raft.system.stopping import stopped_by_signals
-from tracker_raft.system.user_dirs import user_runtime, user_state
+from tracker_raft.support.output.printing import echo, echo_lines
+from tracker_raft.support.system.own_files import make_directories, require_own_directory
+from tracker_raft.support.system.stopping import stopped_by_signals
+from tracker_raft.support.system.user_dirs import user_runtime, user_state
 
 COMMAND: Final = (sys.executable, "-P", "-m", "peer", "agent")
 """``-P``: do not import modules from the working directory."""

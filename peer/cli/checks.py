@@ -14,7 +14,7 @@ from peer.files.scan import share_name
 from tracker_raft.cli.common import check_no_path
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import check_new_name, parse_content_hex, split_reference
-from tracker_raft.system.streams import as_text
+from tracker_raft.support.system.streams import as_text
 
 Callback = Callable[[click.Context, click.Parameter, Any], Any]
 

@@ -26,10 +26,10 @@ from tracker_raft.cli.common import EXIT_FAILED, emit_json, given_path, json_opt
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import LocalError
-from tracker_raft.output.printing import echo
-from tracker_raft.output.units import size
-from tracker_raft.structs import dataclass
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.output.units import size
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.stopping import stopped_by_signals
 
 RANDOM_BYTES = 256 * 1024 * 1024
 CHUNK_BYTES = 1024 * 1024

@@ -17,7 +17,7 @@ from peer.tasks import Scope, interrupted_by
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.command_process import CommandProcess
 from tracker_raft.errors import P2PError
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 PIECE_BYTES = 512 * 1024
 WRITES = "demo/writes/"

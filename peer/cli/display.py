@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from peer.agent.client import events
 from peer.progress import Fetched, Progress
+from peer.support.agent_socket import events
 from tracker_raft.cli.common import emit_json
-from tracker_raft.output.escape import shown
-from tracker_raft.output.printing import echo
-from tracker_raft.output.units import duration, size
+from tracker_raft.support.output.escape import shown
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.output.units import duration, size
 
 LINE_INTERVAL_S = 2.0
 JSON_INTERVAL_S = 0.5

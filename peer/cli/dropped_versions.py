@@ -7,9 +7,9 @@ from contextlib import contextmanager
 
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import P2PError
-from tracker_raft.output.hints import quoted_command
-from tracker_raft.output.printing import echo
-from tracker_raft.output.units import first_few
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.output.units import first_few
 
 ASK_S = 2.0
 """Trackers that do not answer delay the command by no more than this."""

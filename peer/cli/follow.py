@@ -27,9 +27,9 @@ from tracker_raft.cli.common import check_no_path, downloads_dir, emit_json, err
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import P2PError
-from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import FileRecord
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.stopping import stopped_by_signals
 
 TRACKERS_DEADLINE_S = 60.0
 """The command ends if no tracker answers for this long."""

@@ -12,7 +12,7 @@ from peer.transfer.announce.service import parse_bind
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import check_name
-from tracker_raft.system.streams import as_text
+from tracker_raft.support.system.streams import as_text
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 

@@ -13,9 +13,9 @@ from peer.cli.gateways import gateway_address, opened_names
 from peer.gateways.hub.options import DEFAULT_BIND, MirrorOptions
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.printing import echo
 from tracker_raft.protocol.placed_repos import from_browser
-from tracker_raft.system.streams import as_text
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.streams import as_text
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 

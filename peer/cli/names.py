@@ -16,9 +16,6 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Placement, Rollout, TrackerClient
 from tracker_raft.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
 from tracker_raft.errors import LocalError, NotFound, P2PError
-from tracker_raft.output.hints import quoted_command
-from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import first_few, size
 from tracker_raft.protocol.commands import (
     FileRecord,
     Level,
@@ -27,7 +24,10 @@ from tracker_raft.protocol.commands import (
     parse_content_hex,
     split_version,
 )
-from tracker_raft.values import hex_digits
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.output.printing import echo, print_table
+from tracker_raft.support.output.units import first_few, size
+from tracker_raft.support.values import hex_digits
 
 PEERS_SHOWN_MAX = 200
 level_option = click.option(

@@ -17,10 +17,10 @@ from tracker_raft.cli.selection import cluster_meant
 from tracker_raft.cli.value_types import RATE, time_option
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.output.printing import echo
 from tracker_raft.settings import PieceEncryption, pieces_of
-from tracker_raft.system.user_dirs import NO_HOME, user_cache
-from tracker_raft.values import text_of
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.user_dirs import NO_HOME, user_cache
+from tracker_raft.support.values import text_of
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 

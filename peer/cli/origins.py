@@ -13,9 +13,6 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import DIGEST, RATE
 from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.errors import BadRequest, NotFound, UnknownOperation
-from tracker_raft.output.hints import quoted_command
-from tracker_raft.output.printing import echo, with_typed_options
-from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import (
     Level,
     check_new_name,
@@ -23,7 +20,10 @@ from tracker_raft.protocol.commands import (
 )
 from tracker_raft.protocol.origins import READERS, READERS_MAX
 from tracker_raft.protocol.placed_repos import is_repo, repo_url
-from tracker_raft.system.streams import as_text
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.output.printing import echo, with_typed_options
+from tracker_raft.support.output.units import size
+from tracker_raft.support.system.streams import as_text
 
 
 def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:

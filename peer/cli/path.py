@@ -16,8 +16,8 @@ from peer.cli.options import (
 from peer.node import Peer
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.output.printing import echo
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.stopping import stopped_by_signals
 
 
 @click.command(

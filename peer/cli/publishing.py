@@ -13,8 +13,8 @@ from peer.content.file_filter import compile_patterns
 from peer.files.listing import Listing, list_path
 from peer.files.selection import Selection
 from tracker_raft.cli.common import emit_json
-from tracker_raft.output.printing import echo
-from tracker_raft.output.units import size
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.output.units import size
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 

@@ -31,11 +31,11 @@ from tracker_raft.client import Rollout, RolloutHost
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.rollout_wait import Wait
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.printing import echo, echo_lines
-from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import check_tag
 from tracker_raft.protocol.placements import RolloutState
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.output.printing import echo, echo_lines
+from tracker_raft.support.output.units import size
+from tracker_raft.support.system.stopping import stopped_by_signals
 
 
 @click.command(

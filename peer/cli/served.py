@@ -6,7 +6,7 @@ import threading
 from contextlib import suppress
 
 from tracker_raft.errors import LocalError
-from tracker_raft.output.printing import echo
+from tracker_raft.support.output.printing import echo
 
 LINGER_S = 2.0
 """A share without contents refuses peers for this long before it ends. That exceeds the interval at

@@ -23,9 +23,9 @@ from typing import Any, Self
 from peer.files.destination import place_in
 from peer.progress import Progress
 from tracker_raft.errors import LocalError
-from tracker_raft.structs import dataclass
-from tracker_raft.system.own_files import open_own
-from tracker_raft.system.process_start import start_time, wall_clock_start_s
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.own_files import open_own
+from tracker_raft.support.system.process_start import start_time, wall_clock_start_s
 
 INTERVAL_S = 0.5
 """Shortest time between two writes of one file."""

@@ -12,8 +12,6 @@ from typing import Any
 
 import click
 
-from peer.agent.client.connection import AgentFailed, LocalAgent
-from peer.agent.client.location import find_socket
 from peer.cli.display import progress
 from peer.cli.options import default_store, store_option
 from peer.store import ContentStore, Snapshot, StoredContent
@@ -22,16 +20,18 @@ from peer.store.local.bindings import Bindings
 from peer.store.local.location import find_store
 from peer.store.local.versions import VersionPaths
 from peer.store.room import Stays
+from peer.support.agent_socket.connection import AgentFailed, LocalAgent
+from peer.support.agent_socket.location import find_socket
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
 from tracker_raft.cli.value_types import Parsed
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
-from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import duration, first_few, size
-from tracker_raft.system.stopping import stopped_by_signals
-from tracker_raft.system.streams import as_text
-from tracker_raft.values import hex_digits, size_of, text_of
+from tracker_raft.support.output.printing import echo, print_table
+from tracker_raft.support.output.units import duration, first_few, size
+from tracker_raft.support.system.stopping import stopped_by_signals
+from tracker_raft.support.system.streams import as_text
+from tracker_raft.support.values import hex_digits, size_of, text_of
 
 ID_CHARS = 16
 """Shown of a content id. The start of one is enough to name a content."""

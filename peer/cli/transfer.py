@@ -55,12 +55,12 @@ from tracker_raft.cli.selection import trackers_option
 from tracker_raft.client.shortfalls import unserved
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import BadRequest, Conflict, P2PError
-from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import duration, size
 from tracker_raft.protocol.commands import BATCH_FILES_MAX
 from tracker_raft.protocol.signatures import Signature
-from tracker_raft.system.stopping import stopped_by_signals
-from tracker_raft.system.user_dirs import user_state
+from tracker_raft.support.output.printing import echo, print_table
+from tracker_raft.support.output.units import duration, size
+from tracker_raft.support.system.stopping import stopped_by_signals
+from tracker_raft.support.system.user_dirs import user_state
 
 LEAVING_S = 0.5
 """For the trackers to say whether others have a copy."""

@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink
 from peer.content.ranges import Ranges
 from tracker_raft.errors import BadRequest
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 PATTERNS_MAX = 100
 SHOWN_MAX = 5

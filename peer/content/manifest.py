@@ -42,7 +42,7 @@ from peer.content.pieces import HASH_BYTES, PieceMap
 from peer.limits import ManifestLimits
 from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.protocol.commands import check_int
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 FORMAT = 1
 LIMITS = ManifestLimits()

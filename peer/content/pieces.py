@@ -12,7 +12,7 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 HASH_BYTES = 32
 

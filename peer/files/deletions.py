@@ -12,7 +12,7 @@ from pathlib import Path
 
 from peer.files.destination import is_directory, is_filled, is_partial
 from peer.files.final_name import KEPT
-from tracker_raft.output.units import first_few
+from tracker_raft.support.output.units import first_few
 
 _log = logging.getLogger(__name__)
 

@@ -34,7 +34,7 @@ from peer.files.mounts import is_mount_point, keeps_modes, keeps_names, mount_be
 from peer.transfer.protocol.replies import asked_name
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import FileRecord
-from tracker_raft.system.streams import UTF8_HINT, names_are_utf8
+from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
 
 PART_NAME_BYTES_MAX = 200
 """Bytes of the final name in that of the partial, which must stay below 255 bytes."""

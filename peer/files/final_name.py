@@ -12,7 +12,7 @@ from pathlib import Path
 from peer.files.destination import exists, is_directory, is_filled, is_partial
 from peer.files.removal import make_writable, remove
 from tracker_raft.errors import LocalError
-from tracker_raft.system import syscalls
+from tracker_raft.support.system import syscalls
 
 RENAME_NOREPLACE = 1
 RENAME_EXCHANGE = 2

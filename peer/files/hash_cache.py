@@ -43,9 +43,9 @@ import msgpack
 
 from peer.content.pieces import HASH_BYTES
 from tracker_raft.config import MIB
-from tracker_raft.structs import dataclass
-from tracker_raft.system import real_time as time
-from tracker_raft.system.user_dirs import user_cache
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.user_dirs import user_cache
 
 ENVIRONMENT = "P2P_HASH_CACHE"
 """The folder of the cache; ``off`` disables it."""

@@ -32,8 +32,8 @@ from peer.files.mounts import type_name
 from peer.files.selection import Selection
 from peer.files.shareable import check_empty
 from tracker_raft.errors import BadRequest, LocalError, TooLarge
-from tracker_raft.structs import dataclass
-from tracker_raft.system.streams import UTF8_HINT, names_are_utf8
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
 
 if TYPE_CHECKING:
     from peer.files.ignore_file import IgnoreFile

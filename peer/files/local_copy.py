@@ -15,8 +15,8 @@ from peer.files.scan import Scanned, scan
 from peer.progress import Fetched, Progress
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import ContentId, FileRecord
-from tracker_raft.structs import dataclass
-from tracker_raft.system import real_time as time
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
 
 OTHERS_POLL_S = 0.2
 SCANS_MAX = 3

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from tracker_raft.errors import LocalError
-from tracker_raft.system import descriptors, syscalls
+from tracker_raft.support.system import descriptors, syscalls
 
 OPEN_FILES_MAX = 128
 SHARE_OF_LIMIT = 8

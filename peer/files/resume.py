@@ -32,8 +32,8 @@ from peer.content.ranges import Ranges
 from peer.files.holes import next_data
 from peer.files.scan import SourceFile
 from peer.tasks.parallel import in_parallel
-from tracker_raft.structs import dataclass
-from tracker_raft.system import syscalls
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import syscalls
 
 THREADS_MAX = 4
 """Each has a buffer of one piece, up to 4 MiB."""

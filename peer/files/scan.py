@@ -31,8 +31,8 @@ from peer.files.listing import SourceFile as SourceFile
 from peer.files.shareable import check_manifest_size
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import LocalError
-from tracker_raft.structs import dataclass
-from tracker_raft.system import syscalls
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import syscalls
 
 SLICE_BYTES = 16 * 1024 * 1024
 """Hashed by one task; small files are combined to about this size."""

@@ -16,7 +16,7 @@ from peer.files.hash_cache import stamps_of
 from peer.files.open_files import OpenFiles, fill
 from peer.files.scan import Scanned
 from tracker_raft.errors import Busy, Damaged, LocalError
-from tracker_raft.system.descriptors import SHORT
+from tracker_raft.support.system.descriptors import SHORT
 
 RENEWALS_MAX = 3
 """Times that a file is hashed in a row while its times keep changing."""

@@ -68,8 +68,8 @@ from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.failure_phrases import NO_SPACE
-from tracker_raft.system import real_time as time
-from tracker_raft.system.syscalls import release, reserve
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.syscalls import release, reserve
 
 _log = logging.getLogger(__name__)
 

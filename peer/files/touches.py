@@ -19,7 +19,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tracker_raft.system.write_watch import WriteWatch
+from tracker_raft.support.system.write_watch import WriteWatch
 
 WATCHED_BYTES_MIN = 32 * 1024 * 1024
 """A smaller content is written in less time than it takes the kernel to end a watch."""

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from tracker_raft.errors import Forbidden
-from tracker_raft.http.messages import Request, is_own_host
-from tracker_raft.net.local_users import is_own_user
 from tracker_raft.protocol.commands import parse_content_hex
-from tracker_raft.structs import dataclass
+from tracker_raft.support.http.messages import Request, is_own_host
+from tracker_raft.support.net.local_users import is_own_user
+from tracker_raft.support.structs import dataclass
 
 OWN_SITES: Final = ("", "none", "same-origin")
 """What a browser says if no page of others has caused a request."""

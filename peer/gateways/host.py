@@ -28,14 +28,14 @@ from peer.gateways.http.interface import Interface
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.s3.gateway import S3Gateway
 from peer.gateways.s3.options import S3Options
-from peer.http_thread import HttpThread
 from peer.node import Peer
 from peer.reading.reader import Reader
 from peer.store import ContentStore
 from peer.store.local.directory import Readers
+from peer.support.http_thread import HttpThread
 from peer.trackers import Trackers
-from tracker_raft.http.port import DATA
-from tracker_raft.switch_settings import command_of, name_commands_of, timeout_of
+from tracker_raft.support.http.port import DATA
+from tracker_raft.support.switch_settings import command_of, name_commands_of, timeout_of
 
 if TYPE_CHECKING:
     from peer.gateways.hub.mirror import Mirror

@@ -26,9 +26,9 @@ from peer.files.selection import Selection
 from peer.node import Peer
 from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.run import Push
-from tracker_raft.arguments import Duration, Selector, as_text, in_seconds
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.settings import NO_AGENT, Settings
+from tracker_raft.support.arguments import Duration, Selector, as_text, in_seconds
 
 __all__ = ["NotPushed", "NotRolledOut", "Push", "PushRequest", "Pushed", "push"]
 

@@ -21,9 +21,9 @@ from peer.pushing.request import NotPushed, PushRequest
 from peer.pushing.restarts import expected
 from tracker_raft.client import AgentRecord, TrackerClient
 from tracker_raft.errors import NotFound, Unavailable
-from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.support.output.units import size
 
 MANIFEST_S: Final = 5.0
 

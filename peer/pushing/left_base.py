@@ -28,7 +28,7 @@ from peer.transfer.delta import pushed_files
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import FileRecord
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 BYTES_MIN: Final = 32 * 1024
 """Less than this is never sent as a delta."""

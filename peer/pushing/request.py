@@ -18,8 +18,8 @@ from tracker_raft.protocol.commands import (
     check_tag,
     split_reference,
 )
-from tracker_raft.structs import dataclass
-from tracker_raft.values import labels_of
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.values import labels_of
 
 COPIES: Final = 2
 """Without a number: on other hosts, or on as many as there are."""

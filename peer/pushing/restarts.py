@@ -13,7 +13,7 @@ from typing import Final
 
 from tracker_raft.client import AgentRecord
 from tracker_raft.protocol.agents import HOST_LABEL, AgentState
-from tracker_raft.values import labels_of
+from tracker_raft.support.values import labels_of
 
 RESTART_S: Final = 15.0
 """A push waits for an agent until this long after it stopped. The systemd units pause for 5 s."""

@@ -6,9 +6,9 @@ from collections.abc import Collection
 
 from peer.pushing.request import NotPushed, PushRequest
 from tracker_raft.client import TrackerClient
-from tracker_raft.output.hints import quoted_command
-from tracker_raft.output.units import first_few
 from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.output.units import first_few
 
 
 def check_placed(client: TrackerClient, request: PushRequest) -> None:

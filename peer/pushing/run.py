@@ -14,9 +14,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, Final, Protocol, TypeVar
 
-from peer.agent.client.connection import AgentFailed, LocalAgent
-from peer.agent.client.location import sockets_of
 from peer.content.manifest import content_id
+from peer.fetching.cancelling import cancellable, reading_until
 from peer.files.changes import change_since, was_written_to
 from peer.files.listing import Listing, list_path
 from peer.files.scan import HashProgress, Scanned, hashed
@@ -37,6 +36,8 @@ from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
 from peer.pushing.staged import Transaction
 from peer.pushing.unstaged import Unstaged
+from peer.support.agent_socket.connection import AgentFailed, LocalAgent
+from peer.support.agent_socket.location import sockets_of
 from peer.tasks import Cancel, interrupted_by
 from peer.tasks.foreign import cancelled_after
 from peer.trackers import is_outage
@@ -44,7 +45,6 @@ from peer.transfer.announce.publishing import check_holds, version_meant
 from peer.transfer.delta import pushed_files
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled
-from peer.transfer.fetcher.cancelling import cancellable, reading_until
 from tracker_raft.client import AgentRecord, Rollout
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, is_unreachable
@@ -62,8 +62,8 @@ from tracker_raft.errors import (
 from tracker_raft.protocol.commands import FileRecord, NewFile, Tag
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.wide_tags import check_tags_allowed
-from tracker_raft.system import real_time as time
-from tracker_raft.system.cancel import interrupting
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import WIDE_TAGS_SINCE
 
 POLL_S: Final = 0.2

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, BinaryIO
 
-from peer.at_exit import close_at_exit
-from peer.collector import close_outside_collector
+from peer.support.at_exit import close_at_exit
+from peer.support.collector import close_outside_collector
 from tracker_raft.errors import LocalError
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ import threading
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from peer.fetching.resolver import Resolved
 from peer.tasks import Cancel, Scope, Slots
-from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import Unavailable
 
 if TYPE_CHECKING:

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final
 
 from peer.content.file_filter import select_files
 from peer.content.manifest import Manifest
+from peer.fetching.resolver import Resolved
 from peer.files.scan import SourceFile
 from peer.reading.file import Source, VerifiedFile, linger_s
 from peer.reading.index import Index
@@ -36,10 +37,9 @@ from peer.tasks import Cancel, Scope, result_of
 from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
-from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import Busy, Damaged, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
     from peer.agent.fetches import ContentFetch, Fetches

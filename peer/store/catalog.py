@@ -20,7 +20,7 @@ from peer.store.eviction import Total
 from peer.store.files import ContentFiles
 from peer.store.inventory import Inventory, StoredContent
 from peer.store.layout import ContentDirectory, StoreLayout
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 HISTORY_MAX: Final = 4096
 """Changes that :meth:`Catalog.changed_since` remembers."""

@@ -13,7 +13,7 @@ from peer.files.holes import is_hole, zero_hash
 from peer.files.open_files import fill
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import Damaged, LocalError
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 HEALS_MAX: Final = 3
 """How often one read or copy has damaged files fetched again. More is a failing disk."""

@@ -38,7 +38,7 @@ from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.store.disk import DISK
 from peer.store.file_times import date_after, state_of
 from tracker_raft.errors import LocalError
-from tracker_raft.system.descriptors import SHORT
+from tracker_raft.support.system.descriptors import SHORT
 
 SMALL_BYTES = 64 * 1024
 """A file up to this size is copied with one read and one write, without looking for holes."""

@@ -30,10 +30,10 @@ from typing import Final, NamedTuple
 
 from peer.files import removal
 from peer.store.under_way import watched
-from tracker_raft.system import real_time as time
-from tracker_raft.system.disk_traffic import bytes_written
-from tracker_raft.system.syscalls import sync_file_system
-from tracker_raft.system.this_machine import boot_id
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.disk_traffic import bytes_written
+from tracker_raft.support.system.syscalls import sync_file_system
+from tracker_raft.support.system.this_machine import boot_id
 
 Place = str | Path
 

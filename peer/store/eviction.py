@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import NamedTuple, Protocol
 
 from tracker_raft.errors import P2PError
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 FileSizes = Mapping[bytes, int]
 """The different files of a content (:mod:`peer.store.files`), with their sizes."""

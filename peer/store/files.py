@@ -12,7 +12,7 @@ import hashlib
 from collections.abc import Mapping, Sequence
 
 from peer.content.manifest import FileEntry, Manifest
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 def file_key(entry: FileEntry, piece_bytes: int) -> bytes:

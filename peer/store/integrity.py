@@ -22,7 +22,7 @@ from peer.store.files import file_key, file_keys
 from peer.store.inventory import Inventory, StoredFile
 from peer.store.layout import ContentDirectory, StoreLayout
 from peer.store.verification import VerificationPass, confirm, restore
-from peer.throttle import Throttle
+from peer.support.throttle import Throttle
 from tracker_raft.errors import LocalError
 
 SYNCED_FILES_MAX: Final = 64

@@ -12,7 +12,7 @@ from peer.files.scan import Scanned, SourceFile
 from peer.store.file_times import is_marked, state_of
 from peer.store.files import ContentFiles, file_keys, files_of
 from peer.store.layout import ContentDirectory, StoreLayout
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

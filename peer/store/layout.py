@@ -48,8 +48,8 @@ from pathlib import Path
 from peer.store.disk import DISK, Disk
 from peer.store.file_times import mark
 from tracker_raft.errors import LocalError
-from tracker_raft.structs import dataclass
-from tracker_raft.system.own_files import require_own_directory
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.own_files import require_own_directory
 
 FORMAT = 1
 """Raised when an older release would misread or damage a store."""

@@ -33,8 +33,8 @@ from peer.store.files import ContentFiles, file_keys
 from peer.store.inventory import Inventory
 from peer.store.layout import StoreLayout
 from tracker_raft.errors import LocalError
-from tracker_raft.output.units import size as shown
 from tracker_raft.protocol.failure_phrases import NO_ROOM
+from tracker_raft.support.output.units import size as shown
 
 _NOTHING = ContentFiles(0, {})
 

@@ -13,8 +13,8 @@ from peer.files.scan import SourceFile
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.store.disk import Disk
 from peer.store.file_times import is_marked, mark
-from tracker_raft.structs import dataclass
-from tracker_raft.system.descriptors import SHORT
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.descriptors import SHORT
 
 SAVE_BYTES = 256 * 1024 * 1024
 """The position is saved whenever so much was read."""

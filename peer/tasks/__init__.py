@@ -16,7 +16,7 @@
 * :mod:`foreign`: fits in a caller's event, and a call that nothing can wake.
 * :mod:`waiting`: waits that a token ends, for futures and for :class:`Slots`.
 
-The one cancellation token is :class:`~tracker_raft.system.cancel.Cancel`.
+The one cancellation token is :class:`~tracker_raft.support.system.cancel.Cancel`.
 """
 
 from peer.tasks.jobs import Job, Jobs
@@ -24,7 +24,7 @@ from peer.tasks.pool import Pool
 from peer.tasks.runner import Runner
 from peer.tasks.scope import Loop, Scope
 from peer.tasks.waiting import Slots, result_of, wait_for
-from tracker_raft.system.cancel import Cancel, interrupted_by
+from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 __all__ = [
     "Cancel",

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Final, TypeVar
 
 from peer.tasks.scope import Closing, Scope
-from tracker_raft.system.cancel import Cancel, interrupted_by
+from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 T = TypeVar("T")
 

@@ -19,8 +19,8 @@ from typing import Any, Generic, TypeVar
 
 from peer.tasks.scope import Closing, Loop, Scope
 from tracker_raft.errors import Busy, P2PError
-from tracker_raft.structs import dataclass
-from tracker_raft.system.cancel import Cancel
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.cancel import Cancel
 
 T = TypeVar("T")
 K = TypeVar("K", bound=Hashable)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 
 from tracker_raft.errors import Busy
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
     from peer.tasks.scope import Loop

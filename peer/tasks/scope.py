@@ -18,10 +18,10 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any, Final, Self, TypeVar
 
-from peer.boundary import BOUNDARY
+from peer.support.boundary import BOUNDARY
 from peer.tasks.runner import THREADS, Runner, Running
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.system.cancel import Cancel, interrupted_by
+from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 T = TypeVar("T")
 Step = Callable[[float], float | None]

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 from peer.tasks.scope import Closing
-from tracker_raft.system.cancel import Cancel
+from tracker_raft.support.system.cancel import Cancel
 
 T = TypeVar("T")
 

@@ -6,11 +6,10 @@ import socket
 from types import TracebackType
 from typing import Any, Self
 
-from tracker_raft import wire
 from tracker_raft.config import MIB, PROTOCOL_VERSION, Address
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.own_clusters import operator_for
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, wire
 
 WAIT_S = 60.0
 

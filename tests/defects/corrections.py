@@ -16,9 +16,8 @@ from typing import Any, NoReturn
 from unittest.mock import patch
 
 from tests.sim.mutants import Patch
-from tracker_raft.backup import recover as backup_recovery
-from tracker_raft.backup import restore
-from tracker_raft.boundary import Boundary
+from tracker_raft.admin.backup import recover as backup_recovery
+from tracker_raft.admin.backup import restore
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.known_trackers import KnownTrackers
 from tracker_raft.client.transport.requester import Requester
@@ -26,9 +25,7 @@ from tracker_raft.config import Address, RaftTiming
 from tracker_raft.machine import tracker_machine
 from tracker_raft.machine.names import history
 from tracker_raft.machine.snapshot import row_checks
-from tracker_raft.net import sockets
-from tracker_raft.net.admission import Admission, Holder, Place
-from tracker_raft.net.budgets import Budget
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.dispatch import Dispatcher
 from tracker_raft.raft.election.policy import Elections
 from tracker_raft.raft.engine import engine
@@ -45,10 +42,13 @@ from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.read_index import ReadBarrier
 from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.startup import verify
-from tracker_raft.server import fair_turns
-from tracker_raft.server.fair_turns import TurnBudget
-from tracker_raft.system import tasks
-from tracker_raft.wire import Message
+from tracker_raft.server import time_slices
+from tracker_raft.server.time_slices import TurnBudget
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net import sockets
+from tracker_raft.support.net.admission import Admission, Holder, Place
+from tracker_raft.support.net.budgets import Budget
+from tracker_raft.support.system import tasks
 
 
 def instead(owner: Any, name: str, value: object) -> Patch:
@@ -313,8 +313,8 @@ A_MALFORMED_ADDRESS_ENDS_DIALLING = both(
 )
 
 LAST_OUT_FIRST_IN = both(
-    instead(fair_turns, "heappush", lambda waiting, entry: waiting.insert(0, entry)),
-    instead(fair_turns, "heappop", lambda waiting: waiting.pop(0)),
+    instead(time_slices, "heappush", lambda waiting, entry: waiting.insert(0, entry)),
+    instead(time_slices, "heappop", lambda waiting: waiting.pop(0)),
 )
 
 

@@ -12,9 +12,7 @@ from tests.sim.mutations import consensus, members
 from tracker_raft import node
 from tracker_raft.machine import sessions, tracker_machine, wide_dict
 from tracker_raft.machine.snapshot import row_checks
-from tracker_raft.net import sockets
-from tracker_raft.net.budgets import Budget, SessionShares
-from tracker_raft.output.rare_log import RareLog
+from tracker_raft.protocol.wire import FrameDecoder
 from tracker_raft.raft.dispatch import Dispatcher
 from tracker_raft.raft.election import driver, timeout, transfer
 from tracker_raft.raft.election.policy import Elections
@@ -31,9 +29,11 @@ from tracker_raft.raft.reconfiguration.leader import Reconfiguration
 from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.transport.append_epochs import AppendEpochs
 from tracker_raft.server import backups, owners, requests, watches
-from tracker_raft.system.descriptors import Spare
-from tracker_raft.system.few_events import FewEvents
-from tracker_raft.wire import FrameDecoder
+from tracker_raft.support.net import sockets
+from tracker_raft.support.net.budgets import Budget, SessionShares
+from tracker_raft.support.output.rare_log import RareLog
+from tracker_raft.support.system.descriptors import Spare
+from tracker_raft.support.system.few_events import FewEvents
 
 ELECTIONS = "sim/test_elections.py::"
 MEMBERS = "sim/test_member_stories.py::"

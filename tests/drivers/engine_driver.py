@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from tracker_raft.config import RaftTiming
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.engine.engine import EngineNode as Node
@@ -17,7 +18,6 @@ from tracker_raft.raft.engine.filters import Filtered
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.log.segments import Identity
-from tracker_raft.wire import Message
 
 PATIENT = RaftTiming(election_timeout_s=60.0)
 """Nothing happens by itself: the test moves every deadline."""

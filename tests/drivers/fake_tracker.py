@@ -19,11 +19,10 @@ from typing import Any, Self
 from ports import free_port
 from waiting import LIMIT_S
 
-from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, SessionExpired
-from tracker_raft.net import blocking_tls, tcp
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, wire
+from tracker_raft.support.net import blocking_tls, tcp
 
 FRAME_BYTES_MAX = 1024 * 1024
 TLS: ssl.SSLContext | None = None

@@ -14,6 +14,7 @@ from machine_driver import Driver, publish
 from tracker_raft.config import SnapshotPolicy
 from tracker_raft.errors import LocalError
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.interfaces import Reconnect
 from tracker_raft.raft.log.directory import Directory, Done, Work
 from tracker_raft.raft.log.journal import SegmentJournal
@@ -23,7 +24,6 @@ from tracker_raft.raft.snapshot.file import Snapshot
 from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.versions import NEWEST
-from tracker_raft.wire import Message
 
 SEGMENT_BYTES = 1024
 SMALL = SnapshotPolicy(

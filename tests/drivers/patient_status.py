@@ -3,8 +3,8 @@
 import pytest
 from waiting import LIMIT_S
 
+from tracker_raft.admin.doctor import cluster as doctor
 from tracker_raft.cluster import status
-from tracker_raft.doctor import cluster as doctor
 
 
 @pytest.fixture(autouse=True)

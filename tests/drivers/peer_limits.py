@@ -25,12 +25,12 @@ LIMITS = {
     "peer.transfer.download.time_limits": dict.fromkeys(
         ("AGENT_MAX_S", "STEP_MIN_S", "TRACKERS_MIN_S"), LIMIT_S
     ),
-    "peer.agent.client.location": {"ANSWER_S": LIMIT_S},
+    "peer.support.agent_socket.location": {"ANSWER_S": LIMIT_S},
     "peer.transfer.delta.host_store": {"WAIT_S": LIMIT_S},
     "peer.transfer.delta.receiving": {"PROBE_WAIT_S": LIMIT_S},
     "peer.transfer.download.neighbours": {"ANSWER_S": LIMIT_S},
     # Less than the others: a look-up with no more time than this counts as hurried.
-    "peer.transfer.fetcher.resolver": {"PATIENCE_S": LIMIT_S / 2, "OUTAGE_PATIENCE_S": LIMIT_S / 4},
+    "peer.fetching.resolver": {"PATIENCE_S": LIMIT_S / 2, "OUTAGE_PATIENCE_S": LIMIT_S / 4},
     "peer.gateways.hub.bodies": {"FIRST_S": LIMIT_S, "LEAD_S": LIMIT_S},
     "peer.gateways.hub.fetch": {"TRACKERS_S": LIMIT_S, "SILENT_S": LIMIT_S},
     "peer.gateways.hub.names": {"TRACKERS_S": LIMIT_S},

@@ -12,13 +12,12 @@ from typing import Any
 from fake_tracker import FakeCluster, Line
 from machine_driver import Driver
 
-from tracker_raft import wire
 from tracker_raft.errors import from_wire
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.tickets import TicketSigner
 from tracker_raft.machine.names.history import unpack
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, wire
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.signatures import time_of
 from tracker_raft.versions import NEWEST

@@ -15,11 +15,10 @@ from ports import free_port
 from replica_driver import LIMITS, TIMING
 from waiting import LIMIT_S
 
-from tracker_raft import wire
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import MIB, Address, Member, NodeConfig
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.protection import Protection
+from tracker_raft.protocol import wire
 from tracker_raft.raft.log.directory import Directory, ThreadWriter
 from tracker_raft.raft.log.segments import Identity
 from tracker_raft.raft.membership.known_identities import KnownIdentities
@@ -31,6 +30,7 @@ from tracker_raft.server.admin import Admin
 from tracker_raft.server.backups import Backups
 from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.server import Server
+from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST
 
 WAIT_S = LIMIT_S

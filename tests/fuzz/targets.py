@@ -34,14 +34,14 @@ from peer.transfer.delta import matching, outline, parts, xor_patch
 from peer.transfer.protocol import messages
 from tests.drivers.journal_driver import Memory
 from tests.drivers.replica_driver import Node
-from tracker_raft import errors, wire
-from tracker_raft.backup.restore import read_backup
+from tracker_raft import errors
+from tracker_raft.admin.backup.restore import read_backup
 from tracker_raft.cluster.state import Layout, ProcessMark
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, Damaged, LocalError, P2PError, Refused, Unsupported
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.snapshot import blocks as snapshot_format
-from tracker_raft.protocol import commands, log_view
+from tracker_raft.protocol import commands, log_view, wire
 from tracker_raft.protocol.backup_format import BackupHead
 from tracker_raft.protocol.changes import Change
 from tracker_raft.protocol.entries import pack_entry, pack_operation, unpack_entry, unpack_operation

@@ -21,10 +21,10 @@ import pytest
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.net import acceptor as acceptor_module
-from tracker_raft.net.acceptor import NEW_AT_ONCE, Acceptor
-from tracker_raft.net.admission import Admission, AdmissionLimits, Place, is_local
-from tracker_raft.net.local_users import LocalUsers
+from tracker_raft.support.net import acceptor as acceptor_module
+from tracker_raft.support.net.acceptor import NEW_AT_ONCE, Acceptor
+from tracker_raft.support.net.admission import Admission, AdmissionLimits, Place, is_local
+from tracker_raft.support.net.local_users import LocalUsers
 
 WAIT_S = 60.0
 
@@ -314,8 +314,8 @@ def test_a_connection_that_cannot_be_made_costs_itself_alone() -> None:
 
 FEW = """
 import asyncio, os, resource, socket, sys
-from tracker_raft.net.acceptor import Acceptor
-from tracker_raft.net.admission import Admission, AdmissionLimits
+from tracker_raft.support.net.acceptor import Acceptor
+from tracker_raft.support.net.admission import Admission, AdmissionLimits
 from tracker_raft.config import Address
 
 class Hold(asyncio.Protocol):

@@ -27,25 +27,25 @@ from waiting import bytes_at, wait_until
 
 from peer import Cancelled, Fetched, NoSource, Peer, Progress
 from peer.agent import fetches, heartbeat, plan
-from peer.agent.client.connection import LocalAgent
-from peer.agent.client.location import connect, find_socket
 from peer.agent.ownership import listening, owned
 from peer.cli.group import main
 from peer.gateways.host import HostAgent
 from peer.gateways.http import responses
-from peer.http_thread import HttpThread
 from peer.store import ContentStore
 from peer.store.file_times import STORED_NS
+from peer.support.agent_socket.connection import LocalAgent
+from peer.support.agent_socket.location import connect, find_socket
+from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.transfer.download.arriving import AHEAD_PIECES
 from peer.transfer.download.downloader import Download
 from peer.transfer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.http.connection import HttpConnection
-from tracker_raft.http.messages import EVENTS, Request, Response, said
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.net.local_users import LocalUsers
 from tracker_raft.protocol.agents import parse_labels
+from tracker_raft.support.http.connection import HttpConnection
+from tracker_raft.support.http.messages import EVENTS, Request, Response, said
+from tracker_raft.support.net.local_users import LocalUsers
 
 SIZE = 3_000_000
 PIECE_BYTES = 512 * 1024

@@ -20,13 +20,13 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import NoSource, Peer
-from peer.agent.client import events
-from peer.agent.client.location import connect
 from peer.agent.ownership import listening
 from peer.files.scan import scan
 from peer.files.store import Store
 from peer.store import ContentStore
 from peer.store.changes import Changes
+from peer.support.agent_socket import events
+from peer.support.agent_socket.location import connect
 from peer.transfer.announce.file_monitor import FileMonitor
 from tracker_raft.errors import Damaged, LocalError
 

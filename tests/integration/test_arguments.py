@@ -16,7 +16,7 @@ from public_api import FUNCTIONS, METHODS, parameters
 
 import peer
 from tracker_raft import BadArgument, BadRequest, ClientConfig, TrackerClient, testing
-from tracker_raft.arguments import Duration, Labels, Rate, Size, checked
+from tracker_raft.support.arguments import Duration, Labels, Rate, Size, checked
 
 NOWHERE = ["127.0.0.1:1"]
 EVERY = FUNCTIONS | METHODS

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from machine_driver import Driver, publish
 
-from tracker_raft.backup.restore import read_backup, restore_cluster, restore_node
+from tracker_raft.admin.backup.restore import read_backup, restore_cluster, restore_node
 from tracker_raft.errors import BadRequest, Damaged, LocalError, Unsupported
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.backup_format import BackupHead

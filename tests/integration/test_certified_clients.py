@@ -15,10 +15,10 @@ import pytest
 from authorities import NOW, Authorities
 from tracker_driver import HELLO, WAIT_S, Serving, serving
 
-from tracker_raft import wire
 from tracker_raft.identity.credentials import Trust, write
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.tickets import LEEWAY_MS, TICKET_MS, Tickets
+from tracker_raft.protocol import wire
 from tracker_raft.server import server
 from tracker_raft.server.own_certificate import keep_addresses, keep_valid
 

@@ -13,9 +13,9 @@ import pytest
 from ports import free_port
 from waiting import LIMIT_S, wait_until
 
-from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.identity.credentials import client_context
+from tracker_raft.protocol import wire
 from tracker_raft.testing.conditions import CUT, Conditions
 from tracker_raft.testing.network import ProxyNetwork, request
 from tracker_raft.testing.sender_names import with_sender

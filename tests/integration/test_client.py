@@ -619,7 +619,7 @@ def test_the_debug_switch_shows_the_conversation(
 ) -> None:
     """Broken: a wire problem cannot be looked at, or looking floods the log with bytes."""
     monkeypatch.setenv("P2P_WIRE_DEBUG", "1")
-    caplog.set_level(logging.DEBUG, "tracker_raft.wire")
+    caplog.set_level(logging.DEBUG, "tracker_raft.protocol.wire")
     with FakeTracker() as one, client(one) as tracker:
         tracker.peers(CONTENT)
     lines = [record.getMessage() for record in caplog.records]

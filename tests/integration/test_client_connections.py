@@ -10,15 +10,14 @@ from typing import Any
 import pytest
 from replica_driver import LIMITS
 
-from tracker_raft import wire
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import MIB, PROTOCOL_VERSION
-from tracker_raft.output.rare_log import RareLog
-from tracker_raft.protocol import commands
-from tracker_raft.server import fair_turns
+from tracker_raft.protocol import commands, wire
+from tracker_raft.server import time_slices
 from tracker_raft.server.buffers import Buffers
 from tracker_raft.server.connection import ClientConnection, ReplyCallback
-from tracker_raft.server.fair_turns import TurnBudget
+from tracker_raft.server.time_slices import TurnBudget
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.output.rare_log import RareLog
 
 REQUESTS = 500
 
@@ -194,7 +193,7 @@ def test_each_request_is_answered_however_short_a_turn_is(
     turn_s: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: what a turn has no time for is lost, or overwritten by what another client sent."""
-    monkeypatch.setattr(fair_turns, "TURN_S", turn_s)
+    monkeypatch.setattr(time_slices, "TURN_S", turn_s)
 
     async def story(host: Host, clients: list[Client]) -> None:
         for number, client in enumerate(clients):
@@ -228,7 +227,7 @@ def test_what_a_closed_connection_had_sent_is_forgotten_at_once() -> None:
 def test_long_requests_are_received_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: clients that send long requests together hold the loop, and everybody waits; or some
     of these requests never arrive."""
-    monkeypatch.setattr(fair_turns, "RECEIVING_MAX", 2)
+    monkeypatch.setattr(time_slices, "RECEIVING_MAX", 2)
     resumed: list[int] = []
     receive = TurnBudget._receive
 

@@ -13,7 +13,6 @@ from fake_tracker import FakeCluster, FakeTracker
 from test_client import CONTENT, QUICK, client, publish
 from waiting import LIMIT_S
 
-from tracker_raft import wire
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.request_session import RequestSession
@@ -29,7 +28,7 @@ from tracker_raft.errors import (
     SessionExpired,
     Unavailable,
 )
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, wire
 from tracker_raft.protocol.commands import CloseSession
 
 

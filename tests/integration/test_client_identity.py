@@ -24,7 +24,7 @@ from tracker_raft.errors import Forbidden, NoLeader, NoTracker
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.net.acceptor import TLS_REFUSAL
+from tracker_raft.support.net.acceptor import TLS_REFUSAL
 
 READER, TRACKER = AccessRole.READER, AccessRole.TRACKER
 YEAR = datetime.timedelta(days=365)

@@ -22,8 +22,8 @@ from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, OutcomeUnknown
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.net import dialling
-from tracker_raft.system.cancel import Cancel, interrupted_by
+from tracker_raft.support.net import dialling
+from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 LONG_S = 4 * LIMIT_S
 LIMITS = "deadline_s attempt_timeout_s connect_timeout_s silence_s backoff_min_s backoff_max_s"

@@ -14,10 +14,10 @@ from patient import PATIENT
 from simulated_time import SimulatedTime
 from waiting import LIMIT_S, wait_until
 
-from tracker_raft import wire
 from tracker_raft.cli.group import main
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, Compacted, LocalError, NoLeader, NoTracker
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.changes import Change, Place
 from tracker_raft.protocol.commands import FileRecord
 

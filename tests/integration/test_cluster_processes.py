@@ -25,7 +25,7 @@ from tracker_raft.cluster.state import ProcessMark, require_directory
 from tracker_raft.config import HTTP_PORT_OFFSET
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity import own_clusters
-from tracker_raft.system import port_range
+from tracker_raft.support.system import port_range
 
 SLEEPS = [sys.executable, "-c", "import time; time.sleep(600)"]
 

@@ -5,7 +5,7 @@ import subprocess
 import sys
 import threading
 
-from peer.collector import close_outside_collector
+from peer.support.collector import close_outside_collector
 
 
 class Garbage:
@@ -51,7 +51,7 @@ def test_a_collection_in_another_thread_changes_nothing():
 def test_the_program_waits_for_it_at_its_end():
     program = """
 import atexit, gc, threading
-from peer.collector import close_outside_collector
+from peer.support.collector import close_outside_collector
 ending = threading.Event()
 atexit.register(ending.set)
 class Garbage:

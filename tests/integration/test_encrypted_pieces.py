@@ -27,8 +27,8 @@ from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.net.same_machine import CLEAR, ENCRYPTED
 from tracker_raft.settings import PieceEncryption
+from tracker_raft.support.net.same_machine import CLEAR, ENCRYPTED
 
 MIB = 1024 * 1024
 TLS, AUTO = PieceEncryption.TLS, PieceEncryption.AUTO

@@ -46,5 +46,5 @@ def test_importing_a_package_loads_none_of_its_clients() -> None:
     code = "import sys, peer, tracker_raft; print(*sorted(sys.modules))"
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60)
     loaded = set(run.stdout.split())
-    assert "tracker_raft.exports" in loaded
+    assert "tracker_raft.support.exports" in loaded
     assert not loaded & {"click", "msgpack", "tracker_raft.client", "peer.node"}, loaded

@@ -14,9 +14,8 @@ import pytest
 from ports import free_port
 from replica_driver import LIMITS, TIMING
 
-from tracker_raft import wire
 from tracker_raft.config import MIB, Address, Member, NodeConfig
-from tracker_raft.net import acceptor
+from tracker_raft.protocol import wire
 from tracker_raft.raft.log.directory import Directory, ThreadWriter
 from tracker_raft.raft.log.segments import Identity
 from tracker_raft.raft.membership.known_identities import KnownIdentities
@@ -25,6 +24,7 @@ from tracker_raft.raft.startup.load import recover
 from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server import connection
 from tracker_raft.server.server import Server
+from tracker_raft.support.net import acceptor
 
 WAIT_S = 60.0
 

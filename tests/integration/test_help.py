@@ -19,13 +19,13 @@ from peer.api import PeerSettings
 from peer.transfer.protocol.messages import Invited, ShowTicket
 from tracker_raft import Address, BadRequest, Cluster, Reply, TrackerClient, testing
 from tracker_raft.client.calls.invitations import Invitation
-from tracker_raft.http.messages import Request, Response
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.tickets import _Own
 from tracker_raft.protocol.commands import BindOrigin, Invite
 from tracker_raft.server.owners import User
-from tracker_raft.switch_settings import NameCommand
+from tracker_raft.support.http.messages import Request, Response
+from tracker_raft.support.switch_settings import NameCommand
 
 EVERYDAY = {
     "Peer": "share share_each fetch open path list_files resolve wait_for_copies",

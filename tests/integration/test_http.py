@@ -10,15 +10,15 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import Address
 from tracker_raft.errors import NotFound
-from tracker_raft.http import connection, port
-from tracker_raft.http.connection import HEAD_BYTES_MAX, HttpConnection
-from tracker_raft.http.messages import EVENTS, Request, Response, said
-from tracker_raft.http.port import DATA, TURN_EVERY_S, HttpPort
-from tracker_raft.http.streams import UNREAD_BYTES_MAX, EventStream, event
-from tracker_raft.net import sockets
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.http import connection, port
+from tracker_raft.support.http.connection import HEAD_BYTES_MAX, HttpConnection
+from tracker_raft.support.http.messages import EVENTS, Request, Response, said
+from tracker_raft.support.http.port import DATA, TURN_EVERY_S, HttpPort
+from tracker_raft.support.http.streams import UNREAD_BYTES_MAX, EventStream, event
+from tracker_raft.support.net import sockets
 
 WAIT_S = 60.0
 PATIENT = port.PortLimits(hello_s=WAIT_S)

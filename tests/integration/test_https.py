@@ -22,12 +22,12 @@ from cryptography.hazmat.primitives import hashes
 from https_tracker import NAME, Tracker, own_certificate, secure_tracker
 from patient import patient_client
 
+from tracker_raft.admin.monitoring import https, monitor, page_links
 from tracker_raft.config import Address, HttpConfig
 from tracker_raft.errors import LocalError
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.principal import SERVER_NAME, AccessRole
 from tracker_raft.identity.protection import Protection
-from tracker_raft.monitoring import https, monitor, page_links
 
 
 @pytest.fixture

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tracker_raft.output.escape import has_hidden
+from tracker_raft.support.output.escape import has_hidden
 
 DEFECT = """
 import threading
-from tracker_raft.output import printing as output
+from tracker_raft.support.output import printing as output
 output.set_up()
 print("\\udcff")
 EVIL = "\\x1b[2J\\u202e"
@@ -65,7 +65,7 @@ def test_a_reader_that_leaves_is_no_news() -> None:
 
 LATE = """
 import os, signal
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.system.stopping import stopped_by_signals
 class Late:
     def __del__(self, kill=os.kill, me=os.getpid()):  # Python has given up its handlers by then
         kill(me, 2)
@@ -87,7 +87,7 @@ def test_a_second_press_at_the_very_end_changes_no_status() -> None:
 
 RAISED = """
 import resource
-from tracker_raft.system import descriptors
+from tracker_raft.support.system import descriptors
 for hard in (600, 512, 100, 64):
     resource.setrlimit(resource.RLIMIT_NOFILE, (64, hard))
     found = descriptors.raise_limit(512)

@@ -24,10 +24,10 @@ from peer.transfer.announce.invited import CONNECTING_HOST_MAX
 from peer.transfer.download import peer_table
 from peer.transfer.download.downloader import LISTEN
 from peer.transfer.protocol.messages import Have, Invited
-from tracker_raft import wire
 from tracker_raft.client.calls.invitations import Invitation
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, NotFound
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import token_for
 
 MIB = 1024 * 1024

@@ -11,6 +11,16 @@ import pytest
 from click.testing import CliRunner
 from test_joining import aged, founded, host, works  # noqa: F401 host is a fixture
 
+from tracker_raft.admin.kubernetes import decisions
+from tracker_raft.admin.kubernetes.admission import admit_node, admit_tracker
+from tracker_raft.admin.kubernetes.api import KubernetesApi
+from tracker_raft.admin.kubernetes.decisions import (
+    LINE_S,
+    NODES_SECRET,
+    TRACKERS_SECRET,
+    LineChange,
+)
+from tracker_raft.admin.kubernetes.keeper import Keeper, KeptIdentity
 from tracker_raft.cli.access import invite
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.addresses import after_renewal
@@ -22,11 +32,6 @@ from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.kubernetes import decisions
-from tracker_raft.kubernetes.admission import admit_node, admit_tracker
-from tracker_raft.kubernetes.api import KubernetesApi
-from tracker_raft.kubernetes.decisions import LINE_S, NODES_SECRET, TRACKERS_SECRET, LineChange
-from tracker_raft.kubernetes.keeper import Keeper, KeptIdentity
 
 NAMES = ["n1", "n2", "n3"]
 METRICS = KeptIdentity("p2p-metrics", AccessRole.READER)
@@ -74,7 +79,7 @@ def server():
 
 @pytest.fixture
 def api(server, tmp_path, monkeypatch):
-    monkeypatch.setattr("tracker_raft.kubernetes.api.REQUEST_S", 60.0)
+    monkeypatch.setattr("tracker_raft.admin.kubernetes.api.REQUEST_S", 60.0)
     (tmp_path / "token").write_text("token")
     (tmp_path / "namespace").write_text("a")
     return KubernetesApi(f"http://127.0.0.1:{server.server_port}", tmp_path)

@@ -18,10 +18,9 @@ from journal_driver import Memory
 from ports import free_port
 from replica_driver import WAIT_S, story, until
 
-from tracker_raft import wire
 from tracker_raft.config import MIB, Address, Member, NodeConfig, WireLimits
 from tracker_raft.errors import LocalError
-from tracker_raft.net.acceptor import TLS_REFUSAL
+from tracker_raft.protocol import wire
 from tracker_raft.raft.interfaces import Reconnect
 from tracker_raft.raft.membership.configuration import (
     ClusterMember,
@@ -31,6 +30,7 @@ from tracker_raft.raft.membership.configuration import (
 from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.membership.members import AllowedNodes, IndexedConfiguration
 from tracker_raft.raft.transport.links import TcpLinks
+from tracker_raft.support.net.acceptor import TLS_REFUSAL
 
 LIMITS = WireLimits(hello_timeout_s=3600.0, link_frame_bytes_max=MIB)
 without_pings = patch("tracker_raft.raft.transport.links.PING_PERIOD_S", 3600.0)

@@ -23,14 +23,14 @@ from prometheus_client.parser import text_string_to_metric_families
 from waiting import succeeding, wait_until
 
 from peer import Peer
-from tracker_raft.backup.take import take_backup
+from tracker_raft.admin.backup.take import take_backup
+from tracker_raft.admin.monitoring.metrics import METRICS
+from tracker_raft.admin.monitoring.site import FOLLOWERS_MAX
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import NoLeader, OutcomeUnknown
 from tracker_raft.identity.authority import SERVER_NAME
 from tracker_raft.identity.credentials import DIRECTORY, Trust
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.monitoring.metrics import METRICS
-from tracker_raft.monitoring.site import FOLLOWERS_MAX
 
 WAIT_S = 60.0
 

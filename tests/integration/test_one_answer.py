@@ -12,7 +12,6 @@ from test_publisher_lists import Team
 
 import peer
 from peer import following
-from peer.agent.client import events
 from peer.agent.paths import PlacedPaths
 from peer.files.scan import scan
 from peer.store import ContentStore
@@ -21,6 +20,7 @@ from peer.store.local.bindings import bindings_for
 from peer.store.local.link_history import LinkHistory
 from peer.store.local.links import Links
 from peer.store.local.location import advertised
+from peer.support.agent_socket import events
 from tracker_raft.errors import NotFound, NotTrusted, Unavailable
 
 NAME, TAG = "team/m", "team/m@stable"

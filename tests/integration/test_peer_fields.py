@@ -13,13 +13,13 @@ import pytest
 from peer_world import World, world_in
 from test_seeder import Asker
 
-from peer.boundary import BOUNDARY
+from peer.support.boundary import BOUNDARY
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import Lost
 from peer.transfer.protocol.messages import BY_OPERATION, Have
 from peer.transfer.upload.connection import UploadConnection
-from tracker_raft import wire
 from tracker_raft.errors import BadRequest, P2PError
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import Operation
 
 HOSTILE: list[Any] = [

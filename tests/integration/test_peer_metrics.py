@@ -12,9 +12,9 @@ from prometheus_client.parser import text_string_to_metric_families
 from waiting import wait_until
 
 from peer import Peer
-from peer.monitoring import METRICS
+from peer.transfer.monitoring import METRICS
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.http.metrics import documented
+from tracker_raft.support.http.metrics import documented
 
 ROOT = Path(__file__).resolve().parents[2]
 

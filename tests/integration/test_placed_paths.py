@@ -25,6 +25,7 @@ from waiting import bytes_at, wait_until
 
 from peer import Peer
 from peer.agent import paths
+from peer.fetching.host import Host as JobHost
 from peer.files.scan import scan
 from peer.store import ContentStore
 from peer.store.disk import DISK, Disk
@@ -34,7 +35,6 @@ from peer.store.local.directory import Readers, prepare
 from peer.store.local.link_history import KEPT_MAX, LINKS
 from peer.store.local.links import link_of
 from peer.store.local.versions import VersionPaths
-from peer.transfer.fetcher.host import Host as JobHost
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.protocol.commands import FileRecord
 

@@ -14,7 +14,12 @@ from tracker_raft.cli.agents_wait import wait_for_agents
 from tracker_raft.client import AgentRecord
 from tracker_raft.errors import NoTracker, TooFewHosts
 from tracker_raft.protocol.agents import AgentState
-from tracker_raft.system.readiness import PATIENCE_S, SOCKET_ENV, pauses_until_ready, report_ready
+from tracker_raft.support.system.readiness import (
+    PATIENCE_S,
+    SOCKET_ENV,
+    pauses_until_ready,
+    report_ready,
+)
 
 
 @pytest.fixture

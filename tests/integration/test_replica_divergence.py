@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from replica_driver import Node, cluster, leader_of, story, until
 
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.divergence import CHECK_EVERY
-from tracker_raft.wire import Message
 
 A, B, C = "a" * 64, "b" * 64, "c" * 64
 

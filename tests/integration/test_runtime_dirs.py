@@ -7,13 +7,13 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tracker_raft.system import user_dirs
+from tracker_raft.support.system import user_dirs
 
 AS_A_USER = """
 import os, sys
 from pathlib import Path
-from peer.agent.client.location import sockets_of
-from tracker_raft.system import user_dirs
+from peer.support.agent_socket.location import sockets_of
+from tracker_raft.support.system import user_dirs
 user_dirs.RUN = Path(sys.argv[1])
 if os.getuid() == 0:  # root enters every directory
     os.setuid(65534)

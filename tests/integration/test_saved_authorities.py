@@ -7,7 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from tracker_raft.backup.authorities import read_authorities, require_matching, save_authorities
+from tracker_raft.admin.backup.authorities import (
+    read_authorities,
+    require_matching,
+    save_authorities,
+)
 from tracker_raft.errors import Conflict, Damaged, LocalError, NotFound, Unsupported
 from tracker_raft.identity.issuer import found_identity
 from tracker_raft.machine import TrackerMachine

@@ -23,11 +23,11 @@ from peer.transfer.upload import connection as upload
 from peer.transfer.upload import seeder as seeder_module
 from peer.transfer.upload import send_queue, slots, uplink
 from peer.transfer.upload.seeder import CONNECT_AGAIN_S, Seeder
-from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, Damaged, LimitReached, LocalError, NotFound
-from tracker_raft.net.acceptor import TLS_REFUSAL
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import Operation
+from tracker_raft.support.net.acceptor import TLS_REFUSAL
 
 
 @pytest.fixture

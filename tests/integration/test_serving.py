@@ -16,13 +16,13 @@ import msgpack
 import pytest
 from tracker_driver import WAIT_S, Client, Serving, serving
 
-from tracker_raft import errors, wire
+from tracker_raft import errors
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import ChangeHistory
-from tracker_raft.protocol import commands, envelope
+from tracker_raft.protocol import commands, envelope, wire
 from tracker_raft.protocol.signatures import HASH_BYTES, SIGNER_BYTES, VALUE_BYTES, Signature
 from tracker_raft.raft.replica import Replica
-from tracker_raft.server import backups, fair_turns
+from tracker_raft.server import backups, time_slices
 from tracker_raft.server.admin import Admin
 from tracker_raft.server.connection import ClientConnection
 from tracker_raft.server.requests import Requests
@@ -505,14 +505,18 @@ def test_a_read_beside_a_flood_waits_for_few_of_its_requests(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, level: str
 ) -> None:
     """Broken: each message that a client's request causes waits for a whole turn of a flood."""
-    monkeypatch.setattr(fair_turns, "SLICE_S", 1e-9)  # so that a turn handles as few as it can,
-    monkeypatch.setattr(fair_turns, "SHORT_TURN_S", 1e-9)
-    monkeypatch.setattr(fair_turns, "TURN_S", 60.0)  # unless it is one for a crowd
+    monkeypatch.setattr(time_slices, "SLICE_S", 1e-9)  # so that a turn handles as few as it can,
+    monkeypatch.setattr(time_slices, "SHORT_TURN_S", 1e-9)
+    monkeypatch.setattr(time_slices, "TURN_S", 60.0)  # unless it is one for a crowd
     # All work costs the same. A connection is charged for a pause or a garbage collection within
     # its request, and then rightly waits until the flood has used as much.
-    steps, used = itertools.count(), fair_turns.TurnBudget.used
-    monkeypatch.setattr(fair_turns, "time", SimpleNamespace(thread_time=lambda: next(steps) * 1e-6))
-    monkeypatch.setattr(fair_turns.TurnBudget, "used", lambda turns, who, _: used(turns, who, 1e-6))
+    steps, used = itertools.count(), time_slices.TurnBudget.used
+    monkeypatch.setattr(
+        time_slices, "time", SimpleNamespace(thread_time=lambda: next(steps) * 1e-6)
+    )
+    monkeypatch.setattr(
+        time_slices.TurnBudget, "used", lambda turns, who, _: used(turns, who, 1e-6)
+    )
     served: list[str] = []
     query = TrackerMachine.query
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tracker_raft.config import Address
-from tracker_raft.net import sockets, tcp
+from tracker_raft.support.net import sockets, tcp
 
 
 def control(endpoint: socket.socket) -> bytes:

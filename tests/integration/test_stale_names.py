@@ -18,7 +18,7 @@ from replica_driver import story, until
 from tests.integration.test_client import client, publish
 from tests.integration.test_links import Stranger, configs, hello, running, stranger, without_pings
 from tracker_raft.config import Address, ClientConfig, Member, NodeConfig
-from tracker_raft.net import dialling, sockets
+from tracker_raft.support.net import dialling, sockets
 
 
 @contextmanager

@@ -9,7 +9,7 @@ from peer.agent.shell_commands import check_commands, shell_commands
 from peer.cli.agent import agent
 from tracker_raft.errors import BadRequest
 from tracker_raft.settings import Settings
-from tracker_raft.switch_settings import command_and_limit
+from tracker_raft.support.switch_settings import command_and_limit
 
 FILE = """
 on_switch = "all"

@@ -9,10 +9,11 @@ from fake_client import FakeClient
 from machine_client import MachineClient
 
 from peer import NoSource, NotPushed, Peer, push
-from peer.agent.client import connection, events, fetching
+from peer.fetching import through_agent as fetching
+from peer.fetching.sources import Sources
 from peer.progress import Progress
+from peer.support.agent_socket import connection, events
 from peer.transfer.download import downloader, time_limits
-from peer.transfer.fetcher.sources import Sources
 from peer.transfer.origin.files import OriginError
 
 CONTENT = bytes(32)

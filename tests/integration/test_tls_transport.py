@@ -19,9 +19,9 @@ from authorities import Authorities
 from tracker_raft.config import Address
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole, Principal
-from tracker_raft.net import blocking_tls, sockets
-from tracker_raft.net.same_machine import offers
-from tracker_raft.net.tls import TlsTransport
+from tracker_raft.support.net import blocking_tls, sockets
+from tracker_raft.support.net.same_machine import offers
+from tracker_raft.support.net.tls import TlsTransport
 
 WAIT_S = 60.0
 BUFFER = memoryview(bytearray(64 * 1024))

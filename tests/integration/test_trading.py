@@ -23,13 +23,13 @@ from test_seeder import Asker, refusal
 from test_transfer_bad_peers import manifest_alone, scanned_id
 from waiting import LIMIT_S, wait_until
 
-from peer import throttle
 from peer.content.manifest import content_id
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
 from peer.files.scan import scan
 from peer.files.store import Store
 from peer.limits import PEER_PROTOCOL_VERSION
+from peer.support import throttle
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.download import downloader, partial_service
 from peer.transfer.download.downloader import Download, NoSource
@@ -45,8 +45,8 @@ from peer.transfer.upload import seeder as seeder_module
 from peer.transfer.upload.bans import BAN_S, BREACHES_MAX, SOURCES_MAX, WINDOW_S, Bans
 from peer.transfer.upload.seeder import Seeder
 from peer.transfer.upload.slots import SLOT_IDLE_S, Slots
-from tracker_raft import wire
 from tracker_raft.errors import BadRequest, Busy, NotFound
+from tracker_raft.protocol import wire
 
 HOPELESS = dataclasses.replace(QUICK, stall_timeout_s=1000.0)
 """Only the loss of every known peer ends a fetch; one that waits longer runs into the time limit of

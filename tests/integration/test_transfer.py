@@ -19,7 +19,6 @@ import pytest
 from peer_world import PIECE, QUICK, Gate, World, no_source, world_in
 from waiting import wait_until
 
-from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
@@ -27,6 +26,7 @@ from peer.files.scan import scan
 from peer.files.shared_files import SharedFiles
 from peer.files.store import Store
 from peer.progress import Progress
+from peer.support.boundary import BOUNDARY
 from peer.transfer.download import downloader
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.downloader import Cancelled, Download

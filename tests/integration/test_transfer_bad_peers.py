@@ -26,9 +26,9 @@ from peer.transfer.protocol import messages
 from peer.transfer.protocol.messages import GetManifest, GetPieces, Have, Hello
 from peer.transfer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX
-from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
+from tracker_raft.protocol import wire
 
 Requests = Iterator[tuple[int, object]]
 

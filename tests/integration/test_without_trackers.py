@@ -22,14 +22,14 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer, following
-from peer.agent.client import location as agent_location
-from peer.agent.client.connection import AgentFailed, LocalAgent
+from peer.fetching import hedged, resolver, short_ids
 from peer.files import local_copy
 from peer.store import ContentStore
 from peer.store.checked_file import PublishedFile
 from peer.store.local.bindings import ARRIVAL_S, Bindings
 from peer.store.local.location import advertised
-from peer.transfer.fetcher import hedged, resolver, short_ids
+from peer.support.agent_socket import location as agent_location
+from peer.support.agent_socket.connection import AgentFailed, LocalAgent
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import (
@@ -45,7 +45,7 @@ from tracker_raft.errors import (
 from tracker_raft.identity.credentials import DIRECTORY
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol.commands import FileRecord
-from tracker_raft.system.cancel import Cancel
+from tracker_raft.support.system.cancel import Cancel
 
 
 class World:

@@ -10,13 +10,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tracker_raft import values
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.escape import has_hidden, shown
 from tracker_raft.protocol.agents import check_labels, join_labels
 from tracker_raft.protocol.fields import INTEGER_MAX, check_new_name
 from tracker_raft.settings import FILE_BYTES_MAX, PieceEncryption, Settings
-from tracker_raft.values import digest_of, labels_of, rate_of, seconds_of, size_of
+from tracker_raft.support import values
+from tracker_raft.support.output.escape import has_hidden, shown
+from tracker_raft.support.values import digest_of, labels_of, rate_of, seconds_of, size_of
 
 quick = settings(max_examples=60, derandomize=True, deadline=None)
 PERSIAN = "\u0645\u062f\u0644\u200c\u0647\u0627"

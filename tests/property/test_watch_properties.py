@@ -14,7 +14,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from machine_logs import LIMITS, NAMES, Logged, logs, run
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.errors import Compacted
 from tracker_raft.machine import TrackerMachine
@@ -23,6 +22,7 @@ from tracker_raft.machine.names.history import unpack
 from tracker_raft.protocol.changes import Change, Place
 from tracker_raft.protocol.commands import FileRecord, WatchChanges
 from tracker_raft.server.watches import Watches
+from tracker_raft.support.boundary import Boundary
 
 Row = tuple[int, int, int, dict[str, Any]]
 Versions = dict[str, list[FileRecord]]

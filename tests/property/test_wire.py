@@ -12,11 +12,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.identity.join_line import JoinLine
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, wire
 
 FRAME_BYTES_MAX = 4096
 

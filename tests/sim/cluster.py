@@ -11,7 +11,6 @@ from tests.sim.disk import FAST_S, SimDisk, SimWriter
 from tests.sim.network import Network, SimLinks
 from tests.sim.violations import Rule, Violation
 from tests.sim.world import Process, World
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import (
     Address,
     Member,
@@ -30,6 +29,7 @@ from tracker_raft.raft.replica import STOPS, Replica
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.server.renewals import Renewals
 from tracker_raft.server.watches import Watches
+from tracker_raft.support.boundary import Boundary
 
 SEGMENT_BYTES = 16 * 1024
 CLUSTER = "sim"

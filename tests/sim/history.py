@@ -21,10 +21,10 @@ import msgpack
 
 from tests.sim.violations import Rule, Violation
 from tests.sim.watchers import SimWatcher
-from tracker_raft import wire
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import AwaitAssignments, Level, Operation
 from tracker_raft.protocol.entries import ROWS_SINCE, operation_name, unpack_entry

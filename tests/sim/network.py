@@ -15,7 +15,7 @@ from typing import Any, Protocol
 
 from tests.sim.violations import Rule, Violation
 from tests.sim.world import Process, World
-from tracker_raft import wire
+from tracker_raft.protocol import wire
 from tracker_raft.raft.interfaces import Reconnect
 from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.configuration import NodeFacts

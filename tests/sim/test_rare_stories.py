@@ -19,8 +19,8 @@ from tests.sim.watchers import SimWatcher
 from tests.sim.workload import SimClient
 from tracker_raft.protocol.commands import Level, Lookup, OpenSession
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.snapshot import file
-from tracker_raft.wire import Message
 
 Story = Callable[[], None]
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.sim.network import Network
 from tests.sim.test_elections import Scene, scene
-from tracker_raft.monitoring.health import missing_links
+from tracker_raft.admin.monitoring.health import missing_links
 
 STALE_S = 4.0
 PAUSE_MAX_S = 2.0

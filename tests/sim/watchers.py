@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from tests.sim.cluster import SimCluster
-from tracker_raft import wire
 from tracker_raft.errors import P2PError
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import WatchChanges
 from tracker_raft.raft.proposals.pending import Reply, opened

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from peer.monitoring import METRICS as PEER_METRICS
-from tracker_raft.monitoring.metrics import METRICS
+from peer.transfer.monitoring import METRICS as PEER_METRICS
+from tracker_raft.admin.monitoring.metrics import METRICS
 
 ROOT = Path(__file__).parents[2]
 PROMETHEUS = ROOT / "deploy" / "prometheus"

@@ -15,8 +15,8 @@ import pytest
 from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Cluster, Compacted, NotFound, TrackerClient, Unavailable
-from tracker_raft.backup.restore import read_backup, restore_cluster
-from tracker_raft.backup.take import take_backup
+from tracker_raft.admin.backup.restore import read_backup, restore_cluster
+from tracker_raft.admin.backup.take import take_backup
 from tracker_raft.errors import LocalError
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.commands import List, Publish, SnapshotPart, TakeSnapshot

@@ -12,7 +12,7 @@ import pytest
 import yaml
 from pods import MANIFESTS, ROOT, rendered
 
-from tracker_raft.kubernetes import decisions
+from tracker_raft.admin.kubernetes import decisions
 
 pytestmark = [
     pytest.mark.full,

@@ -11,7 +11,7 @@ import pytest
 from waiting import wait_until
 
 from tracker_raft import Cluster, TrackerClient
-from tracker_raft.backup.take import take_backup
+from tracker_raft.admin.backup.take import take_backup
 
 pytestmark = pytest.mark.usefixtures("own_machine")
 

@@ -39,7 +39,7 @@ def test_a_partial_gevent_patch_fails_with_the_cure(tmp_path):
 def test_the_real_clocks_ignore_a_faked_time(fake, tmp_path):
     code = (
         f"import time, {fake.partition('.')[0]}\n"
-        "from tracker_raft.system import real_time as real\n"
+        "from tracker_raft.support.system import real_time as real\n"
         "def read(clocks): return clocks.monotonic(), clocks.time(), clocks.time_ns()\n"
         "first = read(time)\n"
         f"with {fake}: during = read(real)\n"

@@ -17,8 +17,8 @@ from patient import patient_client
 from waiting import wait_until
 
 from tracker_raft import Cluster, TrackerClient
-from tracker_raft.backup.recover import Recovery
-from tracker_raft.backup.take import take_backup
+from tracker_raft.admin.backup.recover import Recovery
+from tracker_raft.admin.backup.take import take_backup
 from tracker_raft.cluster.state import Layout
 from tracker_raft.cluster.status import ask_status
 from tracker_raft.errors import BadRequest, LocalError, NotFound

@@ -12,10 +12,10 @@ import pytest
 from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Cluster, Damaged, LocalError, TrackerClient
-from tracker_raft.backup import regular
-from tracker_raft.backup.regular import BackupDirectory, take_regularly
-from tracker_raft.backup.restore import read_backup
-from tracker_raft.backup.take import Backup, take_backup
+from tracker_raft.admin.backup import regular
+from tracker_raft.admin.backup.regular import BackupDirectory, take_regularly
+from tracker_raft.admin.backup.restore import read_backup
+from tracker_raft.admin.backup.take import Backup, take_backup
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 
@@ -59,7 +59,7 @@ def test_it_goes_on_while_the_cluster_is_away(
 ) -> None:
     """Broken: one failure ends the backups for good, or removes the ones there are."""
     days, place = Days(6 * HOUR_S), tmp_path / "backups"
-    monkeypatch.setattr("tracker_raft.backup.take.datetime", FakeTime(days))
+    monkeypatch.setattr("tracker_raft.admin.backup.take.datetime", FakeTime(days))
     taken = list[Backup]()
     failures = list[tuple[str, float]]()
 

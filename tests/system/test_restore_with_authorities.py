@@ -13,9 +13,9 @@ from peer_limits import command_line
 from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Cluster, TrackerClient
-from tracker_raft.backup.authorities import save_authorities
-from tracker_raft.backup.restore import restore_cluster
-from tracker_raft.backup.take import take_backup
+from tracker_raft.admin.backup.authorities import save_authorities
+from tracker_raft.admin.backup.restore import restore_cluster
+from tracker_raft.admin.backup.take import take_backup
 from tracker_raft.cluster import ports
 from tracker_raft.errors import Conflict, Forbidden
 from tracker_raft.identity.credentials import Credentials

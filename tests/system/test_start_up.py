@@ -11,7 +11,7 @@ LIBRARIES = "asyncio cryptography fsspec h11 numpy psutil pysyncobj rich tomllib
 TRACKER = " ".join(
     f"tracker_raft.{one}" for one in ("backup", "machine", "node", "raft", "server", "testing")
 )
-SERVICES = "peer.agent.reconciler peer.gateways peer.monitoring peer.pushing"
+SERVICES = "peer.agent.reconciler peer.gateways peer.transfer.monitoring peer.pushing"
 UNWANTED = {
     "get": f"{LIBRARIES} {TRACKER} {SERVICES}",
     "path": f"{LIBRARIES} {TRACKER} {SERVICES}",
@@ -37,4 +37,4 @@ def test_a_command_does_not_import_what_it_seldom_needs(command):
     imported, eager = (set(line.split()) for line in done.stdout.splitlines())
     assert "click" in imported
     assert imported & set(UNWANTED[command].split()) == set()
-    assert eager == set(), "take dataclass from tracker_raft.structs"
+    assert eager == set(), "take dataclass from tracker_raft.support.structs"

@@ -12,7 +12,7 @@ import pytest
 from peer.files.destination import check_destination
 from peer.files.scan import scan
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.system import streams
+from tracker_raft.support.system import streams
 
 pytestmark = pytest.mark.full
 
@@ -43,7 +43,7 @@ def test_a_closed_stream_is_the_null_device(program: str, closed: str) -> None:
 def test_what_is_opened_next_never_has_the_number_of_a_stream() -> None:
     """Broken: what is printed goes into the first file that was opened."""
     program = (
-        "import os; from tracker_raft.system import streams; streams.open_closed(); "
+        "import os; from tracker_raft.support.system import streams; streams.open_closed(); "
         "os.write(os.open('/dev/stderr', os.O_WRONLY), str(os.open('/', 0)).encode())"
     )
     done = shell('"$0" -c "$1" <&- >&-', program)
@@ -52,7 +52,9 @@ def test_what_is_opened_next_never_has_the_number_of_a_stream() -> None:
 
 def test_what_is_no_text_is_shown_escaped(tmp_path: Path) -> None:
     """Broken: a content is fetched to such a place, and then a traceback ends the command."""
-    program = "from tracker_raft.output import printing; printing.set_up(); print('caf\\udce9')"
+    program = (
+        "from tracker_raft.support.output import printing; printing.set_up(); print('caf\\udce9')"
+    )
     done = shell('"$0" -c "$1"', program, PYTHONIOENCODING="utf-8:strict")
     assert (done.returncode, done.stdout) == (0, b"caf\\udce9\n")
 
@@ -61,8 +63,8 @@ def test_a_command_begins_again_in_utf8_mode(tmp_path: Path) -> None:
     """Broken: in such a locale valid names are called invalid, and trees cannot be fetched."""
     program = tmp_path / "p2p-cluster"
     program.write_text(
-        "import sys; from tracker_raft.system import entry; "
-        "from tracker_raft.system.streams import as_text; "
+        "import sys; from tracker_raft.support.system import entry; "
+        "from tracker_raft.support.system.streams import as_text; "
         "show = lambda prog_name: "
         "print(sys.getfilesystemencoding(), sys.stdout.encoding, ascii(as_text(sys.argv[1]))); "
         "show.commands = {}; entry.run(lambda: show, 'p2p-cluster')"

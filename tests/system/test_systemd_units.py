@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from peer.agent.client import location
 from peer.agent.ownership import listening
+from peer.support.agent_socket import location
 from tracker_raft.cli import node
 from tracker_raft.cli.common import APP, EXIT_REMOVED
 from tracker_raft.config import Address

@@ -29,15 +29,15 @@ from tracker_raft.errors import BadRequest, Conflict, LocalError
 from tracker_raft.identity.join_line import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.output.hints import command_line
-from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import duration
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AccessRole
 from tracker_raft.protocol.rollover import RotateMode
 from tracker_raft.settings import joined_identity
-from tracker_raft.system import arguments
-from tracker_raft.system.user_dirs import NO_HOME
-from tracker_raft.values import decoded
+from tracker_raft.support.output.hints import command_line
+from tracker_raft.support.output.printing import echo, print_table
+from tracker_raft.support.output.units import duration
+from tracker_raft.support.system import arguments
+from tracker_raft.support.system.user_dirs import NO_HOME
+from tracker_raft.support.values import decoded
 
 MAY = {
     AccessRole.READER: "fetch files",

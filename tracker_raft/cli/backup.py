@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from tracker_raft.backup.take import DEADLINE_S, Backup, take_backup
+from tracker_raft.admin.backup.take import DEADLINE_S, Backup, take_backup
 from tracker_raft.cli.common import APP, emit_json, error_text, given_path, json_option
 from tracker_raft.cli.selection import (
     cluster_meant,
@@ -24,13 +24,13 @@ from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError, Unsupported
-from tracker_raft.output.printing import echo, echo_lines
-from tracker_raft.output.units import duration
-from tracker_raft.system.readiness import report_ready
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.output.printing import echo, echo_lines
+from tracker_raft.support.output.units import duration
+from tracker_raft.support.system.readiness import report_ready
+from tracker_raft.support.system.stopping import stopped_by_signals
 
 if TYPE_CHECKING:
-    from tracker_raft.backup.restore import Restored
+    from tracker_raft.admin.backup.restore import Restored
 
 NODES_DEFAULT = 3
 KEEP_DEFAULT = 24
@@ -109,7 +109,7 @@ def _take_regularly(
     show: Callable[[Backup], None],
 ) -> None:
     # Imported here: it loads the consensus code, which most commands do not need.
-    from tracker_raft.backup.regular import BackupDirectory, take_regularly
+    from tracker_raft.admin.backup.regular import BackupDirectory, take_regularly
 
     def taken(done: Backup) -> None:
         show(done)
@@ -171,7 +171,7 @@ def _show_json(done: Backup) -> None:
 @json_option
 def save_authorities(file: Path, data_dir: Path | None, force: bool, as_json: bool) -> None:
     # Imported here: it loads all of cryptography, which most commands do not need.
-    from tracker_raft.backup import authorities
+    from tracker_raft.admin.backup import authorities
 
     has_none = data_dir is None and last_cluster() is None and not default_data_dir().exists()
     if has_none and (found := trackers_here()):
@@ -273,7 +273,7 @@ def restore(
         )
     node = "n1" if node is None else node
     # Imported here: it loads the consensus code, which most commands do not need.
-    from tracker_raft.backup.restore import restore_cluster, restore_node
+    from tracker_raft.admin.backup.restore import restore_cluster, restore_node
 
     try:
         if one_node:
@@ -318,7 +318,7 @@ def restore_here(
     authorities: Path | None = None,
 ) -> None:
     """Create the cluster for ``up --restore``. Raises as ``restore_cluster``."""
-    from tracker_raft.backup.restore import restore_cluster
+    from tracker_raft.admin.backup.restore import restore_cluster
 
     made = restore_cluster(
         file, directory, nodes, base_port=base_port, secure=secure, authorities=authorities

@@ -11,9 +11,9 @@ import click
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.colon_names import colon_hint, reference_meant
 from tracker_raft.errors import P2PError
-from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import Level, split_reference
 from tracker_raft.settings import Settings
+from tracker_raft.support.output.printing import echo
 
 ASK_S: Final = 2.0
 CREATING: Final = frozenset({"publish", "push", "share"})

@@ -31,21 +31,21 @@ from tracker_raft.errors import (
     P2PError,
     Removed,
 )
-from tracker_raft.output.escape import shown
-from tracker_raft.output.printing import (
+from tracker_raft.protocol.commands import NAME_BYTES_MAX, check_text
+from tracker_raft.protocol.plain_words import reworded
+from tracker_raft.protocol.revocation import is_revocation
+from tracker_raft.support.output.escape import shown
+from tracker_raft.support.output.printing import (
     echo,
     echo_json,
     print_traceback,
     set_up,
     with_typed_options,
 )
-from tracker_raft.protocol.commands import NAME_BYTES_MAX, check_text
-from tracker_raft.protocol.plain_words import reworded
-from tracker_raft.protocol.revocation import is_revocation
-from tracker_raft.system.readiness import SOCKET_ENV
-from tracker_raft.system.streams import as_text
-from tracker_raft.system.user_dirs import APP as APP
-from tracker_raft.system.user_dirs import NO_HOME, STATE_DIR_ENV, user_state
+from tracker_raft.support.system.readiness import SOCKET_ENV
+from tracker_raft.support.system.streams import as_text
+from tracker_raft.support.system.user_dirs import APP as APP
+from tracker_raft.support.system.user_dirs import NO_HOME, STATE_DIR_ENV, user_state
 
 TRACEBACK_ENV = "P2P_TRACEBACK"
 JSON_WANTED = f"{__name__}.json"

@@ -11,9 +11,9 @@ from click.shell_completion import get_completion_class
 
 from tracker_raft.cli.common import APP
 from tracker_raft.errors import LocalError
-from tracker_raft.output.printing import echo, echo_part
-from tracker_raft.system.own_files import write_whole
-from tracker_raft.system.user_dirs import NO_HOME, user_config
+from tracker_raft.support.output.printing import echo, echo_part
+from tracker_raft.support.system.own_files import write_whole
+from tracker_raft.support.system.user_dirs import NO_HOME, user_config
 
 VARIABLE = "_P2P_CLUSTER_COMPLETE"
 """The environment variable by which click requests completions."""

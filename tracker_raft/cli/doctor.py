@@ -7,6 +7,13 @@ from pathlib import Path
 
 import click
 
+from tracker_raft.admin.doctor.cluster import cluster_facts
+from tracker_raft.admin.doctor.cluster_checks import check_cluster
+from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
+from tracker_raft.admin.doctor.host import host_facts
+from tracker_raft.admin.doctor.host_checks import check_host
+from tracker_raft.admin.doctor.missing_copies import check_copies
+from tracker_raft.admin.doctor.rollouts import check_rollouts
 from tracker_raft.cli.common import emit_json, error_text, json_option
 from tracker_raft.cli.selection import (
     cluster_meant,
@@ -22,16 +29,9 @@ from tracker_raft.cli.status import reports_of
 from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.status import leader_of
-from tracker_raft.doctor.cluster import cluster_facts
-from tracker_raft.doctor.cluster_checks import check_cluster
-from tracker_raft.doctor.copies import check_copies
-from tracker_raft.doctor.diagnosis import Diagnosis, ok, problem, warning
-from tracker_raft.doctor.host import host_facts
-from tracker_raft.doctor.host_checks import check_host
-from tracker_raft.doctor.rollouts import check_rollouts
 from tracker_raft.errors import Forbidden, LocalError, P2PError
-from tracker_raft.output.printing import echo, with_typed_options
-from tracker_raft.output.severity import Severity
+from tracker_raft.support.output.printing import echo, with_typed_options
+from tracker_raft.support.output.severity import Severity
 
 
 @click.command(

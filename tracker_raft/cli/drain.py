@@ -11,9 +11,9 @@ from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import Draining, TrackerClient
-from tracker_raft.output.hints import command_line
-from tracker_raft.output.printing import echo
-from tracker_raft.output.units import first_few
+from tracker_raft.support.output.hints import command_line
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.output.units import first_few
 
 TURN_S = 1.0
 NOTE_S = 30.0

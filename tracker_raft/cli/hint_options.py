@@ -12,7 +12,7 @@ import click
 from tracker_raft.cli.typed import Typed
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.hints import SELECTING, with_options
+from tracker_raft.support.output.hints import SELECTING, with_options
 
 _MAKE_DIRECTORIES: Final = frozenset({"node", "restore"})
 """Their ``--data-dir`` is a directory to fill, and selects no cluster."""

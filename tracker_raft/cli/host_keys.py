@@ -14,10 +14,10 @@ import click
 from tracker_raft.cli.common import APP
 from tracker_raft.client import AgentRecord, KeyState
 from tracker_raft.errors import LocalError
-from tracker_raft.output.hints import command_line
-from tracker_raft.output.printing import print_table
-from tracker_raft.output.units import first_few
 from tracker_raft.protocol.access import AccessRole
+from tracker_raft.support.output.hints import command_line
+from tracker_raft.support.output.printing import print_table
+from tracker_raft.support.output.units import first_few
 
 ID_CHARS: Final = 16
 """Digits of an id that ``certs`` shows."""

@@ -8,9 +8,9 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.introduction import INTRODUCTION_S
-from tracker_raft.output.printing import echo
 from tracker_raft.protocol.access import IdentityMode
 from tracker_raft.settings import NO_IDENTITY
+from tracker_raft.support.output.printing import echo
 
 STEPS = (IdentityMode.OFFERED.value, IdentityMode.REQUIRED.value)
 

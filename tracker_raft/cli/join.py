@@ -16,9 +16,9 @@ from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, LocalError, P2PError, Refused
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import SCHEME, JoinLine, secret_in
-from tracker_raft.output.printing import echo
 from tracker_raft.settings import addresses_among
-from tracker_raft.system import arguments
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system import arguments
 
 log = logging.getLogger(__name__)
 

@@ -7,15 +7,15 @@ from typing import Any
 
 import click
 
-from tracker_raft.backup.take import take_snapshot
+from tracker_raft.admin.backup.take import take_snapshot
 from tracker_raft.cli.common import emit_json, node_id
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.status import ask_trackers
 from tracker_raft.config import Address
 from tracker_raft.errors import NoTracker
-from tracker_raft.output.printing import echo
 from tracker_raft.protocol import commands
+from tracker_raft.support.output.printing import echo
 
 HEX_SHOWN = 12
 TEXT_SHOWN = 60

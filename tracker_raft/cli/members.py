@@ -14,7 +14,7 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, NotFound
-from tracker_raft.output.printing import echo
+from tracker_raft.support.output.printing import echo
 
 TIMEOUT_S = 120.0
 timeout_option = time_option(

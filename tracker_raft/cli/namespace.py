@@ -16,9 +16,9 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import RequestedRole, TrackerClient
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.printing import echo, print_table, with_typed_options
-from tracker_raft.output.units import duration
 from tracker_raft.protocol.commands import NamespaceRole
+from tracker_raft.support.output.printing import echo, print_table, with_typed_options
+from tracker_raft.support.output.units import duration
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 

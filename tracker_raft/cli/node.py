@@ -33,7 +33,7 @@ from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.output import log_format as logs
+from tracker_raft.support.output import log_format as logs
 
 log = logging.getLogger(__name__)
 

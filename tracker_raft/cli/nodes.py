@@ -11,8 +11,8 @@ import click
 from tracker_raft.cli.target import attach, data_dir_option, pick, running
 from tracker_raft.cluster import targets
 from tracker_raft.cluster.process import log_tail
-from tracker_raft.output.printing import echo, echo_part
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.output.printing import echo, echo_part
+from tracker_raft.support.system.stopping import stopped_by_signals
 
 FOLLOW_POLL_S = 0.1
 

@@ -22,8 +22,8 @@ from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import Forbidden, Unavailable
 from tracker_raft.identity.credentials import DIRECTORY, Credentials, Trust
 from tracker_raft.identity.principal import SERVER_NAME
-from tracker_raft.output.printing import echo
-from tracker_raft.output.units import duration
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.output.units import duration
 
 ASK_S = 5.0
 REPLY_BYTES_MAX = 4096

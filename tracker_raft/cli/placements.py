@@ -20,9 +20,6 @@ from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.client.calls.waiting import is_unreachable
 from tracker_raft.client.colon_names import reference_meant
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
-from tracker_raft.output.hints import command_line, quoted_command
-from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import duration, first_few, size
 from tracker_raft.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
 from tracker_raft.protocol.commands import split_reference
 from tracker_raft.protocol.placed_repos import (
@@ -36,8 +33,11 @@ from tracker_raft.protocol.placed_repos import (
 from tracker_raft.protocol.placements import COPIES_MAX, TTL_MAX_MS, TTL_MIN_MS
 from tracker_raft.protocol.turns import parse_at_once
 from tracker_raft.settings import Settings
-from tracker_raft.system.streams import as_text
-from tracker_raft.values import labels_of
+from tracker_raft.support.output.hints import command_line, quoted_command
+from tracker_raft.support.output.printing import echo, print_table
+from tracker_raft.support.output.units import duration, first_few, size
+from tracker_raft.support.system.streams import as_text
+from tracker_raft.support.values import labels_of
 from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 ALL = "all"

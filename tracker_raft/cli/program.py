@@ -14,8 +14,8 @@ from tracker_raft.cli.hint_options import completer
 from tracker_raft.cli.short_help import FIRST_COMMANDS, HELP_ALL, add_help_all, shows_all
 from tracker_raft.cli.typed import Typed, check_typed
 from tracker_raft.errors import NotFound
-from tracker_raft.output.printing import COMPLETER, with_typed_options
-from tracker_raft.system.streams import as_text
+from tracker_raft.support.output.printing import COMPLETER, with_typed_options
+from tracker_raft.support.system.streams import as_text
 
 
 class Task(StrEnum):

@@ -13,8 +13,8 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import NotFound, UnknownOperation, Unsupported
-from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import NamespaceRole, PublisherList
+from tracker_raft.support.output.printing import echo
 
 signed_by_option = click.option(
     "--signed-by",

@@ -11,10 +11,10 @@ import click
 from tracker_raft.cli.common import APP, emit_json, json_option
 from tracker_raft.cli.target import new_cluster_option
 from tracker_raft.errors import BadRequest, LocalError, Unsupported
-from tracker_raft.output.printing import echo_lines
+from tracker_raft.support.output.printing import echo_lines
 
 if TYPE_CHECKING:
-    from tracker_raft.backup.recover import NodeEvidence, RecoveredCluster
+    from tracker_raft.admin.backup.recover import NodeEvidence, RecoveredCluster
 
 
 @click.command(
@@ -50,7 +50,7 @@ def recover(
     data_dir: Path, force: bool, node: str | None, cluster: str | None, as_json: bool
 ) -> None:
     # Imported here: it loads the consensus code, which most commands do not need.
-    from tracker_raft.backup.recover import Recovery
+    from tracker_raft.admin.backup.recover import Recovery
 
     try:
         with Recovery(data_dir, node) as rescue:

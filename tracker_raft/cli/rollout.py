@@ -28,15 +28,15 @@ from tracker_raft.client.rollout_wait import (
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.undo import check_movable, described
 from tracker_raft.errors import BadRequest, NotFound, P2PError
-from tracker_raft.output.hints import quoted_command
-from tracker_raft.output.printing import aligned, echo, echo_lines
-from tracker_raft.output.screen import Line, screen
-from tracker_raft.output.units import duration, size
 from tracker_raft.protocol.commands import RolloutState, SkipHost
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.turns import SwitchState
-from tracker_raft.system.stopping import stopped_by_signals
-from tracker_raft.system.streams import as_text
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.output.printing import aligned, echo, echo_lines
+from tracker_raft.support.output.screen import Line, screen
+from tracker_raft.support.output.units import duration, size
+from tracker_raft.support.system.stopping import stopped_by_signals
+from tracker_raft.support.system.streams import as_text
 
 PRINTED = 100, 60
 """Columns and rows where the output is no terminal."""

@@ -28,7 +28,6 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials, are_in
-from tracker_raft.output.printing import echo
 from tracker_raft.settings import (
     FILE_NAME,
     LAST_NAME,
@@ -39,8 +38,9 @@ from tracker_raft.settings import (
     config_file,
     last_recorded,
 )
-from tracker_raft.system.own_files import make_directories, write_whole
-from tracker_raft.system.user_dirs import APP, NO_HOME, user_data, user_state
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.own_files import make_directories, write_whole
+from tracker_raft.support.system.user_dirs import APP, NO_HOME, user_data, user_state
 
 _FOUND = f"{__name__}.found"
 """Key of click's ``meta``: the result of :func:`_only_tracker`."""

@@ -11,7 +11,7 @@ from typing import Final
 
 import click
 
-from tracker_raft.output.printing import echo_part
+from tracker_raft.support.output.printing import echo_part
 
 HELP_ALL: Final = "--help-all"
 HELP_ALL_NAME: Final = "help_all"

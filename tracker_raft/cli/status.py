@@ -29,11 +29,11 @@ from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.status import NodeReport, leader_of
 from tracker_raft.config import WireLimits, is_loopback
 from tracker_raft.errors import NoLeader
-from tracker_raft.output.elections import because
-from tracker_raft.output.printing import echo, print_table, with_typed_options
-from tracker_raft.output.units import duration
 from tracker_raft.protocol.access import IdentityMode
-from tracker_raft.system.user_dirs import user_data
+from tracker_raft.support.output.elections import because
+from tracker_raft.support.output.printing import echo, print_table, with_typed_options
+from tracker_raft.support.output.units import duration
+from tracker_raft.support.system.user_dirs import user_data
 from tracker_raft.versions import NEWEST, OLDEST, SOFTWARE_SINCE
 
 CLIENTS_MAX = WireLimits().client_connections_max

@@ -11,10 +11,10 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.colon_names import colon_hint
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.output.hints import command_line, quoted_command
-from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import VERSION_MAX, Untag, check_tag, split_reference
-from tracker_raft.system.streams import as_text
+from tracker_raft.support.output.hints import command_line, quoted_command
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.streams import as_text
 
 
 @click.command(

@@ -14,7 +14,7 @@ from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.state import Layout
 from tracker_raft.errors import BadRequest, LocalError, NotFound
-from tracker_raft.system.user_dirs import user_data
+from tracker_raft.support.system.user_dirs import user_data
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 

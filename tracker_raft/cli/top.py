@@ -11,17 +11,17 @@ from typing import Any
 
 import click
 
+from tracker_raft.admin.monitoring.fleet import failure_text, is_missed, is_switching, title
+from tracker_raft.admin.monitoring.words import counted
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import Unavailable
-from tracker_raft.monitoring.fleet import failure_text, is_missed, is_switching, title
-from tracker_raft.monitoring.words import counted
-from tracker_raft.output.escape import shown
-from tracker_raft.output.printing import aligned, echo_lines, with_typed_options
-from tracker_raft.output.screen import Line, screen
-from tracker_raft.output.units import duration, size
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.output.escape import shown
+from tracker_raft.support.output.printing import aligned, echo_lines, with_typed_options
+from tracker_raft.support.output.screen import Line, screen
+from tracker_raft.support.output.units import duration, size
+from tracker_raft.support.system.stopping import stopped_by_signals
 
 TURN_S = 1.0
 STYLES = {"ok": "bold green", "warning": "bold yellow", "problem": "bold red"}

@@ -19,9 +19,9 @@ from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.output.printing import echo
 from tracker_raft.protocol.commands import brief, check_namespace
-from tracker_raft.system.user_dirs import NO_HOME, user_state
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.user_dirs import NO_HOME, user_state
 
 MEANS = {
     SignerTrust.PINNED: "the first signer of each name, and keys admitted here",

@@ -9,8 +9,8 @@ from typing import Final
 import click
 
 from tracker_raft.cli.short_help import HELP_ALL_NAME
-from tracker_raft.output.printing import echo
-from tracker_raft.system.user_dirs import APP
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.user_dirs import APP
 
 _MAY_BE_EMPTY: Final = frozenset({"prefix", "--zone", "--message"})
 """The argument PREFIX of commands that only list, and options whose text selects nothing."""

@@ -25,9 +25,9 @@ from tracker_raft.cluster.status import NodeReport
 from tracker_raft.cluster.supervise import ATTEMPTS_MAX, Supervisor
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.output.log_format import FORMATS
-from tracker_raft.output.printing import echo, with_typed_options
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.output.log_format import FORMATS
+from tracker_raft.support.output.printing import echo, with_typed_options
+from tracker_raft.support.system.stopping import stopped_by_signals
 
 NODES = 3
 WATCH_POLL_S = 0.25

@@ -15,11 +15,11 @@ from tracker_raft.client import Quota, QuotaUse, TrackerClient, UserState
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.client.calls.users import keys_of
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.printing import print_table
-from tracker_raft.output.units import duration
-from tracker_raft.output.units import size as bytes_text
 from tracker_raft.protocol.quotas import AS_ALL, UNLIMITED
-from tracker_raft.values import size_of, text_of
+from tracker_raft.support.output.printing import print_table
+from tracker_raft.support.output.units import duration
+from tracker_raft.support.output.units import size as bytes_text
+from tracker_raft.support.values import size_of, text_of
 
 
 class Limit(click.ParamType):  # type: ignore[type-arg]  # no generic before click 8.4

@@ -1,4 +1,4 @@
-"""The types of options whose values :mod:`tracker_raft.values` parses."""
+"""The types of options whose values :mod:`tracker_raft.support.values` parses."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from tracker_raft import values
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.units import duration
+from tracker_raft.support import values
+from tracker_raft.support.output.units import duration
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 

@@ -12,7 +12,7 @@ import click
 from tracker_raft.cli.common import emit_json
 from tracker_raft.errors import P2PError
 from tracker_raft.identity.credentials import DIRECTORY
-from tracker_raft.output.printing import echo
+from tracker_raft.support.output.printing import echo
 
 if TYPE_CHECKING:
     from tracker_raft.raft.startup.verify import Findings
@@ -57,7 +57,7 @@ def verify_command(data_dir: Path, as_json: bool) -> None:
 
 def _check_backup(path: Path, as_json: bool) -> None:
     """Raises :class:`~tracker_raft.errors.Damaged`, :class:`~tracker_raft.errors.Unsupported`."""
-    from tracker_raft.backup.restore import read_backup
+    from tracker_raft.admin.backup.restore import read_backup
 
     head, machine = read_backup(path)
     files = machine.counts()["files"]

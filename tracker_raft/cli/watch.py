@@ -12,8 +12,6 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.client import TrackerClient, Watch
 from tracker_raft.errors import BadRequest, Unavailable
-from tracker_raft.output.hints import command_line
-from tracker_raft.output.printing import echo
 from tracker_raft.protocol.changes import (
     PUBLISHED,
     REMOVED,
@@ -25,7 +23,9 @@ from tracker_raft.protocol.changes import (
     Place,
 )
 from tracker_raft.protocol.commands import INTEGER_MAX
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.output.hints import command_line
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.stopping import stopped_by_signals
 
 LOOK_S = 2.0
 """Time to find the end of the log, which --from is compared with."""

@@ -13,7 +13,7 @@ Nothing here depends on the code of trackers.
 
 from typing import TYPE_CHECKING
 
-from tracker_raft import exports
+from tracker_raft.support import exports
 
 if TYPE_CHECKING:
     from tracker_raft.client.calls.copies import Draining as Draining

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from tracker_raft import deprecated
 from tracker_raft.client.trust.decision import is_refusal
 from tracker_raft.protocol.commands import (
     AccessRole,
@@ -16,7 +15,8 @@ from tracker_raft.protocol.commands import (
     RolloutState,
     SwitchState,
 )
-from tracker_raft.structs import dataclass
+from tracker_raft.support import deprecated
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,12 +18,12 @@ from typing import Final
 from tracker_raft.client.old_failures import ADMITTED_S, OldFailures
 from tracker_raft.client.results import Rollout, RolloutHost, SwitchFailure
 from tracker_raft.errors import P2PError
-from tracker_raft.output.escape import shown
-from tracker_raft.output.hints import quoted_command
-from tracker_raft.output.units import first_few
 from tracker_raft.protocol.commands import FileRecord, RolloutState, split_reference
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.turns import SwitchState
+from tracker_raft.support.output.escape import shown
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.output.units import first_few
 
 NAMED_MAX: Final = 20
 EXPLAINED_MAX: Final = 10

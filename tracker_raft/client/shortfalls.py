@@ -11,7 +11,7 @@ from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.placements import has_files
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 CONTENTS_MAX: Final = 2_000
 """For :func:`unserved`, which sends one request for each."""

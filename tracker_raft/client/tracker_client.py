@@ -37,11 +37,6 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, Self
 
-from tracker_raft.arguments import (
-    Duration,
-    checked_methods,
-    in_seconds,
-)
 from tracker_raft.client.calls import leadership
 from tracker_raft.client.calls.authorities import AuthorityCalls
 from tracker_raft.client.calls.copies import CopyCalls
@@ -84,12 +79,17 @@ from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.tickets import Tickets
-from tracker_raft.net import cooperative
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, Level, Operation, content_bytes
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.settings import Settings, addresses_among, trackers_meant
-from tracker_raft.system import real_time as time
+from tracker_raft.support.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
+from tracker_raft.support.net import cooperative
+from tracker_raft.support.system import real_time as time
 
 FILES_PAGE = 500
 """Names per page of :meth:`TrackerClient.files`. They have up to 1 KiB each, so together half the

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from tracker_raft.client.results import Rollout, Undone
 from tracker_raft.errors import BadRequest, Conflict, Unsupported
-from tracker_raft.output.hints import quoted_command
 from tracker_raft.protocol.commands import split_reference
 from tracker_raft.protocol.placed_repos import is_repo, repo_url
+from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 

@@ -14,7 +14,7 @@ In the order to read it:
 
 from typing import TYPE_CHECKING
 
-from tracker_raft import exports
+from tracker_raft.support import exports
 
 if TYPE_CHECKING:
     from tracker_raft.cluster.local import Cluster as Cluster

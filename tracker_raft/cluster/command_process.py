@@ -14,7 +14,7 @@ from typing import Any, Self
 
 from tracker_raft.cluster.process import child_environment, log_tail
 from tracker_raft.errors import LocalError
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 STOP_GRACE_S = 5.0
 

@@ -16,7 +16,7 @@ from tracker_raft.cluster.process import log_tail
 from tracker_raft.cluster.state import Layout, NodePlace
 from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 LOCK_S = 10.0
 STOPS_S = 15.0

@@ -37,12 +37,12 @@ from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.output.log_format import FORMATS, LOG_LEVELS
 from tracker_raft.settings import NO_IDENTITY
-from tracker_raft.structs import dataclass
-from tracker_raft.system import real_time as time
-from tracker_raft.system.locks import lock_within
-from tracker_raft.system.own_files import write_whole
+from tracker_raft.support.output.log_format import FORMATS, LOG_LEVELS
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.locks import lock_within
+from tracker_raft.support.system.own_files import write_whole
 from tracker_raft.versions import OLDEST
 
 NODES_MAX = 9

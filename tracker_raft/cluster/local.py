@@ -21,12 +21,6 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, ParamSpec, Self, TypeVar
 
-from tracker_raft import deprecated
-from tracker_raft.arguments import (
-    Duration,
-    checked_methods,
-    in_seconds,
-)
 from tracker_raft.client.calls.membership import CHANGE_S
 from tracker_raft.cluster import growth, ports, status, targets
 from tracker_raft.cluster.launch import (
@@ -45,8 +39,14 @@ from tracker_raft.cluster.temporary import TemporaryDirectory
 from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.system import real_time as time
-from tracker_raft.system.own_files import require_own_directory
+from tracker_raft.support import deprecated
+from tracker_raft.support.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.own_files import require_own_directory
 
 STOP_GRACE_S = 10.0
 RESTART_TIMEOUT_S = 30.0

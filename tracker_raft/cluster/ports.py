@@ -11,7 +11,7 @@ from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import HTTP_PORT_OFFSET, Address
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity import own_clusters
-from tracker_raft.system import port_range
+from tracker_raft.support.system import port_range
 
 HOST = "127.0.0.1"
 TRIES = 1_000

@@ -29,8 +29,8 @@ import psutil
 from tracker_raft.cluster.state import NodePlace, ProcessMark
 from tracker_raft.cluster.status import NodeReport
 from tracker_raft.errors import LocalError
-from tracker_raft.system import real_time as time
-from tracker_raft.system.own_files import open_own
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.own_files import open_own
 
 LOG_BYTES_MAX = 16 * 1024 * 1024
 """A longer log is renamed to ``.log.1`` when its node is started."""

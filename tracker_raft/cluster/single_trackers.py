@@ -16,8 +16,14 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from tracker_raft.errors import LocalError
-from tracker_raft.system.own_files import is_locked, make_directories, open_own, read_own, user_name
-from tracker_raft.system.user_dirs import user_state
+from tracker_raft.support.system.own_files import (
+    is_locked,
+    make_directories,
+    open_own,
+    read_own,
+    user_name,
+)
+from tracker_raft.support.system.user_dirs import user_state
 
 log = logging.getLogger(__name__)
 

@@ -26,14 +26,14 @@ from typing import TYPE_CHECKING, Any
 
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest, Damaged, LocalError
-from tracker_raft.structs import dataclass
-from tracker_raft.system.own_files import (
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.own_files import (
     make_directories,
     read_own,
     require_own_directory,
     write_whole,
 )
-from tracker_raft.system.process_start import start_time
+from tracker_raft.support.system.process_start import start_time
 
 if TYPE_CHECKING:
     import psutil

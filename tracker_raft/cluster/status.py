@@ -21,7 +21,7 @@ from tracker_raft.errors import P2PError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.settings import NO_IDENTITY
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import OLDEST
 
 ASK_TIMEOUT_S = 1.0

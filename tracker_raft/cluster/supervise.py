@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from tracker_raft.backoff import backoff_s
-from tracker_raft.structs import dataclass
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.structs import dataclass
 
 PAUSE_MIN_S = 0.5
 PAUSE_MAX_S = 30.0

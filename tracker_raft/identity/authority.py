@@ -29,7 +29,7 @@ from tracker_raft.errors import BadRequest, Damaged
 from tracker_raft.identity.principal import PEER_NAME, AccessRole, Principal
 from tracker_raft.identity.principal import SERVER_NAME as SERVER_NAME
 from tracker_raft.protocol.access import REQUEST_BYTES_MAX
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 AUTHORITY_DAYS = 3650
 LINK_DAYS = 90

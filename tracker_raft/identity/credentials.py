@@ -50,9 +50,9 @@ from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.fields import parse_content_hex
-from tracker_raft.system import real_time
-from tracker_raft.system.durable import sync_directory
-from tracker_raft.system.own_files import make_directories, write_whole
+from tracker_raft.support.system import real_time
+from tracker_raft.support.system.durable import sync_directory
+from tracker_raft.support.system.own_files import make_directories, write_whole
 
 DIRECTORY = "identity"
 """Name of the directory: in the data directory of a tracker, or beside a user's settings file."""

@@ -15,8 +15,8 @@ from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.structs import dataclass
-from tracker_raft.system import real_time
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import LINE_CHARS_MAX as LINE_CHARS_MAX
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 SCHEME = "p2p+join://"
 SECRET_BYTES = 20

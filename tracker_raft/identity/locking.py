@@ -14,8 +14,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tracker_raft.errors import LocalError
-from tracker_raft.system.locks import lock_within
-from tracker_raft.system.own_files import make_directories, open_own
+from tracker_raft.support.system.locks import lock_within
+from tracker_raft.support.system.own_files import make_directories, open_own
 
 log = logging.getLogger(__name__)
 

@@ -13,13 +13,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from tracker_raft.errors import LocalError
-from tracker_raft.system.own_files import (
+from tracker_raft.support.system.own_files import (
     make_directories,
     open_own,
     require_own_directory,
     user_name,
 )
-from tracker_raft.system.user_dirs import APP, user_state
+from tracker_raft.support.system.user_dirs import APP, user_state
 
 RENEWED = "renewed"
 TEMPORARY = Path("/tmp")

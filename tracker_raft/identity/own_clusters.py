@@ -28,9 +28,9 @@ from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.system.own_files import make_directories, require_own_directory
-from tracker_raft.system.this_machine import host_name
-from tracker_raft.system.user_dirs import APP, user_state
+from tracker_raft.support.system.own_files import make_directories, require_own_directory
+from tracker_raft.support.system.this_machine import host_name
+from tracker_raft.support.system.user_dirs import APP, user_state
 
 log = logging.getLogger(__name__)
 

@@ -14,7 +14,7 @@ from typing import Any, Self
 from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.access import AccessRole as AccessRole
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 SCHEME = "p2p://"
 SERVER_NAME = "tracker.p2p-cluster"

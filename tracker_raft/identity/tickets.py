@@ -31,7 +31,7 @@ from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.signing import SigningKey, is_signed
 from tracker_raft.protocol.signatures import key_id
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 TICKET_MS: Final = 14 * 60_000
 LEEWAY_MS: Final = 60_000

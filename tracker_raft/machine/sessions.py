@@ -65,7 +65,7 @@ from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.access import Actor, check_actor
 from tracker_raft.protocol.commands import INTEGER_MAX, OpenSession
 from tracker_raft.protocol.entries import Body
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 TOUCHED_MAX: Final = 1_024
 """Sessions that may wait to be reported, which takes some milliseconds."""

@@ -2,7 +2,7 @@
 
 An agent has *labels*, such as ``gpu=h200``. They are logged as one text, ``gpu=h200,zone=a``, in
 the order of the keys. A *selector* has the same form, and matches the agents that have all its
-labels. :func:`tracker_raft.values.labels_of` reads them as people type them.
+labels. :func:`tracker_raft.support.values.labels_of` reads them as people type them.
 """
 
 from __future__ import annotations

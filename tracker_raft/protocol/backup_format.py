@@ -20,7 +20,7 @@ from datetime import datetime
 import msgpack
 
 from tracker_raft.errors import Damaged, Unsupported
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 MAGIC = b"P2PBACK1"
 HASH_BYTES = 32

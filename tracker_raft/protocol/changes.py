@@ -11,7 +11,7 @@ from typing import Any
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import INTEGER_MAX, FileRecord, check_int, check_text
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 PUBLISHED = "published"
 REPLACED = "replaced"

@@ -23,8 +23,8 @@ from typing import Any, Final, NamedTuple
 
 import msgpack
 
-from tracker_raft import wire
 from tracker_raft.errors import BadRequest, Unsupported
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.files import Publish, PublishRow
 
 ENTRY_VERSION = 1

@@ -20,7 +20,7 @@ from tracker_raft.protocol.commands import (
     check_int,
     check_text,
 )
-from tracker_raft.wire import Message
+from tracker_raft.protocol.wire import Message
 
 FIELDS: Final = ("session", "seq", "low", "secret", "level", "seen", "deadline_ms")
 """The keys beside ``id`` and ``op``. Each is checked only where it has a meaning."""

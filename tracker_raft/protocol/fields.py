@@ -10,7 +10,7 @@ import re
 from typing import Self
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.escape import has_hidden
+from tracker_raft.support.output.escape import has_hidden
 
 NAME_BYTES_MAX = 512
 LABEL_BYTES_MAX = 128
@@ -164,7 +164,7 @@ def check_name(value: object) -> str:
 
 def check_new_name(value: object) -> str:
     """A name that may be published: without invisible characters
-    (:mod:`tracker_raft.output.escape`), which make different names look the same.
+    (:mod:`tracker_raft.support.output.escape`), which make different names look the same.
 
     Applies to new requests only. Names that are in the log already stay valid.
     """

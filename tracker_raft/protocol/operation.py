@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Final, NamedTuple, Self, TypeVar, dataclass_tr
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.roles import AccessRole
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import NEWEST, OLDEST
 
 Reply = dict[str, Any]

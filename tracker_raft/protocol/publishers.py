@@ -20,7 +20,7 @@ from tracker_raft.protocol.namespaces import check_namespace
 from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, write
 from tracker_raft.protocol.roles import PUBLISHER, READER
 from tracker_raft.protocol.signatures import CLUSTER_BYTES, SIGNATURE_BYTES, Signature
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 LISTED_MAX: Final = 512
 """Keys in a list, including the former ones."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from tracker_raft import deprecated
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
@@ -27,7 +26,8 @@ from tracker_raft.protocol.fields import (
     parse_content_hex,
 )
 from tracker_raft.protocol.signatures import check_signature
-from tracker_raft.structs import dataclass
+from tracker_raft.support import deprecated
+from tracker_raft.support.structs import dataclass
 
 ADDRESS_BYTES_MAX = 300
 TAGS_MAX = 1_000

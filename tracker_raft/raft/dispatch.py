@@ -14,6 +14,7 @@ from typing import Protocol
 
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol.commands import brief
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.election.driver import ElectionDriver
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.engine.engine import Engine
@@ -21,8 +22,7 @@ from tracker_raft.raft.interfaces import Links
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership.configuration import is_members, read_command
 from tracker_raft.raft.transport.outgoing import Outgoing
-from tracker_raft.raft.turns import TurnKind
-from tracker_raft.wire import Message
+from tracker_raft.raft.wakeups import TurnKind
 
 log = logging.getLogger(__name__)
 

@@ -12,10 +12,10 @@ import logging
 from collections import Counter
 
 from tracker_raft.config import NodeConfig
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine.engine import Engine
 from tracker_raft.raft.interfaces import Links
 from tracker_raft.raft.membership.members import Membership
-from tracker_raft.wire import Message
 
 log = logging.getLogger(__name__)
 

@@ -11,9 +11,9 @@ from enum import Enum
 from typing import Any, Protocol
 
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.membership.configuration import NodeFacts
 from tracker_raft.raft.membership.members import AllowedNodes
-from tracker_raft.wire import Message
 
 
 class Reconnect(Enum):

@@ -14,7 +14,7 @@ from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.proposals.proposals import Proposals
 from tracker_raft.raft.reconfiguration.applier import ConfigurationApplier
 from tracker_raft.raft.transport.outgoing import Outgoing
-from tracker_raft.raft.turns import TurnKind, TurnScheduler
+from tracker_raft.raft.wakeups import TurnKind, TurnScheduler
 
 
 class LogPipeline:

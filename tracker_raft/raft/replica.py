@@ -1,9 +1,9 @@
 """One replica: operations come in, the log moves, answers go out.
 
 Everything runs on one loop (:mod:`tracker_raft.raft.interfaces`); nothing here is touched by a
-second thread. Work is done in *turns* (:mod:`tracker_raft.raft.turns`): whatever arrived since the
-last one (operations, reads, messages) is handled together, so that one log entry and one sync serve
-all of it. An idle replica sleeps until its next deadline.
+second thread. Work is done in *turns* (:mod:`tracker_raft.raft.wakeups`): whatever arrived since
+the last one (operations, reads, messages) is handled together, so that one log entry and one sync
+serve all of it. An idle replica sleeps until its next deadline.
 
 The order of a turn is the safety argument (S4, S5 of the library's defects):
 
@@ -25,14 +25,12 @@ import math
 from collections.abc import Callable, Hashable
 from typing import Any
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Busy, Damaged, LocalError, P2PError, Removed, ShuttingDown
-from tracker_raft.histogram import Histogram
 from tracker_raft.machine import Applied, TrackerMachine
-from tracker_raft.net.budgets import BudgetUse
 from tracker_raft.protocol import log_view
 from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.dispatch import Dispatcher, turn_needed
 from tracker_raft.raft.divergence import CHECK_EVERY, DivergenceCheck, FatalReplicaError
 from tracker_raft.raft.election.driver import ElectionDriver
@@ -58,8 +56,10 @@ from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.startup.load import LoadedState
 from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.raft.transport.outgoing import Outgoing
-from tracker_raft.raft.turns import TurnKind, TurnScheduler
-from tracker_raft.wire import Message
+from tracker_raft.raft.wakeups import TurnKind, TurnScheduler
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.histogram import Histogram
+from tracker_raft.support.net.budgets import BudgetUse
 
 log = logging.getLogger(__name__)
 

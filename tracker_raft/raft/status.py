@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tracker_raft.raft.election.status import ElectionStatus
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

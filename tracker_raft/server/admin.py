@@ -33,7 +33,7 @@ from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server.backups import Backups
 from tracker_raft.server.certificates import Asking, CertificateClient, Certificates
 from tracker_raft.server.own_identity import OwnIdentity
-from tracker_raft.system import descriptors
+from tracker_raft.support.system import descriptors
 from tracker_raft.versions import NEWEST, OLDEST, SOFTWARE
 
 log = logging.getLogger(__name__)

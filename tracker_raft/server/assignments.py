@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any, Protocol
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.errors import NoLeader, P2PError
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.commands import AwaitAssignments
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.server.peer_polls import PeerPoll, PeerPolls, PollCallback
+from tracker_raft.support.boundary import Boundary
 
 
 class AssignmentSource(Protocol):

@@ -38,10 +38,10 @@ from tracker_raft.protocol.rollover import (
     RolloverStep,
     RotateMode,
 )
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.proposals.pending import NOWHERE, ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.transport.links import TcpLinks
-from tracker_raft.wire import Message
 
 log = logging.getLogger(__name__)
 

@@ -4,7 +4,7 @@ A held snapshot is an open file, which stays readable when a newer snapshot repl
 costs a tracker one snapshot and one pass over a file, in small slices.
 
 Waiting for a snapshot, holding one and reading parts have limits, shared fairly among clients
-(:mod:`tracker_raft.net.budgets`).
+(:mod:`tracker_raft.support.net.budgets`).
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 from tracker_raft.errors import NotFound, P2PError, Unavailable
-from tracker_raft.net.budgets import Reservation, Reservations
 from tracker_raft.protocol.commands import Level, SnapshotPart, TakeSnapshot
 from tracker_raft.raft.proposals.pending import NOWHERE, Reply, ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.snapshot import file as snapshots
 from tracker_raft.raft.snapshot.file import Snapshot
-from tracker_raft.structs import dataclass
-from tracker_raft.system import syscalls
+from tracker_raft.support.net.budgets import Reservation, Reservations
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import syscalls
 
 PART_BYTES: Final = 256 * 1024
 HELD_S: Final = 60.0

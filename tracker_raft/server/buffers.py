@@ -3,7 +3,7 @@
 * A frame must be complete within :data:`~WireLimits.progress_timeout_s`.
 * A client with unread replies must read some of them within the same time.
 * Above the limit over all connections, the one with the most is closed
-  (:mod:`tracker_raft.net.budgets`).
+  (:mod:`tracker_raft.support.net.budgets`).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Protocol
 
 from tracker_raft.config import WireLimits
 from tracker_raft.errors import BadRequest, Busy, P2PError
-from tracker_raft.net.budgets import Budget, Deadlines
+from tracker_raft.support.net.budgets import Budget, Deadlines
 
 UNREAD_BYTES = 16 * 1024
 """Unread replies beyond the kernel's buffer; above it the client's next requests wait."""

@@ -4,7 +4,7 @@
 and must not delay other clients:
 
 * A turn of the event loop spends 2 to 10 ms on requests. Further ones wait in fair order
-  (:mod:`tracker_raft.server.fair_turns`), and their connections are not read in the meantime.
+  (:mod:`tracker_raft.server.time_slices`), and their connections are not read in the meantime.
 * While the limit of writes in progress is reached (:mod:`tracker_raft.raft.proposals.admission`),
   writes are refused by their name, before their fields are decoded.
 * A deadline counts from the time the request was received, not from the time it is handled.
@@ -23,19 +23,18 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, Protocol
 
-from tracker_raft import wire
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import PROTOCOL_VERSION, Address, WireLimits
 from tracker_raft.errors import BY_CODE, Forbidden, NoLeader, P2PError, TooLarge
 from tracker_raft.identity.principal import Principal
-from tracker_raft.net.admission import Place
-from tracker_raft.output.rare_log import RareLog
-from tracker_raft.protocol import commands, wide_tags
+from tracker_raft.protocol import commands, wide_tags, wire
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.envelope import check_hello, ids_of, number_of, request_of
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
 from tracker_raft.server.buffers import LINGER_S, UNREAD_BYTES, Buffers
-from tracker_raft.server.fair_turns import Share, TurnBudget
+from tracker_raft.server.time_slices import Share, TurnBudget
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net.admission import Place
+from tracker_raft.support.output.rare_log import RareLog
 
 log = logging.getLogger(__name__)
 wire_log = logging.getLogger(__name__)
@@ -176,7 +175,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         """The key of the principal, or the address. Its resources are charged to it."""
         self.share: Share
         self.used_s, self.queued = 0.0, False
-        """Used by :mod:`tracker_raft.server.fair_turns`."""
+        """Used by :mod:`tracker_raft.server.time_slices`."""
         self._most = server.limits.requests_in_flight_max
         self.greeted, self._greeted_s = False, 0.0
         self._sent_members = 0  # log index of the configuration last sent to the client

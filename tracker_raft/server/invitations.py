@@ -19,12 +19,12 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable
 from typing import Any, Final
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import Invitations, Invite, token_for
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.server.peer_polls import PeerPoll, PeerPolls, PollCallback
+from tracker_raft.support.boundary import Boundary
 
 KEPT_S: Final = 10.0
 """Longer than a peer takes to send its next request, or to change to another tracker."""

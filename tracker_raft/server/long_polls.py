@@ -10,8 +10,8 @@ from collections import deque
 from collections.abc import Callable, Hashable, Iterable
 from typing import Final, Generic, Protocol, TypeVar
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.raft.interfaces import Scheduler
+from tracker_raft.support.boundary import Boundary
 
 TICK_MS: Final = 10
 """Deadlines are rounded down to a multiple of this. All of one tick share a timer."""

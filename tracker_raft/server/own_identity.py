@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.errors import Conflict, LocalError, P2PError
 from tracker_raft.identity import protection
 from tracker_raft.identity.credentials import Credentials
@@ -21,7 +20,8 @@ from tracker_raft.raft.proposals.pending import NOWHERE, ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server.own_certificate import OwnKey, keep_addresses, keep_valid
-from tracker_raft.system import tasks
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.system import tasks
 
 if TYPE_CHECKING:
     from tracker_raft.server.authorities import Authorities

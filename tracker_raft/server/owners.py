@@ -24,9 +24,9 @@ from typing import Final, NamedTuple
 from tracker_raft.errors import BadRequest, P2PError, SessionExpired
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.commands import Level, brief
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.replica import Replica
 from tracker_raft.versions import SESSIONS_GUARDED
-from tracker_raft.wire import Message
 
 PROVEN_MAX: Final = 1_024
 """Sessions remembered per connection. When an older one is dropped, its secret must be sent

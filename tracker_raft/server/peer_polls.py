@@ -1,6 +1,6 @@
 """Long polls of peers: requests that wait for news about one peer.
 
-They have fair limits, like watches (:mod:`tracker_raft.net.budgets`).
+They have fair limits, like watches (:mod:`tracker_raft.support.net.budgets`).
 """
 
 from __future__ import annotations
@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable
 from typing import Final, TypeVar
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.errors import P2PError, ShuttingDown
-from tracker_raft.net.budgets import Reservation, Reservations
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.raft.proposals.pending import Reply
 from tracker_raft.server.long_polls import LongPolls
-from tracker_raft.structs import dataclass
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net.budgets import Reservation, Reservations
+from tracker_raft.support.structs import dataclass
 
 STOPPING: Final = "this tracker is stopping; try another one"
 

@@ -18,8 +18,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from tracker_raft import wire
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.errors import (
     BadRequest,
@@ -33,8 +31,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity import rights
 from tracker_raft.identity.tickets import TicketSigner
-from tracker_raft.net.budgets import Budget, RequestRates, SessionShares, SwarmShares
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, wire
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.agents import check_labels_allowed
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, Operation, check_int
@@ -59,14 +56,16 @@ from tracker_raft.raft.proposals.pending import (
 from tracker_raft.raft.replica import Replica
 from tracker_raft.server.assignments import AssignmentBoard
 from tracker_raft.server.connection import OPENING_MAX, ClientConnection
-from tracker_raft.server.fair_turns import TurnBudget
 from tracker_raft.server.invitations import InvitationBoard
 from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
 from tracker_raft.server.renewals import Renewals
+from tracker_raft.server.time_slices import TurnBudget
 from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import WriteQueues
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net.budgets import Budget, RequestRates, SessionShares, SwarmShares
 from tracker_raft.versions import NEWEST, PLACED_AHEAD_SINCE, SIGNED_SINCE, SOFTWARE_SINCE
 
 log = logging.getLogger(__name__)

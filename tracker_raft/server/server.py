@@ -14,25 +14,24 @@ from typing import Any, Protocol
 
 import msgpack
 
-from tracker_raft import wire
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import PROTOCOL_VERSION, NodeConfig
 from tracker_raft.errors import Busy, Forbidden, LocalError, P2PError, Unavailable
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.protection import Protection
 from tracker_raft.identity.tickets import TicketSigner
-from tracker_raft.net.acceptor import CLEAR_REFUSAL, Acceptor
-from tracker_raft.net.admission import Admission, AdmissionLimits, is_local
-from tracker_raft.net.budgets import BudgetUse
-from tracker_raft.output.rare_log import RareLog
-from tracker_raft.protocol import wide_tags
+from tracker_raft.protocol import wide_tags, wire
 from tracker_raft.raft.proposals.pending import ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.server.buffers import Buffers
 from tracker_raft.server.connection import MEMBERS_FEATURE, ClientConnection
-from tracker_raft.server.fair_turns import TurnBudget
 from tracker_raft.server.requests import AdminCallback, ClientRequest, Requests
+from tracker_raft.server.time_slices import TurnBudget
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net.acceptor import CLEAR_REFUSAL, Acceptor
+from tracker_raft.support.net.admission import Admission, AdmissionLimits, is_local
+from tracker_raft.support.net.budgets import BudgetUse
+from tracker_raft.support.output.rare_log import RareLog
 
 RENEW_PERIOD_S = 1.0
 FEATURES: tuple[str, ...] = (MEMBERS_FEATURE, wide_tags.FEATURE)

@@ -35,20 +35,20 @@ from typing import Any, Final, Protocol
 
 from sortedcontainers import SortedDict
 
-from tracker_raft import wire
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import WireLimits
 from tracker_raft.errors import LimitReached, NoLeader, P2PError, ShuttingDown
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
-from tracker_raft.net.budgets import Reservation, Reservations
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import WatchChanges
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.raft.proposals.pending import Reply, ReplyCallback
 from tracker_raft.server.long_polls import LongPolls
-from tracker_raft.structs import dataclass
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net.budgets import Reservation, Reservations
+from tracker_raft.support.structs import dataclass
 
 TURN_S: Final = 0.001
 """Time for examining changes in one turn."""

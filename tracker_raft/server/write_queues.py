@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Final
 
-from tracker_raft.boundary import Boundary
-from tracker_raft.net.budgets import Reservation, Reservations
 from tracker_raft.protocol.commands import QueueWrite
 from tracker_raft.raft.interfaces import Handle, Scheduler
 from tracker_raft.server.peer_polls import PeerPoll, PeerPolls, PollCallback
-from tracker_raft.structs import dataclass
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net.budgets import Reservation, Reservations
+from tracker_raft.support.structs import dataclass
 
 HOLD_S: Final = 1.0
 """The first writer of a queue loses its place after this time, so a stalled one blocks nobody."""

@@ -40,7 +40,7 @@ Nothing else in ``tracker_raft`` imports this package.
 
 from typing import TYPE_CHECKING
 
-from tracker_raft import exports
+from tracker_raft.support import exports
 
 if TYPE_CHECKING:
     from tracker_raft.testing.agent_nemeses import AGENT_NEMESES as AGENT_NEMESES

@@ -16,13 +16,13 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
 
-from tracker_raft import arguments
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.system import real_time as time
+from tracker_raft.support import arguments
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.agents import POLL_S, PUBLISHER, START_S, STORE_BYTES, Agents
 from tracker_raft.testing.cluster import ChaosCluster, require_chaos
-from tracker_raft.unused import must_enter
 
 FILLER_SHARES = 2, 4, 8, 16, 32, 64
 """The contents that fill a store have its size, divided by each of these."""

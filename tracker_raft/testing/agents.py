@@ -11,11 +11,6 @@ from pathlib import Path
 from shutil import rmtree
 from tempfile import mkdtemp
 
-from tracker_raft.arguments import (
-    Duration,
-    checked_methods,
-    in_seconds,
-)
 from tracker_raft.client import RolloutHost, TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.command_process import CommandProcess
@@ -23,7 +18,12 @@ from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.settings import NO_AGENT, NO_IDENTITY
-from tracker_raft.system import real_time as time
+from tracker_raft.support.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
+from tracker_raft.support.system import real_time as time
 
 STORE_BYTES = 32_000_000
 """The limit of each store."""

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from tracker_raft.errors import Damaged, NotFound, P2PError
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.chaos import Chaos
 from tracker_raft.testing.cluster import ChaosCluster
 from tracker_raft.testing.directories import remove_leftovers

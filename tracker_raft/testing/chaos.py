@@ -10,17 +10,17 @@ from itertools import count
 from types import TracebackType
 from typing import Self, cast
 
-from tracker_raft.arguments import (
+from tracker_raft.cluster import Cluster
+from tracker_raft.support.arguments import (
     Duration,
     checked_methods,
     in_seconds,
 )
-from tracker_raft.cluster import Cluster
+from tracker_raft.support.unused import until_entered
 from tracker_raft.testing.cluster import ChaosCluster, require_chaos
 from tracker_raft.testing.linearizability.history import History
 from tracker_raft.testing.nemeses import ON_ANY_CLUSTER, by_name, checked, possible
 from tracker_raft.testing.schedule import Step, schedule
-from tracker_raft.unused import until_entered
 
 SEED_MAX = 1_000_000
 FAULTS_S = 300.0

@@ -11,22 +11,22 @@ from typing import Any, ClassVar, Self
 
 import psutil
 
-from tracker_raft.arguments import (
-    Duration,
-    checked_methods,
-    in_seconds,
-)
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.launch import Launch, bring_up
 from tracker_raft.errors import BadRequest, NotFound, P2PError
-from tracker_raft.system import real_time as time
+from tracker_raft.support.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.agents import Agents
 from tracker_raft.testing.directories import RunDirectory
 from tracker_raft.testing.namespaces import NamespaceNetwork
 from tracker_raft.testing.network import Network, ProxyNetwork
 from tracker_raft.testing.switches import UNDISTURBED, Switches, path_of
-from tracker_raft.unused import must_enter
 
 FILES_MAX = 1_000
 """A cluster with more names than this is replaced by a new one, which is faster than :meth:`reset`

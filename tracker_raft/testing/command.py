@@ -15,8 +15,8 @@ import click
 from tracker_raft.cli.common import emit_json, error_text, given_path, json_option
 from tracker_raft.cli.value_types import Duration
 from tracker_raft.errors import BadRequest
-from tracker_raft.output.printing import echo
-from tracker_raft.system.stopping import stopped_by_signals
+from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.stopping import stopped_by_signals
 
 if TYPE_CHECKING:
     from tracker_raft.testing.campaign import CampaignRun, Plan

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 RETRANSMISSION_S = 0.2
 """The least retransmission time-out of Linux."""

@@ -13,15 +13,15 @@ from dataclasses import asdict, field
 from itertools import pairwise
 from typing import Any, NamedTuple, Self
 
-from tracker_raft.arguments import (
+from tracker_raft.config import ClientConfig
+from tracker_raft.protocol.changes import NOWHERE, Place
+from tracker_raft.support.arguments import (
     Duration,
     checked,
     in_seconds,
 )
-from tracker_raft.config import ClientConfig
-from tracker_raft.output.units import first_few
-from tracker_raft.protocol.changes import NOWHERE, Place
-from tracker_raft.structs import dataclass
+from tracker_raft.support.output.units import first_few
+from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.linearizability import (
     FaultInterval,
     History,

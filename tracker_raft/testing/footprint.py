@@ -14,7 +14,7 @@ from tracker_raft.cluster import Cluster
 from tracker_raft.errors import P2PError
 from tracker_raft.identity.credentials import DIRECTORY
 from tracker_raft.node import REMOVED_NAME
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 from tracker_raft.testing.resources import Usage
 
 PERIOD_S = 1.0

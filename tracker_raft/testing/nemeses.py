@@ -23,19 +23,19 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from functools import partial
 from pathlib import Path
 
-from tracker_raft import arguments
-from tracker_raft.arguments import Duration, in_seconds
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import LocalError
 from tracker_raft.raft.log import head
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.segments import Segment
-from tracker_raft.system import real_time as time
+from tracker_raft.support import arguments
+from tracker_raft.support.arguments import Duration, in_seconds
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.agent_nemeses import AGENT_NEMESES
 from tracker_raft.testing.cluster import ChaosCluster, require_chaos
 from tracker_raft.testing.conditions import CUT, Conditions
 from tracker_raft.testing.network import CLIENTS, between
-from tracker_raft.unused import must_enter
 
 READY_S = 60.0
 """For a cluster to be whole again. Not a promise: machines that run tests are busy."""

@@ -18,9 +18,9 @@ from typing import Any, ClassVar
 from tracker_raft.cluster.ports import LOOPBACK, Hosts
 from tracker_raft.cluster.process import NEUTRAL, child_environment
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.conditions import Conditions
-from tracker_raft.unused import must_enter
 
 CLIENTS = "clients"
 """Stands for all clients where a direction names nodes."""

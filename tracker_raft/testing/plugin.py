@@ -49,7 +49,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def reserve_ports(config: pytest.Config) -> None:
     """Until the run ends, its clusters use ports that no other run or worker on this machine uses.
     A ``P2P_PORTS`` that is set already stays."""
-    from tracker_raft.system import port_range
+    from tracker_raft.support.system import port_range
 
     if port_range.VARIABLE not in os.environ:
         held = ExitStack()

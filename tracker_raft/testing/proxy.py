@@ -29,10 +29,10 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any
 
-from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import P2PError
-from tracker_raft.net.tcp import TLS_FIRST_BYTE
+from tracker_raft.protocol import wire
+from tracker_raft.support.net.tcp import TLS_FIRST_BYTE
 from tracker_raft.testing import sender_names
 from tracker_raft.testing.conditions import HEALTHY, Conditions
 

@@ -9,9 +9,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Any, Final
 
-from tracker_raft.arguments import (
-    checked,
-)
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.results import Published
 from tracker_raft.config import MachineLimits
@@ -38,6 +35,9 @@ from tracker_raft.protocol.commands import (
     Tag,
     Untag,
     Versions,
+)
+from tracker_raft.support.arguments import (
+    checked,
 )
 from tracker_raft.testing.evidence import Observations
 from tracker_raft.testing.linearizability import History

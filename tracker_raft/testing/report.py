@@ -8,7 +8,7 @@ from html import escape
 from math import ceil
 from typing import Final
 
-from tracker_raft.output.escape import shown
+from tracker_raft.support.output.escape import shown
 from tracker_raft.testing.campaign import CampaignRun
 from tracker_raft.testing.evidence import Finding, Outage, outages
 from tracker_raft.testing.linearizability import FaultInterval, TimedOperation

@@ -16,7 +16,7 @@ from statistics import median
 from typing import Final, NamedTuple
 
 from tracker_raft.config import MIB
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 JUDGED_S: Final = 20 * 60.0
 GROWTH: Final = 0.1

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from random import Random
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 HOLD_S = 0.5, 2.0
 """The shortest and the longest time that a fault lasts."""

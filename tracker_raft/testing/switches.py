@@ -10,7 +10,7 @@ import struct
 from dataclasses import astuple
 from pathlib import Path
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,11 +8,6 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self
 
-from tracker_raft.arguments import (
-    Duration,
-    checked_methods,
-    in_seconds,
-)
 from tracker_raft.client import Reply, TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import P2PError, Unsupported
@@ -25,7 +20,13 @@ from tracker_raft.protocol.changes import (
     UNTAGGED,
 )
 from tracker_raft.protocol.commands import Level, Operation, QueueWrite
-from tracker_raft.system import real_time as time
+from tracker_raft.support.arguments import (
+    Duration,
+    checked_methods,
+    in_seconds,
+)
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.unused import until_entered
 from tracker_raft.testing.evidence import Observations, judge
 from tracker_raft.testing.linearizability import History
 from tracker_raft.testing.recorded_client import LoadRecord, RecordedClient, placeholder
@@ -38,7 +39,6 @@ from tracker_raft.testing.replay import (
     name_of,
     value_of,
 )
-from tracker_raft.unused import until_entered
 
 CLIENTS = 4
 OPERATIONS_S = 200.0

@@ -67,7 +67,7 @@ spec:
         # The kubelet starts it once the trackers have written the line.
         - name: join
           {{- include "p2p.image" . | nindent 10 }}
-          command: [python3, -m, tracker_raft.kubernetes, join]
+          command: [python3, -m, tracker_raft.admin.kubernetes, join]
           env:
             - {name: HOME, value: /home/p2p}
             - name: P2P_HOST_NAME
@@ -89,7 +89,7 @@ spec:
           command:
             - python3
             - -m
-            - tracker_raft.kubernetes
+            - tracker_raft.admin.kubernetes
             - labelled
             {{- range $key, $label := . }}
             - --node-label

@@ -90,7 +90,7 @@ spec:
           command:
             - python3
             - -m
-            - tracker_raft.kubernetes
+            - tracker_raft.admin.kubernetes
             - tracker
             {{- include "p2p.trackerHosts" . | indent 12 }}
           env:
@@ -125,7 +125,7 @@ spec:
           command:
             - python3
             - -m
-            - tracker_raft.kubernetes
+            - tracker_raft.admin.kubernetes
             - keeper
             {{- range $secret, $role := include "p2p.identities" . | fromJson }}
             - --identity

@@ -21,10 +21,10 @@ from tracker_raft.cli.selection import (
     trackers_option,
 )
 from tracker_raft.errors import LocalError
-from tracker_raft.output.printing import echo, print_table
-from tracker_raft.output.units import size
-from tracker_raft.system.own_files import user_name
-from tracker_raft.system.user_dirs import (
+from tracker_raft.support.output.printing import echo, print_table
+from tracker_raft.support.output.units import size
+from tracker_raft.support.system.own_files import user_name
+from tracker_raft.support.system.user_dirs import (
     user_cache,
     user_config,
     user_data,

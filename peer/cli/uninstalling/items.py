@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from peer.files import removal
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 Shape: TypeAlias = Mapping[str, "Shape | None"]
 """The entries of a directory that are ours, by regular expressions for their names. None: the

@@ -12,13 +12,13 @@ import click
 
 from peer.agent.guard import holders_of
 from peer.store.layout import StoreLayout
-from peer.transfer.announce.copies import PEERS_ASKED
+from peer.transfer.announce.other_seeders import PEERS_ASKED
 from tracker_raft.cli.common import APP, error_text
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import NotFound, P2PError, UnknownOperation, Unsupported
-from tracker_raft.output.units import first_few
 from tracker_raft.settings import Settings
-from tracker_raft.system.this_machine import host_name
+from tracker_raft.support.output.units import first_few
+from tracker_raft.support.system.this_machine import host_name
 
 CALL_S: Final = 5.0
 CHECK_S: Final = 20.0

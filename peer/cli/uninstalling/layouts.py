@@ -23,7 +23,7 @@ _UNFINISHED: Final = r"\.@new\..*/?"
 _BY_ID: Final[Shape] = {f"{_ID}/?": None, _UNFINISHED: None}
 _BY_ID_FIRST: Final[Shape] = {f"{_ID}.*": None, _UNFINISHED: None}
 _WHOLE: Final = r"\.({})\.[0-9a-f]{{8}}\.new"
-"""What an interrupted :func:`~tracker_raft.system.own_files.write_whole` leaves."""
+"""What an interrupted :func:`~tracker_raft.support.system.own_files.write_whole` leaves."""
 
 _VERSIONS: Final[Shape] = {f".*{_ID}.*": None, _UNFINISHED: None}
 _STORED: Final[Shape] = {

@@ -11,8 +11,8 @@ from typing import Final
 
 from peer.cli.uninstalling.items import entries
 from tracker_raft.settings import CONFIG_ENV, NO_IDENTITY, joined_identity
-from tracker_raft.structs import dataclass
-from tracker_raft.system.user_dirs import user_config
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.user_dirs import user_config
 
 DISTRIBUTION: Final = "tracker-raft"
 UNITS: Final = Path("/etc/systemd/system")

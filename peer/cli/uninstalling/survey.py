@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import field
 from pathlib import Path
 
-from peer.agent.client.location import connect, sockets_of
 from peer.agent.process import AgentProcess, agent_of, served_stores
 from peer.cli.uninstalling import layouts
 from peer.cli.uninstalling.items import Item, Shape, entries
@@ -21,6 +20,7 @@ from peer.store.layout import FORMAT
 from peer.store.local.directory import PATHS
 from peer.store.local.location import store_beside
 from peer.store.local.places import Kind, recorded, targets
+from peer.support.agent_socket.location import connect, sockets_of
 from tracker_raft.cli.completion import start_up_line
 from tracker_raft.cli.selection import last_cluster
 from tracker_raft.cluster.process import Processes
@@ -28,8 +28,8 @@ from tracker_raft.cluster.single_trackers import own_trackers
 from tracker_raft.cluster.state import Layout
 from tracker_raft.errors import P2PError
 from tracker_raft.identity import mounted, own_clusters
-from tracker_raft.structs import dataclass
-from tracker_raft.system.user_dirs import (
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.user_dirs import (
     APP,
     user_cache,
     user_config,

@@ -25,7 +25,7 @@ from peer.gateways.fsspec.errors import as_os_errors, os_error
 from peer.gateways.fsspec.file import P2PFile
 from peer.gateways.fsspec.names import Info, Names, Place
 from peer.node import Peer
-from tracker_raft.arguments import Duration, checked, in_seconds
+from tracker_raft.support.arguments import Duration, checked, in_seconds
 
 EXPIRY_S: Final = 10.0
 """A name keeps its version for this long, unless ``listings_expiry_time`` says otherwise."""

@@ -9,13 +9,13 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from peer.content.tree import FileTree, is_one_file
+from peer.fetching.resolver import Resolved
 from peer.node import Peer
 from peer.reading.references import meanings
-from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
-from tracker_raft.structs import dataclass
-from tracker_raft.system import real_time as time
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
 
 LOOKUPS_MAX: Final = 10_000
 BELOW_S: Final = 1.0

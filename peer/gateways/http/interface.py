@@ -31,9 +31,9 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from peer.agent.bound import BoundNames, BoundRead
-from peer.agent.client import events
 from peer.agent.fetches import Fetches
 from peer.content.manifest import Manifest
+from peer.fetching.resolver import Resolved
 from peer.gateways.access import Access
 from peer.gateways.http.bound import BoundFiles
 from peer.gateways.http.responses import BYTES, Responder, Unread, held_back, refusal, unmet
@@ -41,14 +41,14 @@ from peer.node import Peer
 from peer.reading.reader import Reader
 from peer.reading.references import meanings
 from peer.store import ContentStore
+from peer.support.agent_socket import events
 from peer.tasks import Scope, result_of
-from peer.transfer.fetcher.resolver import Resolved
 from peer.transfer.origin.fetching import Read
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError, Unavailable, Unsupported
-from tracker_raft.http.connection import HttpConnection
-from tracker_raft.http.messages import EVENTS, JSON, Request, Response, said
-from tracker_raft.http.streams import event
 from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.support.http.connection import HttpConnection
+from tracker_raft.support.http.messages import EVENTS, JSON, Request, Response, said
+from tracker_raft.support.http.streams import event
 from tracker_raft.versions import SOFTWARE
 
 T = TypeVar("T")

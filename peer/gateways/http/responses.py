@@ -9,14 +9,14 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
-from peer.boundary import BOUNDARY
+from peer.fetching.resolver import Resolved
+from peer.support.boundary import BOUNDARY
 from peer.tasks import Pool, Scope
-from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError, Refused
-from tracker_raft.http.conditions import Outcome, evaluate
-from tracker_raft.http.connection import HttpConnection
-from tracker_raft.http.messages import Part, Request, Response, part_of, said
-from tracker_raft.http.port import DATA, Handler
+from tracker_raft.support.http.conditions import Outcome, evaluate
+from tracker_raft.support.http.connection import HttpConnection
+from tracker_raft.support.http.messages import Part, Request, Response, part_of, said
+from tracker_raft.support.http.port import DATA, Handler
 
 T = TypeVar("T")
 

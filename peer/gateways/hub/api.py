@@ -52,8 +52,8 @@ from peer.gateways.hub.routes import (
 )
 from peer.gateways.hub.upstream import VIA, Hub, is_small
 from tracker_raft.errors import BadRequest, P2PError, Unavailable
-from tracker_raft.http.messages import Request, Response, part_of, said
-from tracker_raft.http.port import DATA
+from tracker_raft.support.http.messages import Request, Response, part_of, said
+from tracker_raft.support.http.port import DATA
 
 LIMITS: Final = replace(DATA, body_bytes_max=BODY_BYTES_MAX)
 """Of the mirror's port."""

@@ -22,7 +22,7 @@ from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.tasks import Cancel, interrupted_by, wait_for
 from peer.transfer.origin.files import OriginError
 from tracker_raft.errors import Damaged, LocalError, P2PError, Unavailable
-from tracker_raft.http.messages import Part
+from tracker_raft.support.http.messages import Part
 
 RESERVE_BYTES: Final = 1024
 DRIP_S: Final = 3.0

@@ -31,9 +31,9 @@ from peer.tasks import Scope
 from peer.transfer.origin.hub import PAGES_MAX, HubPath, next_query
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, NotFound
-from tracker_raft.net.local_users import LocalUsers
-from tracker_raft.net.waking import shut_down_by
-from tracker_raft.system.cancel import Cancel, interrupting
+from tracker_raft.support.net.local_users import LocalUsers
+from tracker_raft.support.net.waking import shut_down_by
+from tracker_raft.support.system.cancel import Cancel, interrupting
 
 AT_ONCE_MAX: Final = 8
 CONNECT_S: Final = 10.0

@@ -13,7 +13,7 @@ from peer.gateways.hub.listing import Revision, Row, Tree
 from peer.gateways.hub.queries import Query
 from peer.gateways.hub.replies import as_json, as_ref, listed
 from peer.gateways.hub.routes import AUTH, Route
-from tracker_raft.http.messages import Response, said
+from tracker_raft.support.http.messages import Response, said
 
 _ONLY_MAIN: Final = (
     "X-HF-Warning",

@@ -18,8 +18,8 @@ from peer.gateways.hub.answers import Answers
 from peer.reading.reader import Reader
 from tracker_raft.config import MIB
 from tracker_raft.errors import P2PError
-from tracker_raft.http.messages import Part
-from tracker_raft.structs import dataclass
+from tracker_raft.support.http.messages import Part
+from tracker_raft.support.structs import dataclass
 
 LISTED_BYTES_MAX: Final = 1024 * MIB
 """That one list reads from the store, to hash them."""

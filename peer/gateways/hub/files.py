@@ -32,9 +32,9 @@ from peer.transfer.origin.lingering import Lingering, ServedDraft
 from tracker_raft.client import OriginState
 from tracker_raft.config import MIB
 from tracker_raft.errors import NotFound, P2PError, Refused
-from tracker_raft.output.units import size
 from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.hashed_files import hashed_name
+from tracker_raft.support.output.units import size
 
 LARGE_BYTES: Final = 64 * MIB
 LARGE_MAX, SMALL_MAX = 4, 16

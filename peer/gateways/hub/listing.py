@@ -9,7 +9,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from tracker_raft.errors import P2PError
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 COMMIT: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")
 """Also the form of a file's hash: a repository uses SHA-1 or SHA-256."""

@@ -32,10 +32,10 @@ from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.hub.own_api import OwnApi
 from peer.gateways.hub.preheat import Preheat
 from peer.gateways.hub.upstream import Hub
-from peer.http_thread import HttpThread
 from peer.node import Peer
 from peer.reading.reader import Reader
 from peer.store import ContentStore, Upkeep
+from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.transfer.origin.credentials import hub_endpoint
 from peer.transfer.origin.urls import WEB

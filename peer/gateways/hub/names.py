@@ -12,17 +12,17 @@ from dataclasses import replace
 from typing import Final
 
 from peer.content.tree import FileTree
+from peer.fetching.resolver import Resolved
 from peer.gateways.hub.answers import Answers
 from peer.gateways.hub.digests import OwnFile
 from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree
 from peer.node import Peer
 from peer.reading.reader import Reader
 from peer.store.files import file_keys
-from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
-from tracker_raft.output.hints import quoted_command
 from tracker_raft.protocol.commands import check_name
-from tracker_raft.structs import dataclass
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.structs import dataclass
 
 TRACKERS_S: Final = 3.0
 OUTAGE_S: Final = 15.0

@@ -25,7 +25,7 @@ from peer.gateways.hub.replies import (
     listed,
 )
 from peer.gateways.hub.routes import AUTH, FILE, RAW, STORED, Route
-from tracker_raft.http.messages import Request, Response, said
+from tracker_raft.support.http.messages import Request, Response, said
 
 NO_DATE: Final = "1970-01-01T00:00:00.000Z"
 """Trackers record no dates, and clients need one."""

@@ -8,7 +8,7 @@ from typing import Any, Final
 from urllib.parse import parse_qs, urlencode
 
 from peer.gateways.hub.listing import HubRefusal
-from tracker_raft.http.messages import JSON, Request
+from tracker_raft.support.http.messages import JSON, Request
 
 PATHS_MAX: Final = 2000
 """In one ``paths-info``, as at the Hub."""

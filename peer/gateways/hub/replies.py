@@ -22,7 +22,7 @@ from peer.gateways.hub.listing import (
 )
 from peer.gateways.hub.queries import Query
 from peer.gateways.hub.routes import FILE, KINDS, Route
-from tracker_raft.http.messages import JSON, Part, Request, Response, said
+from tracker_raft.support.http.messages import JSON, Part, Request, Response, said
 
 FILE_FIELDS: Final = ("download", "noContentDisposition")
 """The query of a file. Only the first adds that header here."""

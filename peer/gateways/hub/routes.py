@@ -7,7 +7,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from peer.gateways.hub.listing import HubRefusal, Repo
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 KINDS: Final = ("models", "datasets", "spaces", "kernels")
 FILE: Final = "resolve"

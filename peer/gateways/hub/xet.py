@@ -25,7 +25,7 @@ from peer.gateways.hub.replies import as_json, own_address
 from peer.gateways.hub.upstream import Hub
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest
-from tracker_raft.http.messages import Part, Request, Response, part_of
+from tracker_raft.support.http.messages import Part, Request, Response, part_of
 
 PREFIX: Final = "/p2p-xet/"
 CURE: Final = "set HF_HUB_DISABLE_XET=1 beside HF_ENDPOINT"

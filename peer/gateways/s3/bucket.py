@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from peer.content.tree import is_one_file
+from peer.fetching.resolver import Resolved
 from peer.gateways.access import Access
 from peer.gateways.s3.calls import KEYS_MAX, ListObjects
 from peer.gateways.s3.holds import Hold, Holds
@@ -24,7 +25,6 @@ from peer.reading.reader import Reader
 from peer.reading.references import divisions
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
-from peer.transfer.fetcher.resolver import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, NotFound
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text

@@ -10,8 +10,8 @@ from typing import Final
 
 from peer.gateways.s3.options import BUCKET
 from tracker_raft.errors import P2PError
-from tracker_raft.http.messages import Request
-from tracker_raft.structs import dataclass
+from tracker_raft.support.http.messages import Request
+from tracker_raft.support.structs import dataclass
 
 KEYS_MAX: Final = 1000
 """On one page, as at S3."""

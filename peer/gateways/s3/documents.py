@@ -10,7 +10,7 @@ from urllib.parse import quote
 from peer.gateways.s3.calls import ListObjects, S3Error, token_after
 from peer.gateways.s3.listing import Object, Page
 from peer.gateways.s3.options import BUCKET, REGION
-from tracker_raft.http.messages import Response
+from tracker_raft.support.http.messages import Response
 
 _NAMESPACE: Final = ' xmlns="http://s3.amazonaws.com/doc/2006-03-01/"'
 _OWNER: Final = f"<Owner><ID>{BUCKET}</ID><DisplayName>{BUCKET}</DisplayName></Owner>"

@@ -19,8 +19,8 @@ from peer.gateways.s3.listing import page
 from peer.gateways.s3.manifests import Manifests
 from peer.gateways.s3.options import S3Options
 from peer.gateways.s3.overrides import overridden
-from peer.http_thread import HttpThread
 from peer.reading.reader import Reader
+from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from tracker_raft.config import Address, is_loopback
@@ -32,9 +32,9 @@ from tracker_raft.errors import (
     NotTrusted,
     P2PError,
 )
-from tracker_raft.http.messages import Request, Response
-from tracker_raft.http.port import DATA, RECEIVE_BYTES
 from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.support.http.messages import Request, Response
+from tracker_raft.support.http.port import DATA, RECEIVE_BYTES
 
 _WILDCARDS: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # compared with, not bound to
 _ERRORS: Final = (

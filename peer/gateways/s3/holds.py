@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 K = TypeVar("K")
 V = TypeVar("V")

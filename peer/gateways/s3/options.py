@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from tracker_raft.config import Address
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 DEFAULT_BIND: Final = Address("127.0.0.1", 7182)
 BUCKET: Final = "p2p"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import Final
 
-from tracker_raft.http.messages import Response
-from tracker_raft.structs import dataclass
+from tracker_raft.support.http.messages import Response
+from tracker_raft.support.structs import dataclass
 
 _SANDBOX: Final = ("Content-Security-Policy", "sandbox")
 """A link can make a browser show a published file as a page. Its scripts must not run, because

@@ -11,6 +11,6 @@
 * :mod:`linked`: whether a destination consists of links to the store
 * :mod:`directory`: the directory of the paths, and who may read it
 
-:mod:`peer.transfer.fetcher.resolver` decides when a binding is used, and :mod:`peer.agent.paths`
+:mod:`peer.fetching.resolver` decides when a binding is used, and :mod:`peer.agent.paths`
 keeps the paths up to date.
 """

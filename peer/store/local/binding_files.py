@@ -24,8 +24,8 @@ from typing import Final, NamedTuple
 
 from peer.store.disk import Disk
 from tracker_raft.errors import LocalError
-from tracker_raft.system.own_files import require_own_directory
-from tracker_raft.system.user_dirs import user_runtime, user_state
+from tracker_raft.support.system.own_files import require_own_directory
+from tracker_raft.support.system.user_dirs import user_runtime, user_state
 
 _KEY: Final = re.compile("[0-9a-f]{64}")
 _DIGEST_BYTES, _SERIAL_BYTES = 32, 8

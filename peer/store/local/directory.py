@@ -23,8 +23,8 @@ from peer.files.destination import explained
 from peer.store.disk import BESIDE, DISK, Disk, Link
 from peer.store.local.links import VERSIONS, Links
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.structs import dataclass
-from tracker_raft.system.own_files import require_own_directory
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.own_files import require_own_directory
 
 PATHS: Final = "paths"
 OWNER: Final = ".@store"

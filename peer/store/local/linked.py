@@ -18,7 +18,7 @@ from peer.store import ContentStore
 from peer.store.file_times import is_marked
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.commands import ContentId
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 
 def already_linked(

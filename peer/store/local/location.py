@@ -13,13 +13,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from peer.agent.client.location import sockets_of
 from peer.store.disk import DISK, Link
 from peer.store.layout import StoreLayout
 from peer.store.local.directory import PATHS
 from peer.store.local.places import Kind, record
+from peer.support.agent_socket.location import sockets_of
 from tracker_raft.settings import NO_AGENT
-from tracker_raft.system.user_dirs import user_cache, user_state
+from tracker_raft.support.system.user_dirs import user_cache, user_state
 
 _log = logging.getLogger(__name__)
 

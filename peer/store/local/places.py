@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.store.disk import DISK, Link
-from tracker_raft.system.user_dirs import user_state
+from tracker_raft.support.system.user_dirs import user_state
 
 PLACES: Final = "places"
 

@@ -16,9 +16,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Protocol, runtime_checkable
 
-from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest
 from peer.content.pieces import Run, Span
+from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from tracker_raft.errors import Busy, Damaged, P2PError
 

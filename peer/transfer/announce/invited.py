@@ -24,17 +24,17 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
-from peer.boundary import BOUNDARY
 from peer.limits import HELLO_TIMEOUT_S, PEER_PROTOCOL_VERSION
+from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import PeerConnection
 from peer.transfer.protocol.messages import Hello, Invited
 from peer.transfer.swarm.reach import Dials, not_to_be_dialled
 from peer.transfer.upload.seeder import Seeder
-from tracker_raft.backoff import backoff_s
 from tracker_raft.client.calls.invitations import Invitation, InvitationStream
 from tracker_raft.errors import P2PError, UnknownOperation
+from tracker_raft.support.backoff import backoff_s
 
 CONNECTING_MAX, CONNECTING_HOST_MAX = 32, 4
 SETTLE_S = 0.25

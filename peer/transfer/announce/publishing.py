@@ -17,7 +17,6 @@ from peer.files.shared_files import SharedFiles
 from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.protocol.replies import checked_record
-from tracker_raft import deprecated
 from tracker_raft.config import Address
 from tracker_raft.errors import Conflict
 from tracker_raft.protocol.commands import (
@@ -27,7 +26,8 @@ from tracker_raft.protocol.commands import (
     check_new_name,
     split_reference,
 )
-from tracker_raft.structs import dataclass
+from tracker_raft.support import deprecated
+from tracker_raft.support.structs import dataclass
 
 
 class _SharedContent(ContentId):

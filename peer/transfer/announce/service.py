@@ -14,11 +14,11 @@ import threading
 from collections.abc import Callable
 from functools import partial
 
-from peer.at_exit import close_at_exit
 from peer.files.open_files import OpenFiles
 from peer.files.scan import Scanned
 from peer.files.shared_files import Content, SharedFiles
 from peer.limits import PeerLimits
+from peer.support.at_exit import close_at_exit
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
 from peer.transfer.announce.file_monitor import FileMonitor
@@ -32,7 +32,7 @@ from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address, is_loopback, require_loopback
 from tracker_raft.errors import BadRequest, LocalError, P2PError
 from tracker_raft.settings import Settings
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 _WILDCARDS = ("0.0.0.0", "::")  # compared with, not bound to
 _PORT = re.compile(r":\d+$")

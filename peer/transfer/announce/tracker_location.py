@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from peer.transfer.protocol.connection import LOOK_UP_S, is_this_machine
 from tracker_raft.config import Address, is_loopback
-from tracker_raft.net.dialling import is_number, route_to
+from tracker_raft.support.net.dialling import is_number, route_to
 
 LOOPBACK = "127.0.0.1"
 

@@ -61,9 +61,9 @@ class HostStore:
 
     def _find(self, content: bytes) -> Base | None:
         # Imported here: few seeders are ever asked for a base that they do not serve.
-        from peer.agent.client.connection import AgentFailed, LocalAgent
-        from peer.agent.client.location import find_socket
         from peer.store import ContentStore
+        from peer.support.agent_socket.connection import AgentFailed, LocalAgent
+        from peer.support.agent_socket.location import find_socket
         from peer.transfer.delta import pushed_files
 
         try:

@@ -16,8 +16,8 @@ from typing import Final
 from peer.files.scan import Scanned, SourceFile
 from peer.transfer.delta.base import Base
 from tracker_raft.errors import LocalError
-from tracker_raft.system import own_files
-from tracker_raft.system.user_dirs import NO_HOME, user_state
+from tracker_raft.support.system import own_files
+from tracker_raft.support.system.user_dirs import NO_HOME, user_state
 
 RECORDS_MAX: Final = 64
 FILES_MAX: Final = 10_000

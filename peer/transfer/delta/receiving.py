@@ -35,7 +35,7 @@ from peer.transfer.delta.parts import apply_patch, bytes_of, reference_of
 from peer.transfer.delta.sending import WORKERS, DeltaSender
 from peer.transfer.delta.xor_patch import is_xor_patch, patch_in_place
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 MISSING_BYTES_MIN: Final = 32 * 1024
 """Less than this takes no longer than the round trip for an outline."""

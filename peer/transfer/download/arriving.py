@@ -12,7 +12,7 @@ from peer.content.pieces import Span
 from peer.files.partial import PartialChanged
 from peer.tasks import Cancel
 from tracker_raft.errors import Damaged, LocalError, NotFound, Unavailable
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
     from peer.files.store import Store

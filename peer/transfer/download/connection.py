@@ -50,9 +50,9 @@ from peer.transfer.swarm.rates import distance
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol.commands import Operation, PeerRecord
-from tracker_raft.structs import dataclass
-from tracker_raft.system import real_time as time
-from tracker_raft.system import syscalls
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system import syscalls
 
 if TYPE_CHECKING:
     from peer.transfer.delta.exchange import DeltaExchange, RunDelta

@@ -11,9 +11,9 @@ import threading
 from collections.abc import Callable
 from functools import partial
 
-from peer.counters import DownloadCounts
-from peer.former_limits import Former
 from peer.limits import PeerLimits
+from peer.support.counters import DownloadCounts
+from peer.support.former_limits import Former
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.outcome import Outcome
 from peer.transfer.download.peer_table import Entry, PeerTable
@@ -25,7 +25,7 @@ from peer.transfer.swarm.known_peers import FRUITLESS_MAX
 from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 THREADS_MAX = 256
 CONNECTIONS_PER_PEER = 2

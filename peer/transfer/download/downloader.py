@@ -4,7 +4,7 @@ error.
 There are three kinds of threads: that of the caller, which starts connections, checks time limits
 and reports progress; those of its scope, which talk to the trackers
 (:mod:`peer.transfer.download.peer_search`), copy equal pieces
-(:mod:`peer.transfer.download.copies`) and start writeback; and one for each connection
+(:mod:`peer.transfer.download.equal_pieces`) and start writeback; and one for each connection
 (:mod:`peer.transfer.download.connection`). They share one lock, the condition ``changed``, for the
 swarm and the tables. Pieces are not handled under it.
 
@@ -32,7 +32,6 @@ from typing import TYPE_CHECKING, Any
 from peer.content.manifest import Manifest, content_id, decode
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
-from peer.counters import DownloadCounts, FetchCounters
 from peer.files.destination import FreeBytes, check_destination, exists, free_bytes
 from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
 from peer.files.scan import Scanned
@@ -40,12 +39,13 @@ from peer.files.store import Store
 from peer.files.writeback import write_back
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress, RateMeter
+from peer.support.counters import DownloadCounts, FetchCounters
+from peer.support.throttle import Throttle
 from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
-from peer.throttle import Throttle
 from peer.transfer.download.arriving import Demand
 from peer.transfer.download.connections import DownloadConnections
-from peer.transfer.download.copies import Copies
+from peer.transfer.download.equal_pieces import Copies
 from peer.transfer.download.former_arguments import takes_former_arguments
 from peer.transfer.download.interfaces import PieceSource, TrackerView
 from peer.transfer.download.neighbours import Neighbours
@@ -64,12 +64,12 @@ from peer.transfer.swarm.peer_selection import (
     PeerSelection,
     UcbSelection,
 )
-from tracker_raft import deprecated
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol import failure_phrases
 from tracker_raft.protocol.commands import ContentId, PeerRecord
-from tracker_raft.structs import dataclass
-from tracker_raft.system import real_time as time
+from tracker_raft.support import deprecated
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
     from peer.transfer.delta.receiving import DeltaReceiver

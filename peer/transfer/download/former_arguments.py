@@ -9,8 +9,8 @@ from typing import Any, TypeVar, cast
 
 from peer.transfer.download.interfaces import TrackerView
 from peer.transfer.download.partial_service import PartialService
-from tracker_raft import deprecated
 from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.support import deprecated
 
 _Init = TypeVar("_Init", bound=Callable[..., None])
 _FORMER = (

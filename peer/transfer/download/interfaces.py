@@ -12,7 +12,7 @@ from peer.files.store import Store
 from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.protocol.commands import PeerRecord
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 FindPeers = Callable[[], Iterable[PeerRecord]]
 """Asks the trackers for peers. May raise :class:`~tracker_raft.errors.P2PError`; it is called

@@ -13,7 +13,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 
-from peer.boundary import BOUNDARY
+from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope, interrupted_by
 from peer.transfer.download.interfaces import Announcer, PieceServer
 from peer.transfer.protocol.channel import Channel

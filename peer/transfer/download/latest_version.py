@@ -13,7 +13,7 @@ from peer.tasks import Cancel
 from tracker_raft.client import TrackerClient, Watch
 from tracker_raft.errors import BadRequest, Compacted, NotFound
 from tracker_raft.protocol.commands import FileRecord, split_reference
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 RETRY_S = 5.0
 """A version that was not fetched is reported again after this time, or at the next change."""

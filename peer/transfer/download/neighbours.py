@@ -24,10 +24,10 @@ from peer.transfer.protocol.channel import shut
 from peer.transfer.protocol.connection import is_this_machine
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.net.dialling import is_number
 from tracker_raft.protocol.commands import PeerRecord
-from tracker_raft.system import real_time as time
-from tracker_raft.system.syscalls import listening_user
+from tracker_raft.support.net.dialling import is_number
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.syscalls import listening_user
 
 ANSWER_S = 1.0
 """A holder that does not answer within this time, because it is stopped perhaps, is ignored."""

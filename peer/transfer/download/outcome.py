@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from peer.boundary import BOUNDARY
+from peer.support.boundary import BOUNDARY
 from peer.transfer.protocol.connection import Lost, NotDialled
 from peer.transfer.protocol.messages import Answered
 from tracker_raft.errors import BadRequest, Unavailable
-from tracker_raft.structs import dataclass
-from tracker_raft.system.descriptors import SHORT
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.descriptors import SHORT
 
 
 @dataclass(slots=True)

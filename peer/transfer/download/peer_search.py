@@ -5,7 +5,7 @@ Trackers that are away cost the download nothing but further peers.
 
 from __future__ import annotations
 
-from peer.boundary import BOUNDARY
+from peer.support.boundary import BOUNDARY
 from peer.tasks import Loop, Scope
 from peer.tasks.foreign import call_aside
 from peer.transfer.download.connections import DownloadConnections
@@ -13,9 +13,9 @@ from peer.transfer.download.interfaces import FindPeers
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.task import Task
-from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.support.backoff import backoff_s
 
 ASK_INTERVAL_MIN_S = 0.1
 """First pause between two requests for peers; it doubles up to ``PeerLimits.ask_interval_s``."""

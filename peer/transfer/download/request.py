@@ -14,8 +14,8 @@ from peer.transfer.download.downloader import Download, DownloadOptions
 from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import FileRecord
-from tracker_raft.structs import dataclass
-from tracker_raft.system import real_time as time
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
 
 
 @dataclass(frozen=True)

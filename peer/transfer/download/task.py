@@ -7,7 +7,7 @@ import threading
 from typing import TYPE_CHECKING, Protocol
 
 from peer.files.store import Store
-from peer.throttle import Throttle
+from peer.support.throttle import Throttle
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.swarm.brain import Swarm
 from tracker_raft.errors import P2PError

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from peer.tasks import Cancel, Slots
 from peer.transfer.origin.files import Interrupted, OriginError
-from tracker_raft.system.cancel import interrupting
+from tracker_raft.support.system.cancel import interrupting
 
 if TYPE_CHECKING:
     from urllib3 import BaseHTTPResponse as Reply

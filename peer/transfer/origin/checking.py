@@ -9,7 +9,7 @@ from peer.files.store import Store
 from peer.transfer.origin.draft import digest_bytes, matches_digest
 from peer.transfer.origin.files import OriginError
 from tracker_raft.client import OriginState
-from tracker_raft.output.hints import command_line
+from tracker_raft.support.output.hints import command_line
 
 
 def check_expected(store: Store, state: OriginState) -> None:

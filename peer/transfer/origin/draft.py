@@ -24,7 +24,7 @@ from peer.transfer.origin.files import OriginFile
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.origins import PARTS_MAX
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 PART_BYTES_MIN: Final = 4 * MIB
 PART_BYTES_MAX: Final = 64 * MIB

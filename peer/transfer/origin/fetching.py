@@ -42,8 +42,8 @@ from peer.transfer.origin.work import FinalManifest, OriginWork
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import ContentId
-from tracker_raft.structs import dataclass
-from tracker_raft.system import real_time as time
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
 
 ATTEMPTS_MAX: Final = 3
 DESCRIBED_POLL_S: Final = 0.1

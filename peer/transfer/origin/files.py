@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from typing import TYPE_CHECKING, Protocol
 
-from tracker_raft.backoff import backoff_s
 from tracker_raft.errors import LocalError, P2PError, Unavailable
 from tracker_raft.protocol.origins import REASON_BYTES_MAX
-from tracker_raft.structs import dataclass
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
     from peer.transfer.origin.address import KeptAddress

@@ -5,7 +5,7 @@ from __future__ import annotations
 from peer.tasks import Scope
 from peer.transfer.origin.files import Origin
 from tracker_raft.client import OriginState
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

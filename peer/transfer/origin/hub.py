@@ -21,7 +21,7 @@ from peer.transfer.origin.replies import contradiction
 from peer.transfer.origin.session import Session, chunks_of
 from peer.transfer.origin.urls import WEB, in_either_spelling
 from tracker_raft.config import MIB
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 REPLY_BYTES_MAX: Final = 64 * MIB
 PAGES_MAX: Final = 10_000

@@ -13,15 +13,15 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Final
 
-from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
 from peer.files.shared_files import Content
+from peer.support.boundary import BOUNDARY
 from peer.tasks import Loop, Scope
 from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 LINGER_S: Final = 120.0
 """After the name was published, for peers that fetch the draft."""

@@ -26,7 +26,7 @@ from peer.transfer.origin.files import (
 from peer.transfer.origin.session import retry_after_s
 from peer.transfer.origin.urls import decoded_url, in_either_spelling
 from tracker_raft.config import MIB
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 STEP_BYTES_MIN: Final = MIB // 4
 STEP_BYTES_MAX: Final = 8 * MIB

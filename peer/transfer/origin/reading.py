@@ -8,8 +8,8 @@ from contextlib import suppress
 from typing import Final
 
 from peer.content.pieces import HASH_BYTES, Span
+from peer.support.throttle import Throttle
 from peer.tasks import Cancel, interrupted_by
-from peer.throttle import Throttle
 from peer.trackers import Trackers
 from peer.transfer.origin.claims import RENEWALS, ClaimHolder
 from peer.transfer.origin.draft import Draft
@@ -24,7 +24,7 @@ from peer.transfer.origin.files import (
 from peer.transfer.origin.interfaces import PieceTaker
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import P2PError
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 REPORT_S: Final = 0.25
 """Pieces that were read within this time are reported together."""

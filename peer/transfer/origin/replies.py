@@ -9,7 +9,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from peer.transfer.origin.files import PUSH_INSTEAD, Interrupted, OriginError
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 _RANGE: Final = re.compile(r"bytes (?:([0-9]{1,20})-([0-9]{1,20})|\*)/([0-9]{1,20})")
 _LENGTH: Final = re.compile("[0-9]{1,20}")

@@ -1,5 +1,5 @@
-"""Lets the token of :func:`~tracker_raft.system.cancel.interrupted_by` end the wait for a silent
-origin. Connecting is not interrupted."""
+"""Lets the token of :func:`~tracker_raft.support.system.cancel.interrupted_by` end the wait for a
+silent origin. Connecting is not interrupted."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import urllib3
 from urllib3.connection import HTTPConnection
 from urllib3.util.ssltransport import SSLTransport
 
-from tracker_raft.system.cancel import interrupting
+from tracker_raft.support.system.cancel import interrupting
 
 _sockets: WeakKeyDictionary[urllib3.BaseHTTPResponse, Any] = WeakKeyDictionary()
 """A connection forgets its socket if the reply is its last one."""

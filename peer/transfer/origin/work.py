@@ -15,9 +15,9 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import Final
 
-from peer.boundary import BOUNDARY
 from peer.content.manifest import Manifest, content_id
 from peer.files.store import Store
+from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope, interrupted_by
 from peer.tasks.foreign import call_aside
 from peer.trackers import Trackers

@@ -32,10 +32,10 @@ from peer.limits import HELLO_TIMEOUT_S
 from peer.transfer.protocol import records
 from peer.transfer.protocol.records import RECORD_BYTES
 from tracker_raft.identity.principal import Principal
-from tracker_raft.net import cooperative
-from tracker_raft.net.same_machine import stays_here
-from tracker_raft.system import real_time as time
-from tracker_raft.system import syscalls
+from tracker_raft.support.net import cooperative
+from tracker_raft.support.net.same_machine import stays_here
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system import syscalls
 
 T = TypeVar("T")
 
@@ -174,7 +174,8 @@ class Channel:
 
 
 class CooperativeChannel(Channel):
-    """A connection in the clear whose socket is gevent's: :mod:`tracker_raft.net.cooperative`."""
+    """A connection in the clear whose socket is gevent's:
+    :mod:`tracker_raft.support.net.cooperative`."""
 
     _receive_s = _send_s = HELLO_TIMEOUT_S
 

@@ -10,14 +10,14 @@ from collections.abc import Callable
 from peer.limits import FRAME_BYTES_MAX, HELLO_TIMEOUT_S
 from peer.transfer.protocol.channel import Channel, in_the_clear
 from peer.transfer.protocol.tls import PeerTls
-from tracker_raft import wire
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import Forbidden, Unavailable
 from tracker_raft.identity.principal import Principal
-from tracker_raft.net import blocking_tls, dialling
-from tracker_raft.net.same_machine import stays_here
-from tracker_raft.system import real_time as time
-from tracker_raft.system import syscalls
+from tracker_raft.protocol import wire
+from tracker_raft.support.net import blocking_tls, dialling
+from tracker_raft.support.net.same_machine import stays_here
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system import syscalls
 
 LOOK_UP_S = 3.0
 """Default limit for resolving a name."""
@@ -134,7 +134,8 @@ class PeerConnection:
             raise _broken(error) from error
 
     def receive_frame(self, frame_bytes_max: int = FRAME_BYTES_MAX) -> wire.Message:
-        """The next frame. Also raises what :mod:`tracker_raft.wire` raises for a malformed one."""
+        """The next frame. Also raises what :mod:`tracker_raft.protocol.wire` raises for a malformed
+        one."""
         self.receive_into(self._header)
         body = memoryview(bytearray(wire.frame_length(self._header, frame_bytes_max)))
         self.receive_into(body)

@@ -11,8 +11,8 @@
     {"op": "have", "id": 8, "content": <32 bytes>, "follow": true, "address": "10.0.0.7:4711"}
     {"news": [[40, 4], [99, 1]], "content": <32 bytes>}    later, whenever pieces arrived
 
-Frames are those of :mod:`tracker_raft.wire`, errors those of :mod:`tracker_raft.errors`. Replies
-have the order of the requests of a connection. Unknown keys are ignored, unknown operations
+Frames are those of :mod:`tracker_raft.protocol.wire`, errors those of :mod:`tracker_raft.errors`.
+Replies have the order of the requests of a connection. Unknown keys are ignored, unknown operations
 refused.
 """
 
@@ -26,7 +26,6 @@ from peer.content.pieces import HASH_BYTES, Run
 from peer.content.ranges import Ranges
 from peer.limits import FRAME_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_PIECES_MAX, ManifestLimits
 from peer.transfer.delta.parts import PART_BYTES
-from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import (
     BadRequest,
@@ -36,6 +35,7 @@ from tracker_raft.errors import (
     Unsupported,
     from_wire,
 )
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
@@ -48,7 +48,7 @@ from tracker_raft.protocol.commands import (
     check_text,
     check_token,
 )
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 CANCELS_MAX = 1024
 FEATURES_MAX = 64

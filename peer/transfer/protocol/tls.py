@@ -14,11 +14,11 @@ from peer.transfer.protocol.channel import Channel, TlsChannel, in_the_clear
 from tracker_raft.errors import BadRequest, Forbidden
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.tickets import Tickets
-from tracker_raft.net import blocking_tls
-from tracker_raft.net.local_users import LocalUsers
-from tracker_raft.net.same_machine import CLEAR, ends_tls, offers
 from tracker_raft.settings import PieceEncryption
-from tracker_raft.system import real_time as time
+from tracker_raft.support.net import blocking_tls
+from tracker_raft.support.net.local_users import LocalUsers
+from tracker_raft.support.net.same_machine import CLEAR, ends_tls, offers
+from tracker_raft.support.system import real_time as time
 
 EVERYBODY = Trust.CLIENTS, Trust.TRACKERS
 

@@ -62,8 +62,8 @@ from types import MappingProxyType
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
-from peer.former_limits import NONE, Former
 from peer.limits import RUN_PIECES_MAX
+from peer.support.former_limits import NONE, Former
 from peer.transfer.swarm.availability import Availability
 from peer.transfer.swarm.decisions import (
     LOOK_AGAIN_PIECES,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peer.content.pieces import Run
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 LOOK_AGAIN_S = 0.1
 """When to ask again if time alone may change the decision."""

@@ -27,13 +27,13 @@ from collections.abc import Collection, Iterator
 from dataclasses import field
 from typing import Generic, TypeVar
 
-from peer.former_limits import NONE, Former
+from peer.support.former_limits import NONE, Former
 from peer.transfer.swarm import reach
 from peer.transfer.swarm.peer_selection import Candidate
 from peer.transfer.swarm.reach import FRUITLESS_MAX
-from tracker_raft.backoff import backoff_s
 from tracker_raft.protocol.commands import PeerRecord
-from tracker_raft.structs import dataclass
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.structs import dataclass
 
 __all__ = ("EXCHANGED_PEERS_MAX", "FRUITLESS_MAX", "KNOWN_PEERS_MAX", "KnownPeer", "KnownPeers")
 

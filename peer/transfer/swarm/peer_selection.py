@@ -17,7 +17,7 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 FAR_PEERS_MIN = 2
 """Places reserved for peers of other zones."""

@@ -32,7 +32,7 @@ from peer.content.ranges import Ranges, first_common
 from peer.limits import RUN_BYTES_MAX, RUN_PIECES_MAX
 from peer.transfer.swarm import rates
 from peer.transfer.swarm.availability import Availability
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 BLOCKS_MIN = 64
 """In a content of fewer pieces each block is one piece."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from collections import deque
 
-from peer.former_limits import NONE, Former
+from peer.support.former_limits import NONE, Former
 
 RUN_S = 0.15
 """One run should take a peer about this long."""

@@ -17,9 +17,9 @@ from __future__ import annotations
 import ipaddress
 from collections import OrderedDict
 
-from peer.former_limits import NONE, Former
-from tracker_raft.backoff import backoff_s
-from tracker_raft.structs import dataclass
+from peer.support.former_limits import NONE, Former
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.structs import dataclass
 
 FRUITLESS_MAX = 5
 """Connections in a row without a piece before an address, or a peer, is given up."""

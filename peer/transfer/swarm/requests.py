@@ -12,7 +12,7 @@ from dataclasses import field
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.transfer.swarm.rates import Rate
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(slots=True, eq=False)

@@ -18,9 +18,9 @@ from collections.abc import Mapping
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
-from peer.former_limits import Former
+from peer.support.former_limits import Former
 from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 STEAL_FACTOR = 4.0
 """A run is stolen if its owner would deliver it this many times later than the thief."""

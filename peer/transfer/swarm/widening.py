@@ -18,7 +18,7 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_widenin
 
 from __future__ import annotations
 
-from tracker_raft.backoff import backoff_s
+from tracker_raft.support.backoff import backoff_s
 
 CONNECTIONS_PER_CORE = 6
 CONNECTIONS_MAX = 32

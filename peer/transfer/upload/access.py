@@ -16,7 +16,7 @@ from collections.abc import Callable
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.tickets import Tickets
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 CONTENTS_MAX = 64
 """Contents with a ticket at a time; the oldest is forgotten."""

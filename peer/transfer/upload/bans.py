@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 BREACHES_MAX = 8
 WINDOW_S = 60.0

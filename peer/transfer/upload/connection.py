@@ -15,7 +15,6 @@ import threading
 from collections import deque
 from collections.abc import Mapping, Sequence
 
-from peer.boundary import BOUNDARY
 from peer.content.pieces import Run, Span
 from peer.files.shared_files import Content
 from peer.limits import (
@@ -25,6 +24,7 @@ from peer.limits import (
     PEER_PROTOCOL_VERSION,
     RUN_BYTES_MAX,
 )
+from peer.support.boundary import BOUNDARY
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.parts import decode_parts
 from peer.transfer.delta.sending import WORKERS
@@ -47,7 +47,6 @@ from peer.transfer.swarm.reach import not_to_be_dialled
 from peer.transfer.upload.access import Access
 from peer.transfer.upload.announcements import not_served
 from peer.transfer.upload.interfaces import UploadHost
-from tracker_raft import wire
 from tracker_raft.config import Address
 from tracker_raft.errors import (
     BadRequest,
@@ -59,9 +58,10 @@ from tracker_raft.errors import (
     P2PError,
 )
 from tracker_raft.identity.principal import Principal
-from tracker_raft.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import Operation, PeerRecord
-from tracker_raft.system import real_time as time
+from tracker_raft.support.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
+from tracker_raft.support.system import real_time as time
 
 REQUESTS_QUEUED_MAX = 64
 """A peer that sends more requests ahead of the answers breaks the protocol."""

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from typing import Protocol, TypeVar
 
 from peer.limits import PeerLimits
-from peer.throttle import Throttle
+from peer.support.throttle import Throttle
 from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.tls import PeerTls

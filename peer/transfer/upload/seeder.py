@@ -4,9 +4,9 @@ Rules
 -----
 * No input ends the process. A malformed frame gets one error frame, and the connection is closed.
   Without descriptors or threads only new connections fail. An exception while serving a connection
-  ends that one (:mod:`peer.boundary`).
+  ends that one (:mod:`peer.support.boundary`).
 * Everything is bounded: connections, in total and per address; frames; silence; the bytes of one
-  request. :mod:`tracker_raft.net.admission` decides which connections stay.
+  request. :mod:`tracker_raft.support.net.admission` decides which connections stay.
 * A peer that floods (too many requests ahead, frames over the limit) or sends invalid data is
   disconnected with the reason. An address that repeats it is banned for a while
   (:mod:`peer.transfer.upload.bans`).
@@ -33,13 +33,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 
-from peer.boundary import BOUNDARY
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
 from peer.files.shared_files import Content
 from peer.limits import HELLO_TIMEOUT_S, PeerLimits
+from peer.support.boundary import BOUNDARY
+from peer.support.throttle import Throttle
 from peer.tasks import Scope
-from peer.throttle import Throttle
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.sending import DeltaSender, FindBase
 from peer.transfer.protocol.channel import Channel, close, in_the_clear, shut
@@ -51,14 +51,20 @@ from peer.transfer.upload.connection import UploadConnection
 from peer.transfer.upload.interfaces import TakeIn
 from peer.transfer.upload.send_queue import SendQueue
 from peer.transfer.upload.slots import Slots
-from tracker_raft.backoff import backoff_s
 from tracker_raft.config import Address, require_loopback
 from tracker_raft.errors import BadRequest, Busy, Forbidden, LocalError, NotFound
-from tracker_raft.net.admission import Admission, AdmissionLimits, Place, is_local, source_of
-from tracker_raft.net.tcp import GONE
 from tracker_raft.protocol.commands import token_for
-from tracker_raft.system import descriptors
-from tracker_raft.system import real_time as time
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.net.admission import (
+    Admission,
+    AdmissionLimits,
+    Place,
+    is_local,
+    source_of,
+)
+from tracker_raft.support.net.tcp import GONE
+from tracker_raft.support.system import descriptors
+from tracker_raft.support.system import real_time as time
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
 """Pause after the system refused a connection (no descriptors, no memory), doubled each time."""

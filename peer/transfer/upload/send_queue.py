@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Generic, NamedTuple, TypeVar
 
-from peer.former_limits import NONE, Former
+from peer.support.former_limits import NONE, Former
 from peer.transfer.upload.uplink import SENDING_MAX, SENDING_MIN, SENDING_S, Uplink
 
 FORGET_S = 10.0

@@ -15,8 +15,8 @@ from collections.abc import Hashable
 from itertools import takewhile
 from typing import NamedTuple
 
-from peer.former_limits import NONE, Former
-from tracker_raft.structs import dataclass
+from peer.support.former_limits import NONE, Former
+from tracker_raft.support.structs import dataclass
 
 SLOT_IDLE_S = 1.0
 """A slot that is not used for this long is free."""

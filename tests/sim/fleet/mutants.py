@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from itertools import count
 from typing import NamedTuple
 
-from peer.agent.copies import CopyReports
+from peer.agent.copy_reports import CopyReports
 from peer.agent.guard import TrackerGuard
 from peer.agent.heartbeat import Heartbeat
 from peer.agent.reconciler import Reconciler

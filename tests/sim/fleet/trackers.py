@@ -27,7 +27,7 @@ from tracker_raft.errors import (
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.entries import pack_entry, pack_operation
-from tracker_raft.system.cancel import interrupting
+from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import NEWEST
 
 HERE = Address("127.0.0.1", 1)

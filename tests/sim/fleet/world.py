@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import ExitStack, suppress
 from itertools import count
 
-from peer.boundary import BOUNDARY
 from peer.files.removal import remove
+from peer.support.boundary import BOUNDARY
 from tests.sim.fleet.checks import Checks
 from tests.sim.fleet.host import Host
 from tests.sim.fleet.origins import waiting_on

@@ -11,6 +11,7 @@ from unittest.mock import patch
 from tests.sim import cluster
 from tracker_raft.errors import Damaged
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.election.events import Action, NodeState
 from tracker_raft.raft.election.policy import Elections
 from tracker_raft.raft.engine import filters
@@ -26,7 +27,6 @@ from tracker_raft.raft.snapshot.file import IncomingSnapshot
 from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.startup.load import LoadedState, recover
 from tracker_raft.raft.transport.durability_gate import DurabilityGate
-from tracker_raft.wire import Message
 
 
 def no_trim(stack: ExitStack) -> None:

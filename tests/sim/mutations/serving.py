@@ -11,13 +11,13 @@ from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.sessions import SessionTable
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.proposals.forwarding import Forwarding
 from tracker_raft.raft.proposals.logical_clock import LogicalClock
 from tracker_raft.raft.proposals.pending import PendingOperation
 from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.read_index import ReadBarrier, Reads
 from tracker_raft.server.watches import Watches
-from tracker_raft.wire import Message
 
 
 def replies_forgotten(stack: ExitStack) -> None:

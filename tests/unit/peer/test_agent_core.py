@@ -10,7 +10,7 @@ from peer.agent import ownership
 from peer.store.local.bindings import Bindings
 from tracker_raft.errors import LimitReached, LocalError, NoTracker
 from tracker_raft.protocol.commands import REPORTS_MAX
-from tracker_raft.system.own_files import open_own
+from tracker_raft.support.system.own_files import open_own
 from tracker_raft.versions import NEWEST
 
 

@@ -8,7 +8,7 @@ from peer.agent.serving import StoreServing
 from peer.store import ContentStore
 from peer.tasks import Scope
 from tracker_raft.errors import NoTracker
-from tracker_raft.system.cancel import interrupting
+from tracker_raft.support.system.cancel import interrupting
 
 PATIENCE_S = 30.0
 

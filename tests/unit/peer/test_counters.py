@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from peer.counters import DownloadCounts, FetchCounters
 from peer.files.partial import BeingFetched
+from peer.support.counters import DownloadCounts, FetchCounters
 from peer.transfer.download.downloader import Cancelled, NoSource
 from tracker_raft.errors import LocalError
 

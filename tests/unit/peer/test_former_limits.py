@@ -10,7 +10,7 @@ import pytest
 
 from peer import PeerLimits
 from peer.content.pieces import PieceMap
-from peer.former_limits import DEFAULTS
+from peer.support.former_limits import DEFAULTS
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import RequestRun
 from peer.transfer.swarm.reach import back_off_s

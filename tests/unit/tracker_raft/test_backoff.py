@@ -1,6 +1,6 @@
 """The one exponential back-off."""
 
-from tracker_raft.backoff import backoff_s
+from tracker_raft.support.backoff import backoff_s
 
 
 def test_the_pause_doubles_from_the_minimum_up_to_the_maximum():

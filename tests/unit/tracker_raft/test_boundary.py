@@ -6,9 +6,15 @@ import logging
 
 import pytest
 
-from tracker_raft import boundary
-from tracker_raft.boundary import ELSEWHERE, LINE_EVERY_S, PLACES_MAX, TEXT_CHARS_MAX, Boundary
 from tracker_raft.errors import Internal, OutcomeUnknown, from_wire
+from tracker_raft.support import boundary
+from tracker_raft.support.boundary import (
+    ELSEWHERE,
+    LINE_EVERY_S,
+    PLACES_MAX,
+    TEXT_CHARS_MAX,
+    Boundary,
+)
 
 
 class Clock:

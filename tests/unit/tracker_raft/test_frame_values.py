@@ -7,8 +7,8 @@ import tracemalloc
 
 import pytest
 
-from tracker_raft import wire
 from tracker_raft.errors import BadRequest, TooLarge
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.batches import BATCH_FILES_MAX, NewFile, PublishMany
 
 MANY = b"\x81\xa1x\xdd"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tracker_raft.histogram import Histogram
+from tracker_raft.support.histogram import Histogram
 
 
 def test_each_observation_is_in_one_bucket() -> None:

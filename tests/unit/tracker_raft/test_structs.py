@@ -8,7 +8,7 @@ from typing import ClassVar
 
 import pytest
 
-from tracker_raft import structs
+from tracker_raft.support import structs
 
 FLAGS = ("frozen", "slots", "eq", "repr", "kw_only")
 OPTIONS = [

@@ -7,9 +7,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-from tracker_raft.arguments import (
-    Duration,
-)
 from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, milliseconds, read_reply
 from tracker_raft.client.calls.pages import check_advance, pages
 from tracker_raft.client.results import AuditedChange, KeyState, OpenJoinLine
@@ -22,6 +19,9 @@ from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import Place, place_of
 from tracker_raft.protocol.commands import AccessRole
+from tracker_raft.support.arguments import (
+    Duration,
+)
 
 KEYS_PAGE = 500
 JOIN_LINE_S = 900.0

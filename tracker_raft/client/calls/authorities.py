@@ -5,9 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from tracker_raft.arguments import (
-    Duration,
-)
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.results import AuthorityState
 from tracker_raft.client.transport.call import Reply
@@ -16,6 +13,9 @@ from tracker_raft.client.transport.requester import Requester
 from tracker_raft.errors import P2PError, Unavailable, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.rollover import RotateMode
+from tracker_raft.support.arguments import (
+    Duration,
+)
 
 ROTATE_S = 60.0
 ASK_S = 2.0

@@ -7,12 +7,6 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from tracker_raft.arguments import (
-    Duration,
-    Selector,
-    Size,
-    in_bytes,
-)
 from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import check_advance, pages
@@ -22,7 +16,13 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import AgentState, FileRecord, RolloutState, check_content
-from tracker_raft.structs import dataclass
+from tracker_raft.support.arguments import (
+    Duration,
+    Selector,
+    Size,
+    in_bytes,
+)
+from tracker_raft.support.structs import dataclass
 
 PAGE = 500
 

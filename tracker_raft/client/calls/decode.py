@@ -6,10 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from tracker_raft.arguments import (
-    Duration,
-    in_seconds,
-)
 from tracker_raft.client.results import PeerPage
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.config import Address
@@ -25,6 +21,10 @@ from tracker_raft.protocol.commands import (
     check_int,
     check_key,
     parse_content_hex,
+)
+from tracker_raft.support.arguments import (
+    Duration,
+    in_seconds,
 )
 
 T = TypeVar("T")

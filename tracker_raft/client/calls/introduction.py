@@ -14,9 +14,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from tracker_raft.arguments import (
-    Duration,
-)
 from tracker_raft.client.calls.leadership import find_leader
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -27,7 +24,10 @@ from tracker_raft.identity.credentials import der_of
 from tracker_raft.identity.join_line import SECRET_BYTES, JoinLine, token_of
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import AccessRole, IdentityMode, Operation
-from tracker_raft.structs import dataclass
+from tracker_raft.support.arguments import (
+    Duration,
+)
+from tracker_raft.support.structs import dataclass
 
 INTRODUCTION_S = 60.0
 STATUS_S = 5.0

@@ -6,15 +6,15 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from tracker_raft.arguments import (
-    Duration,
-)
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol import commands
+from tracker_raft.support.arguments import (
+    Duration,
+)
 
 ASK_S = 1.0
 """Time for one tracker to accept an invitation."""

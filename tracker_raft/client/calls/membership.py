@@ -9,9 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from tracker_raft.arguments import (
-    Duration,
-)
 from tracker_raft.client.calls.decode import address_of, count_of, flag_of
 from tracker_raft.client.calls.leadership import PAUSE_S, find_leader
 from tracker_raft.client.transport.deadline import Deadline
@@ -31,7 +28,10 @@ from tracker_raft.errors import (
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import Operation
 from tracker_raft.protocol.plain_words import in_words
-from tracker_raft.structs import dataclass
+from tracker_raft.support.arguments import (
+    Duration,
+)
+from tracker_raft.support.structs import dataclass
 
 CHANGE_S = 60.0
 """Default deadline of a change, including catching up."""

@@ -6,15 +6,15 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-from tracker_raft.arguments import (
-    Duration,
-)
 from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.results import NamespaceMember, NamespaceState, RequestedRole
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import NamespaceRole, RequestState
+from tracker_raft.support.arguments import (
+    Duration,
+)
 
 PAGE = 500
 

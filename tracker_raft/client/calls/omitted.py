@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from tracker_raft.arguments import (
+from tracker_raft.errors import BadRequest
+from tracker_raft.support.arguments import (
     Labels,
     as_text,
 )
-from tracker_raft.errors import BadRequest
 
 
 class _Omitted(str):

@@ -6,13 +6,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-from tracker_raft.arguments import (
-    Duration,
-    Rate,
-    Size,
-    in_bytes,
-    in_bytes_s,
-)
 from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.results import OriginState, OriginUpdate, PartClaim
@@ -22,7 +15,14 @@ from tracker_raft.protocol.commands import Level, check_name, content_bytes
 from tracker_raft.protocol.fields import CONTENT_ID_BYTES
 from tracker_raft.protocol.hashed_files import hashed_name
 from tracker_raft.protocol.origins import READERS
-from tracker_raft.values import digest_of
+from tracker_raft.support.arguments import (
+    Duration,
+    Rate,
+    Size,
+    in_bytes,
+    in_bytes_s,
+)
+from tracker_raft.support.values import digest_of
 
 PAGE = 500
 

@@ -6,16 +6,6 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from tracker_raft import deprecated
-from tracker_raft.arguments import (
-    Duration,
-    Labels,
-    Selector,
-    Size,
-    as_text,
-    in_bytes,
-    in_seconds,
-)
 from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
@@ -38,7 +28,17 @@ from tracker_raft.protocol.agents import check_labels, join_labels, parse_labels
 from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
 from tracker_raft.protocol.turns import SwitchState, parse_at_once, turns_too_early
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
-from tracker_raft.values import labels_of
+from tracker_raft.support import deprecated
+from tracker_raft.support.arguments import (
+    Duration,
+    Labels,
+    Selector,
+    Size,
+    as_text,
+    in_bytes,
+    in_seconds,
+)
+from tracker_raft.support.values import labels_of
 from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 PAGE = 500

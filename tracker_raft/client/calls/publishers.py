@@ -8,9 +8,6 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-from tracker_raft.arguments import (
-    Duration,
-)
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.results import NamespaceMember, Page
 from tracker_raft.client.transport.call import Reply
@@ -34,7 +31,10 @@ from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, NamespaceRole, PublisherList, namespace_of
 from tracker_raft.protocol.signatures import Signature
-from tracker_raft.system.user_dirs import user_state
+from tracker_raft.support.arguments import (
+    Duration,
+)
+from tracker_raft.support.system.user_dirs import user_state
 
 NAMES_CHECKED: Final = 500
 TAGS_CHECKED: Final = 100

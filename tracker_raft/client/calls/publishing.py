@@ -5,12 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from tracker_raft import deprecated
-from tracker_raft.arguments import (
-    Duration,
-    Size,
-    in_bytes,
-)
 from tracker_raft.client.calls.decode import flag_of, read_reply
 from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply
@@ -22,6 +16,12 @@ from tracker_raft.protocol.commands import (
     NewFile,
     check_int,
     content_bytes,
+)
+from tracker_raft.support import deprecated
+from tracker_raft.support.arguments import (
+    Duration,
+    Size,
+    in_bytes,
 )
 
 

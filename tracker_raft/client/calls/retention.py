@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from tracker_raft import deprecated
-from tracker_raft.arguments import (
-    Duration,
-)
 from tracker_raft.client.calls.decode import count_of, files_of, flag_of, milliseconds, read_reply
 from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, Level
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
+from tracker_raft.support import deprecated
+from tracker_raft.support.arguments import (
+    Duration,
+)
 
 
 class RetentionCalls:

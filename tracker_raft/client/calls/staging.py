@@ -8,13 +8,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from tracker_raft.arguments import (
-    Duration,
-    Selector,
-    Size,
-    in_bytes,
-    in_seconds,
-)
 from tracker_raft.client.calls.decode import count_of, flag_of, milliseconds, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.placements import ordered_selector
@@ -33,7 +26,14 @@ from tracker_raft.protocol.commands import (
     check_int,
     content_bytes,
 )
-from tracker_raft.structs import dataclass
+from tracker_raft.support.arguments import (
+    Duration,
+    Selector,
+    Size,
+    in_bytes,
+    in_seconds,
+)
+from tracker_raft.support.structs import dataclass
 
 FINISH_S: Final = 5.0
 """For telling the trackers that a commit was seen."""

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from tracker_raft.arguments import Duration
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.results import PeerPage, Published, Rollout, Tagged, Undone
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.undo import check_movable, no_way_back
 from tracker_raft.errors import Conflict, P2PError, UnknownOperation, Unsupported
-from tracker_raft.output.hints import quoted_command
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.support.arguments import Duration
+from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.versions import OLDEST, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 COPIES: Final = 2

@@ -6,9 +6,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-from tracker_raft.arguments import (
-    Duration,
-)
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.results import Switches, SwitchFailure, Turn
@@ -17,6 +14,9 @@ from tracker_raft.errors import UnknownOperation
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.protocol.turns import SwitchState, TurnStep, turns_too_early
+from tracker_raft.support.arguments import (
+    Duration,
+)
 
 
 class TurnCalls:

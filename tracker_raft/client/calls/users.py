@@ -9,11 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Literal
 
-from tracker_raft.arguments import (
-    Duration,
-    Size,
-    in_bytes,
-)
 from tracker_raft.client.calls.access import AccessCalls
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.namespaces import NamespaceCalls
@@ -25,6 +20,11 @@ from tracker_raft.protocol import commands
 from tracker_raft.protocol.access import KEY_CHARS_MIN
 from tracker_raft.protocol.commands import AccessRole, parse_content_hex
 from tracker_raft.protocol.quotas import KINDS
+from tracker_raft.support.arguments import (
+    Duration,
+    Size,
+    in_bytes,
+)
 
 
 class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):

@@ -6,18 +6,18 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from tracker_raft.arguments import (
-    Duration,
-    in_seconds,
-)
 from tracker_raft.client.calls.placements import PlacementCalls
 from tracker_raft.client.results import Rollout
 from tracker_raft.client.rollout_wait import RolloutFailed, Wait
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.errors import NoTracker, OutcomeUnknown, P2PError, Unavailable
-from tracker_raft.output.hints import quoted_command
 from tracker_raft.protocol.fields import VERSION_MAX, check_int
 from tracker_raft.protocol.placed_repos import repo_url
+from tracker_raft.support.arguments import (
+    Duration,
+    in_seconds,
+)
+from tracker_raft.support.output.hints import quoted_command
 
 POLL_S: Final = 1.0
 POLL_S_MIN, HOSTS_PER_S = 0.2, 200

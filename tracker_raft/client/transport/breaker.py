@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import random as random_module
 
-from tracker_raft.backoff import backoff_s
+from tracker_raft.support.backoff import backoff_s
 
 
 class Breaker:

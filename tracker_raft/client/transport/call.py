@@ -13,7 +13,6 @@ from collections.abc import Sequence
 from dataclasses import field
 from typing import Any
 
-from tracker_raft import wire
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.config import Address
@@ -26,10 +25,11 @@ from tracker_raft.errors import (
     Unavailable,
     Unsupported,
 )
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.envelope import request_id
 from tracker_raft.protocol.plain_words import in_words
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 ANSWER_MARGIN_S = 0.1
 """The tracker's deadline is this much before the client's, or 1/4 of the time left if that is

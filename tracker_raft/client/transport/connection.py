@@ -26,15 +26,15 @@ import threading
 from collections import deque
 from collections.abc import Callable
 
-from tracker_raft import wire
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, TlsClient, broken, dial
 from tracker_raft.config import PROTOCOL_VERSION, Address, ClientConfig
 from tracker_raft.errors import BadRequest
-from tracker_raft.net import blocking_tls
-from tracker_raft.net.waking import shut_down_by
-from tracker_raft.output import log_format
-from tracker_raft.system.cancel import interrupting
+from tracker_raft.protocol import wire
+from tracker_raft.support.net import blocking_tls
+from tracker_raft.support.net.waking import shut_down_by
+from tracker_raft.support.output import log_format
+from tracker_raft.support.system.cancel import interrupting
 
 RECEIVE_BYTES = 64 * 1024
 ROUND_TRIPS = 4.0

@@ -10,7 +10,7 @@ import math
 from collections.abc import Callable
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 Clock = Callable[[], float]
 """A monotonic clock in seconds."""

@@ -12,16 +12,16 @@ import math
 import socket
 import ssl
 
-from tracker_raft import wire
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import PROTOCOL_VERSION, Address
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.identity.credentials import Credentials, Trust, client_context, trust_in
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.net import blocking_tls, dialling, tcp
-from tracker_raft.net.raft_port import CLIENT_PORT_KEY, RAFT_PROTOCOL
-from tracker_raft.net.waking import shut_down_by
-from tracker_raft.system.cancel import interrupting
+from tracker_raft.protocol import wire
+from tracker_raft.support.net import blocking_tls, dialling, tcp
+from tracker_raft.support.net.raft_port import CLIENT_PORT_KEY, RAFT_PROTOCOL
+from tracker_raft.support.net.waking import shut_down_by
+from tracker_raft.support.system.cancel import interrupting
 
 JOIN = "'p2p-cluster join LINE' gets a certificate, and an operator's 'invite' prints LINE"
 REJOIN = (

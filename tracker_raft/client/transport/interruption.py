@@ -1,4 +1,5 @@
-"""The waits of a call, which end early inside :func:`~tracker_raft.system.cancel.interrupted_by`.
+"""The waits of a call, which end early inside
+:func:`~tracker_raft.support.system.cancel.interrupted_by`.
 
 An interrupted call raises :class:`~tracker_raft.errors.OutcomeUnknown` for a write that may have
 run, else :class:`~tracker_raft.errors.LocalError`. Its connection is closed. The tracker is not
@@ -12,7 +13,7 @@ from typing import Final
 
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import LocalError
-from tracker_raft.system.cancel import Cancel, interrupting
+from tracker_raft.support.system.cancel import Cancel, interrupting
 
 LOCK_POLL_S: Final = 0.02
 """Nothing can wake a thread that waits for a lock."""

@@ -13,10 +13,10 @@ from contextlib import suppress
 from typing import Any
 from weakref import WeakSet
 
-from tracker_raft import wire
 from tracker_raft.client.transport.rotation import ENDPOINTS_MAX, Rotation
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
+from tracker_raft.protocol import wire
 
 
 class KnownTrackers:

@@ -18,10 +18,10 @@ from __future__ import annotations
 import math
 from typing import Final, NamedTuple
 
-from tracker_raft.backoff import backoff_s
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.dial import HANDSHAKE_SILENCES
 from tracker_raft.config import Address, ClientConfig
+from tracker_raft.support.backoff import backoff_s
 
 DIAL_FACTOR_MAX: Final = 8
 ATTEMPT_FACTOR_MAX: Final = 8

@@ -19,7 +19,7 @@ from contextlib import nullcontext
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.interruption import require_uninterrupted
 from tracker_raft.errors import Busy
-from tracker_raft.system.cancel import interrupting
+from tracker_raft.support.system.cancel import interrupting
 
 
 class RequestSession:

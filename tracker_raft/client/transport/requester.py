@@ -51,7 +51,6 @@ from collections.abc import Callable, Sequence
 from hashlib import sha256
 from weakref import WeakSet
 
-from tracker_raft import wire
 from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call, Reply
@@ -77,12 +76,12 @@ from tracker_raft.errors import (
     Unsupported,
     from_wire,
 )
-from tracker_raft.net.admission import NO_HELLO
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, wire
 from tracker_raft.protocol.changes import NOWHERE, place_of
 from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.plain_words import in_words
-from tracker_raft.system.cancel import Cancel, interrupted_by
+from tracker_raft.support.net.admission import NO_HELLO
+from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 CLOSE_SESSION_S = 0.5
 """Time for closing the request session when the client is closed."""

@@ -26,8 +26,8 @@ from dataclasses import field
 from tracker_raft.client.transport.breaker import Breaker
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest
-from tracker_raft.net.dialling import is_number
-from tracker_raft.structs import dataclass
+from tracker_raft.support.net.dialling import is_number
+from tracker_raft.support.structs import dataclass
 
 ENDPOINTS_MAX = 16
 

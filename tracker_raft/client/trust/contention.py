@@ -17,7 +17,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, TypeVar
 
-from tracker_raft.backoff import backoff_s
 from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -30,7 +29,8 @@ from tracker_raft.errors import (
     Unavailable,
 )
 from tracker_raft.protocol.commands import INTEGER_MAX, QueueWrite
-from tracker_raft.system.cancel import Cancel
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.system.cancel import Cancel
 
 STREAK: Final = 8
 """One of this many writes of a name joins its queue. After meeting others, so many in a row do."""

@@ -47,9 +47,9 @@ from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import offer
-from tracker_raft.net import blocking_tls
 from tracker_raft.protocol import commands
-from tracker_raft.system import real_time as time
+from tracker_raft.support.net import blocking_tls
+from tracker_raft.support.system import real_time as time
 
 JOIN_S = 20.0
 PAUSE_S = 0.2

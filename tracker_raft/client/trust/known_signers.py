@@ -27,8 +27,8 @@ from tracker_raft.client.trust.delegation import Pinned
 from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.identity import credentials
 from tracker_raft.protocol.commands import PublisherList, namespace_of
-from tracker_raft.system.locks import lock_within
-from tracker_raft.system.own_files import make_directories, open_own, read_own
+from tracker_raft.support.system.locks import lock_within
+from tracker_raft.support.system.own_files import make_directories, open_own, read_own
 
 FILE_NAME: Final = "known-signers.txt"
 LISTS_NAME: Final = "known-publishers.txt"

@@ -27,7 +27,7 @@ from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.renewal import renewal_due
 from tracker_raft.protocol import commands
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 log = logging.getLogger(__name__)
 

@@ -42,7 +42,7 @@ from tracker_raft.protocol.signatures import (
     hash_of,
     time_of,
 )
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
 
 NAMES_MAX: Final = 1_000
 """Names whose next version is remembered. After that, all are asked for again."""

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar, get_type_hints
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol.commands import DECLARED, Actor
 from tracker_raft.protocol.operation import Kind, Operation, Reply
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(slots=True)

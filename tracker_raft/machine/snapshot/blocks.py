@@ -6,10 +6,10 @@
     {"kind": "files",   "body": <[[name, history]...]>,   "seal": ...}    and so on, many of each
     {"kind": "end",     "body": <{"state_hash": hex}>,    "seal": ...}
 
-Each block is one frame of :mod:`tracker_raft.wire`. Its seal is the hash of the previous seal, its
-kind and its body. So a changed, missing, duplicate or misplaced block is detected before its body
-is decoded. Blocks have at most :data:`BLOCK_ROWS` rows and about :data:`BLOCK_BYTES`, so a snapshot
-is never in memory as a whole.
+Each block is one frame of :mod:`tracker_raft.protocol.wire`. Its seal is the hash of the previous
+seal, its kind and its body. So a changed, missing, duplicate or misplaced block is detected before
+its body is decoded. Blocks have at most :data:`BLOCK_ROWS` rows and about :data:`BLOCK_BYTES`, so a
+snapshot is never in memory as a whole.
 
 The header has the number of the format. Unknown formats are refused before anything else is
 decoded.
@@ -23,8 +23,8 @@ from typing import Any, Final
 
 import msgpack
 
-from tracker_raft import wire
 from tracker_raft.errors import BadRequest, Damaged, Unsupported
+from tracker_raft.protocol import wire
 from tracker_raft.versions import NEWEST, OLDEST, beyond
 
 FORMAT: Final = 2

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from tracker_raft.machine.snapshot.digest import Item
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 Row = tuple[Any, ...]
 Key = Any

@@ -11,7 +11,7 @@ from typing import Any, Final
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.swarm.swarm_table import SwarmSize, SwarmTable
 from tracker_raft.protocol.commands import Peers
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 PEERS_MAX: Final = 100
 """Peers of all versions of one name that are examined for a row, which takes about 0.3 ms."""

@@ -44,7 +44,7 @@ from tracker_raft.protocol.commands import (
     Peers,
 )
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, check_peer, check_text
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 _COMPLETE: Final = b"\x00"
 _PARTIAL: Final = b"\x01"

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True, order=True)

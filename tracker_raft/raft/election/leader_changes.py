@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from enum import StrEnum
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 RECENT_S = 900.0
 FLAPPING = 4

@@ -43,7 +43,6 @@ import zlib
 from collections.abc import Collection
 from typing import Any
 
-from tracker_raft.backoff import backoff_s
 from tracker_raft.raft.election.events import (
     Action,
     AdoptTerm,
@@ -59,6 +58,7 @@ from tracker_raft.raft.election.events import (
     PreVoteRound,
 )
 from tracker_raft.raft.interfaces import Reconnect
+from tracker_raft.support.backoff import backoff_s
 
 HELD_TIMEOUTS = 2.0
 """A request is held for at most so many time-outs; its candidate asks again by then."""

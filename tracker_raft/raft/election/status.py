@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tracker_raft.raft.election.leader_changes import Changes
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

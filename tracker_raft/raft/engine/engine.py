@@ -24,12 +24,12 @@ from pysyncobj.transport import Transport
 
 from tracker_raft.config import RaftTiming
 from tracker_raft.errors import Unsupported
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.engine.fast_path import LEADS, LogMotion
 from tracker_raft.raft.engine.library import syncobj
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership import configuration
-from tracker_raft.wire import Message
 
 REGULAR, NO_OP = 0, 1
 _REGULAR = bytes((REGULAR,))

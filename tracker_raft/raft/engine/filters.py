@@ -27,7 +27,7 @@ from __future__ import annotations
 from typing import NamedTuple, Protocol
 
 from tracker_raft.protocol.entries import INDEX_MAX
-from tracker_raft.wire import Message
+from tracker_raft.protocol.wire import Message
 
 TERM_JUMP_MAX = 2**40
 """A term so far above this node's own is invalid: it would take centuries of elections. Accepting

@@ -15,11 +15,11 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Protocol
 
-from tracker_raft.histogram import Histogram
 from tracker_raft.raft.log.inline_sync import DiskTrust
-from tracker_raft.system import syscalls
-from tracker_raft.system.descriptors import SHORT, Spare
-from tracker_raft.system.durable import sync_directory
+from tracker_raft.support.histogram import Histogram
+from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.descriptors import SHORT, Spare
+from tracker_raft.support.system.durable import sync_directory
 
 FLAGS = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
 """Symbolic links are not followed: the files of a directory are in that directory."""

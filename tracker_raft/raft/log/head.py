@@ -38,7 +38,7 @@ import msgpack
 
 from tracker_raft.errors import Damaged, Unsupported
 from tracker_raft.raft.log.directory import Storage
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 FORMAT = 1
 NAME = "journal"

@@ -23,7 +23,7 @@ minutes or more, hardly any of them meets the loop.
 
 from __future__ import annotations
 
-from tracker_raft.backoff import backoff_s
+from tracker_raft.support.backoff import backoff_s
 
 BYTES_MAX = 128 * 1024
 """A larger batch is always written by the thread, and says nothing about the next small one."""

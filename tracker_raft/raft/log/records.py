@@ -35,7 +35,7 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 FORMAT = 1
 RECORD_BYTES_MAX = 4 * 1024 * 1024

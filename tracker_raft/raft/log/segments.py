@@ -17,7 +17,7 @@ from tracker_raft.raft.log import records
 from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.log.head import ADVICE, Head
 from tracker_raft.raft.log.records import Body, Record, RecordKind, Scan
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 PREFIX = "log-"
 RECORD_OVERHEAD_BYTES = 32

@@ -27,14 +27,14 @@ import msgpack
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.entries import INDEX_MAX
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.membership.configuration import (
     CLUSTER_MEMBERS_MAX,
     RETIRED_MAX,
     ClusterMember,
     Configuration,
 )
-from tracker_raft.structs import dataclass
-from tracker_raft.wire import Message
+from tracker_raft.support.structs import dataclass
 
 SEAL_BYTES = 16
 BYTES_MAX = 64 * 1024

@@ -31,7 +31,7 @@ from typing import Any
 import msgpack
 
 from tracker_raft.errors import BadRequest, LimitReached, NotFound, Unsupported
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 KIND = b"\x10"
 """First byte of a configuration entry. The library's own kinds are 0 to 3."""

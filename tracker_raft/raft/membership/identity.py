@@ -5,9 +5,9 @@ from __future__ import annotations
 from tracker_raft.config import NODE_ID, PROTOCOL_VERSION, Address
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol.entries import INDEX_MAX
-from tracker_raft.structs import dataclass
+from tracker_raft.protocol.wire import Message
+from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import NEWEST, OLDEST, SOFTWARE
-from tracker_raft.wire import Message
 
 NOT_SAID = "-"
 """Replaces a storage id that must stay secret: in the answer to a probe, and in a removal notice to

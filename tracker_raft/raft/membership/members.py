@@ -47,7 +47,7 @@ from tracker_raft.raft.membership.configuration import (
     read_command,
 )
 from tracker_raft.raft.membership.identity import NodeHello
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

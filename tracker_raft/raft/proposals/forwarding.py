@@ -29,20 +29,20 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, Final
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import WireLimits
 from tracker_raft.errors import BadRequest, P2PError, TooLarge, UnknownOperation
 from tracker_raft.machine import LOG_OPERATIONS, ROW_OPERATIONS
 from tracker_raft.protocol.commands import INTEGER_MAX, check_int
 from tracker_raft.protocol.entries import operation_name, unpack_operations
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.interfaces import Links, MachineHost
 from tracker_raft.raft.proposals.pending import At, Position, Reply, opened
 from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.read_index import ReadBarrier, Waiter
-from tracker_raft.raft.turns import TurnKind, TurnScheduler
+from tracker_raft.raft.wakeups import TurnKind, TurnScheduler
+from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION
-from tracker_raft.wire import Message
 
 PACKED_SINCE: Final = 2
 """Software that supports this cluster version gets its replies packed (``answered``)."""

@@ -6,12 +6,12 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from tracker_raft import wire
-from tracker_raft.boundary import Boundary
 from tracker_raft.errors import OutcomeUnknown, P2PError
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.entries import request_of
 from tracker_raft.protocol.envelope import request_id
 from tracker_raft.raft.proposals.admission import AdmissionControl
+from tracker_raft.support.boundary import Boundary
 
 Reply = dict[str, Any] | bytes
 """``{"ok": ...}`` or ``{"error": ...}``. A reply of the log may be the packed value of its ``ok``:

@@ -9,10 +9,8 @@ from __future__ import annotations
 import logging
 from functools import partial
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import P2PError
-from tracker_raft.histogram import Histogram
 from tracker_raft.raft.election.transfer import LeadershipTransfer
 from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.interfaces import Links, MachineHost
@@ -21,7 +19,9 @@ from tracker_raft.raft.proposals.forwarding import Forwarding
 from tracker_raft.raft.proposals.proposer import Proposer
 from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.read_index import Reads
-from tracker_raft.raft.turns import WAITING_S, TurnKind, TurnScheduler
+from tracker_raft.raft.wakeups import WAITING_S, TurnKind, TurnScheduler
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.histogram import Histogram
 
 log = logging.getLogger(__name__)
 

@@ -6,9 +6,8 @@ import logging
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from tracker_raft import wire
-from tracker_raft.histogram import Histogram
 from tracker_raft.machine import Applied, Outcome, bound
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.raft.engine.engine import FAIL_REASON, Engine
 from tracker_raft.raft.interfaces import Links, MachineHost
@@ -16,6 +15,7 @@ from tracker_raft.raft.proposals.logical_clock import LogicalClock
 from tracker_raft.raft.proposals.pending import At, Reply
 from tracker_raft.raft.proposals.queue import Batch, ProposalQueue
 from tracker_raft.raft.proposals.write_log import SLOW_S
+from tracker_raft.support.histogram import Histogram
 from tracker_raft.versions import NEWEST, RAISE_VERSION
 
 log = logging.getLogger(__name__)

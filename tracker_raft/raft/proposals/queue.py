@@ -26,7 +26,6 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 
 from tracker_raft import versions
-from tracker_raft.boundary import Boundary
 from tracker_raft.errors import Busy, NoLeader, OutcomeUnknown, P2PError, TooLarge
 from tracker_raft.protocol.commands import too_early
 from tracker_raft.raft.proposals.admission import AdmissionControl
@@ -41,6 +40,7 @@ from tracker_raft.raft.proposals.pending import (
     error_of,
 )
 from tracker_raft.raft.proposals.write_log import SLOW_S, WriteLog
+from tracker_raft.support.boundary import Boundary
 
 Batch = list[PendingOperation]
 

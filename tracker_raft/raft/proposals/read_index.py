@@ -18,12 +18,12 @@ from functools import partial
 from heapq import heapify, heappop, heappush
 from typing import Protocol
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Busy, NoLeader, P2PError
-from tracker_raft.net.budgets import Reservation, Reservations
 from tracker_raft.protocol.commands import Level
-from tracker_raft.structs import dataclass
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net.budgets import Reservation, Reservations
+from tracker_raft.support.structs import dataclass
 
 READS_RETRY_S = 0.1
 """One round answers all reads that wait, so there is room soon or not at all."""
@@ -291,7 +291,7 @@ class Reads:
     """All reads of one tracker that are not answered yet, at any level.
 
     At most ``limits.reads_max`` wait at a time. Beyond that a new read takes the place of one whose
-    owner has most of them, or is refused as ``busy`` (:mod:`tracker_raft.net.budgets`).
+    owner has most of them, or is refused as ``busy`` (:mod:`tracker_raft.support.net.budgets`).
     """
 
     def __init__(

@@ -11,10 +11,10 @@ import logging
 from collections.abc import Sequence
 from typing import Final
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.protocol.entries import operation_name, unpack_operations
 from tracker_raft.protocol.envelope import request_id
 from tracker_raft.raft.proposals.pending import PendingOperation
+from tracker_raft.support.boundary import Boundary
 
 log = logging.getLogger(__name__)
 

@@ -16,13 +16,13 @@ from typing import Protocol
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Damaged, P2PError, Removed
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine.engine import Engine
 from tracker_raft.raft.interfaces import Links
 from tracker_raft.raft.log.journal import LogEntry, SegmentJournal
 from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.attested import Attested
 from tracker_raft.raft.membership.members import IndexedConfiguration, Membership
-from tracker_raft.wire import Message
 
 log = logging.getLogger(__name__)
 

@@ -46,7 +46,7 @@ from tracker_raft.raft.membership.configuration import (
     is_majority,
 )
 from tracker_raft.raft.membership.members import Membership
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import MEMBERS
 
 log = logging.getLogger(__name__)

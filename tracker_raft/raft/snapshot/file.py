@@ -37,7 +37,7 @@ from tracker_raft.machine import TrackerMachine
 from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.membership.configuration import Configuration
 from tracker_raft.raft.membership.members import IndexedConfiguration
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 FORMAT = 1
 NAME = "snapshot"

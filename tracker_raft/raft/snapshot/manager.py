@@ -28,13 +28,13 @@ from tracker_raft.config import NodeConfig
 from tracker_raft.errors import LocalError, P2PError, ShuttingDown, Unavailable, Unsupported
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.snapshot.cursor import SnapshotCursor
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.interfaces import Links, Scheduler
 from tracker_raft.raft.log.directory import DiskWriter, Done, Storage
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership.members import IndexedConfiguration
 from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.snapshot.file import HASH_BYTES, NAME, NAME_COMING, NAME_MAKING, Snapshot
-from tracker_raft.wire import Message
 
 log = logging.getLogger(__name__)
 

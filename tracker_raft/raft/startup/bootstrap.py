@@ -29,7 +29,7 @@ from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.snapshot.file import Snapshot
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.raft.startup.verify import ReadOnly, identity_of
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 ERA_BITS = 36
 """2**36 entries: two years at a thousand a second. The old cluster may have continued for so long

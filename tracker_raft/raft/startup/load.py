@@ -16,7 +16,7 @@ from tracker_raft.raft.log.segments import Identity
 from tracker_raft.raft.membership.members import IndexedConfiguration
 from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.snapshot.file import Snapshot
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from tracker_raft.raft.log.segments import PREFIX, Identity
 from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.startup.load import recover
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

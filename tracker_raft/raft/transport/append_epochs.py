@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from tracker_raft.wire import Message
+from tracker_raft.protocol.wire import Message
 
 
 class AppendEpochs:

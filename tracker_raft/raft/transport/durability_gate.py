@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from tracker_raft.wire import Message
+from tracker_raft.protocol.wire import Message
 
 
 class _Promise(NamedTuple):

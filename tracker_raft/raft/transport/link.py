@@ -12,20 +12,20 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import Protocol
 
-from tracker_raft import wire
-from tracker_raft.boundary import Boundary
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.net import tcp
-from tracker_raft.net.admission import Place
-from tracker_raft.net.raft_port import CLIENT_PORT_KEY
-from tracker_raft.net.tls import explain
-from tracker_raft.output.rare_log import RareLog
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.identity import NOT_SAID, NodeHello, client_refused
 from tracker_raft.raft.membership.members import Refusal
 from tracker_raft.raft.transport.link_tls import is_secure
 from tracker_raft.raft.transport.probes import ProbeHost
-from tracker_raft.wire import Message
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net import tcp
+from tracker_raft.support.net.admission import Place
+from tracker_raft.support.net.raft_port import CLIENT_PORT_KEY
+from tracker_raft.support.net.tls import explain
+from tracker_raft.support.output.rare_log import RareLog
 
 log = logging.getLogger(__name__)
 

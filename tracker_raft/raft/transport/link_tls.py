@@ -14,7 +14,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.identity.protection import Protection
-from tracker_raft.net.raft_port import RAFT_PROTOCOL
+from tracker_raft.support.net.raft_port import RAFT_PROTOCOL
 
 
 class LinkTls:

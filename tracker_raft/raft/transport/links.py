@@ -6,9 +6,9 @@ connections that cross. The first frame in both directions is a
 ``hello`` that names the cluster, the node and its *boot*, a random id of this run of the process. A
 member that answers with another boot is not the process that was known.
 
-:mod:`tracker_raft.wire` has the frames, ``docs/internals/links.md`` the messages. A frame that does
-not decode, is too large or comes from a stranger closes the connection and is logged once; it never
-reaches the replica. With an identity, each side shows the certificate of its node id
+:mod:`tracker_raft.protocol.wire` has the frames, ``docs/internals/links.md`` the messages. A frame
+that does not decode, is too large or comes from a stranger closes the connection and is logged
+once; it never reaches the replica. With an identity, each side shows the certificate of its node id
 (:mod:`tracker_raft.raft.transport.link_tls`). Without one, whoever reaches the Raft port and knows
 the cluster's name can claim the id of a member that was never linked.
 """
@@ -25,13 +25,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from tracker_raft.backoff import backoff_s
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import Address, NodeConfig
 from tracker_raft.errors import BadRequest
-from tracker_raft.net import sockets
-from tracker_raft.net.tls import explain
-from tracker_raft.output.rare_log import RareLog
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.interfaces import Reconnect
 from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.configuration import NodeFacts
@@ -48,8 +44,12 @@ from tracker_raft.raft.transport import precedence, probes
 from tracker_raft.raft.transport.link import LinkOwner, TrackerLink
 from tracker_raft.raft.transport.link_tls import LinkTls
 from tracker_raft.raft.transport.port import RaftPort
-from tracker_raft.system import tasks
-from tracker_raft.wire import Message
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net import sockets
+from tracker_raft.support.net.tls import explain
+from tracker_raft.support.output.rare_log import RareLog
+from tracker_raft.support.system import tasks
 
 log = logging.getLogger(__name__)
 

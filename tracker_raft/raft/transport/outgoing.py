@@ -18,6 +18,7 @@ from typing import Protocol
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import LocalError
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.election.timeout import ElectionTimeout
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.interfaces import Links
@@ -25,8 +26,7 @@ from tracker_raft.raft.log.directory import DiskWriter
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.transport.append_epochs import AppendEpochs
 from tracker_raft.raft.transport.durability_gate import DurabilityGate
-from tracker_raft.raft.turns import TurnScheduler
-from tracker_raft.wire import Message
+from tracker_raft.raft.wakeups import TurnScheduler
 
 log = logging.getLogger(__name__)
 

@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
-from tracker_raft import wire
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Forbidden, LocalError, P2PError
-from tracker_raft.net.acceptor import Acceptor
-from tracker_raft.net.admission import Admission, AdmissionLimits, Place
-from tracker_raft.net.raft_port import CLIENT_PORT_KEY
+from tracker_raft.protocol import wire
 from tracker_raft.raft.membership.configuration import CLUSTER_MEMBERS_MAX
 from tracker_raft.raft.transport.link_tls import LinkTls
+from tracker_raft.support.net.acceptor import Acceptor
+from tracker_raft.support.net.admission import Admission, AdmissionLimits, Place
+from tracker_raft.support.net.raft_port import CLIENT_PORT_KEY
 
 NODES_MAX = 4 * CLUSTER_MEMBERS_MAX
 """Nodes known at a time: members, former members, and nodes that know a newer configuration."""

@@ -11,15 +11,15 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Protocol
 
-from tracker_raft import wire
 from tracker_raft.config import Address, NodeConfig
 from tracker_raft.errors import BadRequest, P2PError
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.interfaces import Reconnect
 from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.configuration import ClusterMember
 from tracker_raft.raft.membership.identity import NOT_SAID, NodeHello
 from tracker_raft.raft.transport.link_tls import LinkTls
-from tracker_raft.wire import Message
 
 PROBE_TIMEOUT_S = 0.25
 FAREWELL_TIMEOUT_S = 1.0

@@ -6,13 +6,13 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from enum import StrEnum
 from typing import Final
 
-from tracker_raft.arguments import (
+from tracker_raft.support.arguments import (
     Duration,
     checked,
     in_seconds,
 )
-from tracker_raft.structs import dataclass
-from tracker_raft.system import real_time as time
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
 from tracker_raft.testing.linearizability.counterexample import Counterexample, explain
 from tracker_raft.testing.linearizability.models import Model
 from tracker_raft.testing.linearizability.operations import TimedOperation

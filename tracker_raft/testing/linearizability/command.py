@@ -8,7 +8,7 @@ import click
 
 from tracker_raft.cli.common import EXIT_INTERRUPTED, emit_json, error_text, given_path, json_option
 from tracker_raft.cli.value_types import time_option
-from tracker_raft.output.printing import echo, echo_lines, set_up
+from tracker_raft.support.output.printing import echo, echo_lines, set_up
 from tracker_raft.testing.linearizability.checker import TIME_LIMIT_S, Result, Verdict, check
 from tracker_raft.testing.linearizability.history import History
 from tracker_raft.testing.linearizability.jepsen import read_jepsen

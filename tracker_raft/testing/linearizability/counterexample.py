@@ -16,8 +16,8 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from tracker_raft.output.escape import shown
-from tracker_raft.structs import dataclass
+from tracker_raft.support.output.escape import shown
+from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.linearizability.models import Model
 from tracker_raft.testing.linearizability.operations import UNKNOWN, TimedOperation
 from tracker_raft.testing.linearizability.search import Found, Search, order_of

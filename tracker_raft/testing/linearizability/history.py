@@ -11,13 +11,13 @@ from types import TracebackType
 from typing import Any, Self
 
 from tracker_raft.errors import Refused, Unavailable
-from tracker_raft.system import real_time as time
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.linearizability.operations import (
     UNKNOWN,
     FaultInterval,
     TimedOperation,
 )
-from tracker_raft.unused import must_enter
 
 
 class OpenOperation:

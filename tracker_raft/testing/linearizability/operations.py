@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any, Final
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 
 class _Unknown:

@@ -17,8 +17,8 @@ from dataclasses import field
 from html import escape
 from typing import Final
 
-from tracker_raft.output.escape import shown
-from tracker_raft.structs import dataclass
+from tracker_raft.support.output.escape import shown
+from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.linearizability.checker import Result, Verdict
 from tracker_raft.testing.linearizability.counterexample import (
     state_text,

@@ -28,7 +28,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import field
 from typing import Final, NamedTuple
 
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.linearizability.models import Model
 from tracker_raft.testing.linearizability.operations import UNKNOWN, TimedOperation
 

@@ -9,7 +9,7 @@ import pytest
 
 from peer.cli.group import main
 from tracker_raft.cli.value_types import RATE, Duration
-from tracker_raft.values import size_of
+from tracker_raft.support.values import size_of
 
 TIMES = re.compile(r"timeout|deadline|--(for|every|since|minutes)\b|-after|_m?s\b|TIME|SECONDS")
 COUNTS = {"--requests"}

@@ -42,7 +42,7 @@ def test_a_base_outlasts_the_files_and_is_no_stored_copy(tmp_path):
     data = Base.scanned(scanned).read(0, scanned.manifest.size)
     assert store.bases.add(scanned, "m")
     for source in scanned.sources:
-        assert os.stat(source.path).st_nlink == 1
+        assert Path(source.path).stat().st_nlink == 1
         Path(source.path).write_bytes(b"the next step")
     found = ContentStore(store.directory).bases.find(id_of(scanned))
     assert Base.scanned(found).read(0, len(data)) == data
@@ -143,7 +143,7 @@ def test_a_base_is_hashed_after_a_restart(store, tmp_path, monkeypatch, intact):
     content = add(store, tmp_path / "1")
     if not intact:
         file = store.bases.find(content).sources[0]
-        os.chmod(file.path, 0o600)
+        Path(file.path).chmod(0o600)
         Path(file.path).write_bytes(bytes(file.size))
         os.utime(file.path, ns=(file.mtime_ns, file.mtime_ns))
     monkeypatch.setattr(Disk, "boot_id", lambda _: b"another boot")

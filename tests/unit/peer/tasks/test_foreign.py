@@ -9,7 +9,7 @@ from peer.tasks import Cancel, Scope
 from peer.tasks.foreign import call_aside, cancelled_by
 from peer.tasks.scope import Closing
 from tracker_raft.errors import NotFound
-from tracker_raft.system.cancel import interrupting
+from tracker_raft.support.system.cancel import interrupting
 
 
 @pytest.mark.parametrize("kind", [threading.Event, Cancel])

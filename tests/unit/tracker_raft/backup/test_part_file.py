@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from tracker_raft.backup.take import _part_file
+from tracker_raft.admin.backup.take import _part_file
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.backup_format import MAGIC
 

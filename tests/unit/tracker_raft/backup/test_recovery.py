@@ -8,7 +8,7 @@ import pytest
 from journal_driver import opened
 from machine_driver import publish
 
-from tracker_raft.backup.recover import Recovery
+from tracker_raft.admin.backup.recover import Recovery
 from tracker_raft.errors import Damaged, Unsupported
 from tracker_raft.protocol.commands import Lookup
 from tracker_raft.protocol.entries import pack_entry, pack_operation

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tracker_raft.backup.rotation import (
+from tracker_raft.admin.backup.rotation import (
     StoredBackup,
     due_in_s,
     of_another_history,

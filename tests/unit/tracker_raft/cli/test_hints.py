@@ -13,8 +13,8 @@ from tracker_raft.cli.common import json_option
 from tracker_raft.cli.program import Commands, Program
 from tracker_raft.cli.selection import trackers_option
 from tracker_raft.errors import Conflict
-from tracker_raft.output.hints import command_line, quoted_command
-from tracker_raft.output.printing import echo
+from tracker_raft.support.output.hints import command_line, quoted_command
+from tracker_raft.support.output.printing import echo
 
 TYPED = ("--data-dir", "a b'c", "--identity", "none")
 ADDED = shlex.join(TYPED)

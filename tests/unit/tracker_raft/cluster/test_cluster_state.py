@@ -23,7 +23,7 @@ from tracker_raft.cluster.status import (
 )
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Damaged, LocalError
-from tracker_raft.system.own_files import read_own, require_own_directory
+from tracker_raft.support.system.own_files import read_own, require_own_directory
 
 
 def place(number: int) -> NodePlace:

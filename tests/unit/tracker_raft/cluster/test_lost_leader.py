@@ -3,8 +3,8 @@
 import pytest
 
 from tests.unit.tracker_raft.cluster.test_targets import nodes
+from tracker_raft.admin.doctor.cluster_checks import ClusterFacts, check_cluster
 from tracker_raft.cluster.status import events
-from tracker_raft.doctor.cluster_checks import ClusterFacts, check_cluster
 
 
 @pytest.mark.parametrize(

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
+from tracker_raft.admin.doctor.cluster_checks import ClusterFacts, check_cluster
+from tracker_raft.admin.doctor.diagnosis import Diagnosis, Severity
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.cluster.status import NodeReport, judged, to_json, with_all_members
 from tracker_raft.config import Address
-from tracker_raft.doctor.cluster_checks import ClusterFacts, check_cluster
-from tracker_raft.doctor.diagnosis import Diagnosis, Severity
 from tracker_raft.versions import NEWEST, SOFTWARE
 
 NOW_S = 1_800_000_000.0  # 2027-01-15

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from tracker_raft.doctor.diagnosis import Severity
-from tracker_raft.doctor.host_checks import HostFacts, check_host
+from tracker_raft.admin.doctor.diagnosis import Severity
+from tracker_raft.admin.doctor.host_checks import HostFacts, check_host
 
 GOOD = HostFacts(
     directory="/var/lib/p2p",

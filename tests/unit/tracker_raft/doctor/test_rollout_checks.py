@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from tracker_raft.admin.doctor.rollouts import check_rollouts, judge_rollouts
 from tracker_raft.client.results import Rollout, RolloutHost, Switches, SwitchFailure
-from tracker_raft.doctor.rollouts import check_rollouts, judge_rollouts
 from tracker_raft.errors import Unavailable, UnknownOperation, Unsupported
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.turns import SwitchState

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tracker_raft.http.streams import UNREAD_BYTES_MAX, EventStream
+from tracker_raft.support.http.streams import UNREAD_BYTES_MAX, EventStream
 
 
 class Listener:

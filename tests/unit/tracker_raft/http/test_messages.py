@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.http.messages import Request, host_of, is_own_host, part_of
+from tracker_raft.support.http.messages import Request, host_of, is_own_host, part_of
 
 NAMES = frozenset({"tracker-1", "n1"})
 

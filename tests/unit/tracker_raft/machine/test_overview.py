@@ -7,11 +7,11 @@ import json
 
 from machine_driver import Driver, content, join, publish
 
+from tracker_raft.admin.monitoring.swarms import PEERS_SHOWN, SHOWN, BusySwarms
+from tracker_raft.admin.monitoring.unseeded import RESTS, SLICE, UnseededNames
 from tracker_raft.config import WireLimits
 from tracker_raft.machine.swarm.overview import Overview
 from tracker_raft.machine.swarm.swarm_table import SwarmSize
-from tracker_raft.monitoring.swarms import PEERS_SHOWN, SHOWN, BusySwarms
-from tracker_raft.monitoring.unseeded import RESTS, SLICE, UnseededNames
 
 
 def lacking(overview: Overview, name: str) -> list[tuple[str, int | None, bool]]:

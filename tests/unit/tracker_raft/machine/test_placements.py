@@ -8,11 +8,11 @@ import pytest
 from machine_driver import Driver, content, join, publish
 from test_audit import ANN, BOB, Audited
 
-from tracker_raft import wire
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.placement import placements
 from tracker_raft.machine.placement.copies import table as copies
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import ReadAgents, ReadPlacements, ReadRollout
 from tracker_raft.protocol.fields import NAME_BYTES_MAX

@@ -4,9 +4,9 @@ import pytest
 from machine_driver import Driver, publish
 from test_placements import assigned, place, report, unplace
 
-from tracker_raft import wire
 from tracker_raft.errors import NotFound, Unsupported
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import AddPlacement, Lookup, ReadPlacements, Tag, Versions
 from tracker_raft.protocol.wide_tags import (
     check_tags_allowed,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tracker_raft.monitoring.actions import PHRASES, described, sentence
+from tracker_raft.admin.monitoring.actions import PHRASES, described, sentence
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from tracker_raft.monitoring.events import KEPT, ClusterEvents, ClusterView
+from tracker_raft.admin.monitoring.events import KEPT, ClusterEvents, ClusterView
 
 CALM = ClusterView(3, "n1", ("n2", "n3"), ("n1", "n2", "n3"), "")
 

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from machine_driver import Driver, content, join, publish
 
+from tracker_raft.admin.monitoring.fleet import describe
+from tracker_raft.admin.monitoring.hosts import HOSTS_SHOWN, PLACEMENTS_SHOWN, PlacedHosts
+from tracker_raft.admin.monitoring.verdict import judge
 from tracker_raft.config import MachineLimits
-from tracker_raft.monitoring.fleet import describe
-from tracker_raft.monitoring.hosts import HOSTS_SHOWN, PLACEMENTS_SHOWN, PlacedHosts
-from tracker_raft.monitoring.verdict import judge
 from tracker_raft.versions import RAISE_VERSION
 
 LEASE_MS, FORGOTTEN_MS = 3_000, 10_000

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tracker_raft.monitoring import health
+from tracker_raft.admin.monitoring import health
 
 CHECKS = {"disk": "", "read": "no leader"}
 

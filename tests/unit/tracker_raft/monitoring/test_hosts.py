@@ -10,8 +10,7 @@ from typing import Any
 import pytest
 from machine_driver import Driver, content, join, publish
 
-from tracker_raft.config import MachineLimits, WireLimits
-from tracker_raft.monitoring.hosts import (
+from tracker_raft.admin.monitoring.hosts import (
     AGENTS_SHOWN,
     HOSTS_SHOWN,
     PLACEMENTS_SHOWN,
@@ -20,6 +19,7 @@ from tracker_raft.monitoring.hosts import (
     HostCounts,
     PlacedHosts,
 )
+from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.protocol.agents import FetchState
 from tracker_raft.versions import RAISE_VERSION
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from tracker_raft.admin.monitoring.members import MemberReport, MemberReports
 from tracker_raft.errors import BadRequest
-from tracker_raft.monitoring.members import MemberReport, MemberReports
 
 
 @dataclass

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tracker_raft.http.metrics import MetricKind, documented
-from tracker_raft.monitoring.metrics import METRICS
+from tracker_raft.admin.monitoring.metrics import METRICS
+from tracker_raft.support.http.metrics import MetricKind, documented
 
 ROOT = Path(__file__).resolve().parents[4]
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from tracker_raft.admin.monitoring.health import STALE_NAME_S, missing_links
+from tracker_raft.admin.monitoring.members import MemberReport, MemberReports
 from tracker_raft.errors import BadRequest
-from tracker_raft.monitoring.health import STALE_NAME_S, missing_links
-from tracker_raft.monitoring.members import MemberReport, MemberReports
 
 
 def reason(leader_links, met=(), uptime_s=1.0) -> str:

@@ -6,8 +6,8 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
-from tracker_raft.boundary import Boundary
-from tracker_raft.monitoring.monitor import Monitor
+from tracker_raft.admin.monitoring.monitor import Monitor
+from tracker_raft.support.boundary import Boundary
 
 
 def test_a_defect_in_a_report_costs_no_link() -> None:

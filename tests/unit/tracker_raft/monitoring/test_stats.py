@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tracker_raft.monitoring.stats import _role
+from tracker_raft.admin.monitoring.stats import _role
 
 
 @pytest.mark.parametrize(

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tracker_raft.monitoring.fleet import Fleet, Headline
-from tracker_raft.monitoring.verdict import judge
-from tracker_raft.monitoring.warnings import ClusterWarning
-from tracker_raft.output.severity import Severity
+from tracker_raft.admin.monitoring.fleet import Fleet, Headline
+from tracker_raft.admin.monitoring.verdict import judge
+from tracker_raft.admin.monitoring.warnings import ClusterWarning
+from tracker_raft.support.output.severity import Severity
 
 THREE, FIVE = ["n1", "n2", "n3"], ["n1", "n2", "n3", "n4", "n5"]
 LEADS, LAST = "n3 is the leader.", "n3 is the leader. If another tracker fails, writes stop."

@@ -9,12 +9,12 @@ from dataclasses import asdict
 import pytest
 from machine_driver import Driver, content, publish
 
+from tracker_raft.admin.monitoring.fleet import describe
+from tracker_raft.admin.monitoring.hosts import PLACEMENTS_SHOWN, PlacedHosts
+from tracker_raft.admin.monitoring.rollout_events import RolloutEvents
+from tracker_raft.admin.monitoring.verdict import judge_fleet
 from tracker_raft.cli.top import frame
 from tracker_raft.machine.placement.rollouts.events import EVENTS_MAX, Happened, RolloutEvent
-from tracker_raft.monitoring.fleet import describe
-from tracker_raft.monitoring.hosts import PLACEMENTS_SHOWN, PlacedHosts
-from tracker_raft.monitoring.rollout_events import RolloutEvents
-from tracker_raft.monitoring.verdict import judge_fleet
 from tracker_raft.protocol.copies import ready_mark
 from tracker_raft.protocol.files import Lookup
 from tracker_raft.protocol.records import FileRecord

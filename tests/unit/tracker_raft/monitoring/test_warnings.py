@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tracker_raft.monitoring.warnings import find, missing_copies
+from tracker_raft.admin.monitoring.warnings import find, missing_copies
 
 DAY_MS = 86_400_000
 MEMBER = {

@@ -9,7 +9,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tracker_raft.errors import Busy, P2PError
-from tracker_raft.net.admission import Admission, AdmissionLimits, Place, is_local, source_of
+from tracker_raft.support.net.admission import (
+    Admission,
+    AdmissionLimits,
+    Place,
+    is_local,
+    source_of,
+)
 
 
 class Held:

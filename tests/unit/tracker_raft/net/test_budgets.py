@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from tracker_raft.errors import Busy, LimitReached, P2PError
 from tracker_raft.machine.swarm.swarm_table import SwarmCapacity
-from tracker_raft.net.budgets import (
+from tracker_raft.support.net.budgets import (
     LATELY_MS,
     Budget,
     Deadlines,

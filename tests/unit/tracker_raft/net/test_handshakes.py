@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 from typing import Any
 
-from tracker_raft.net.handshakes import HandshakeQueue
+from tracker_raft.support.net.handshakes import HandshakeQueue
 
 
 class Named:

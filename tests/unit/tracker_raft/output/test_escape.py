@@ -18,10 +18,10 @@ from hypothesis import strategies as st
 from peer.cli.display import progress
 from tracker_raft.cli.common import Guarded, emit_json
 from tracker_raft.errors import BadRequest, Conflict
-from tracker_raft.output import printing
-from tracker_raft.output.escape import LINE_CHARS_MAX, has_hidden, shown, shown_lines
-from tracker_raft.output.log_format import JsonLines, TextLines
 from tracker_raft.protocol import commands
+from tracker_raft.support.output import printing
+from tracker_raft.support.output.escape import LINE_CHARS_MAX, has_hidden, shown, shown_lines
+from tracker_raft.support.output.log_format import JsonLines, TextLines
 
 EVIL = "\x1b]0;owned\x07\x1b[2J\r\n2026-01-01 CRITICAL forged \x9b2J\u202egnp.exe\u200b\u2028\x7f"
 DANGEROUS = [

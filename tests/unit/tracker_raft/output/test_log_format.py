@@ -6,7 +6,7 @@ import json
 import logging
 import sys
 
-from tracker_raft.output.log_format import JsonLines
+from tracker_raft.support.output.log_format import JsonLines
 
 
 def said(text: str, *arguments: object, **extra: object) -> dict[str, object]:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tracker_raft.output import rare_log
-from tracker_raft.output.rare_log import RareLog
+from tracker_raft.support.output import rare_log
+from tracker_raft.support.output.rare_log import RareLog
 
 
 class Clock:

@@ -9,9 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracker_raft import wire
 from tracker_raft.errors import BY_CODE, BadRequest, P2PError, UnknownOperation, from_wire
-from tracker_raft.protocol import commands, fields
+from tracker_raft.protocol import commands, fields, wire
 from tracker_raft.protocol.commands import (
     AddNode,
     AddPlacement,

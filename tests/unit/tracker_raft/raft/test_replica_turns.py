@@ -14,7 +14,7 @@ import pytest
 
 from tracker_raft.raft.dispatch import turn_needed
 from tracker_raft.raft.election.timeout import ElectionTimeout
-from tracker_raft.raft.turns import TIMER_FLOOR_S, TurnKind, TurnScheduler
+from tracker_raft.raft.wakeups import TIMER_FLOOR_S, TurnKind, TurnScheduler
 
 
 class Call:

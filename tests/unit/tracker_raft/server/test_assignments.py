@@ -8,11 +8,11 @@ import pytest
 from machine_driver import Driver, publish
 from test_watches import Loop
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.errors import NotFound, ShuttingDown
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.commands import AwaitAssignments
 from tracker_raft.server.assignments import AssignmentBoard
+from tracker_raft.support.boundary import Boundary
 
 
 class World:

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from tracker_raft.server import fair_turns
-from tracker_raft.server.fair_turns import Share, TurnBudget
+from tracker_raft.server import time_slices
+from tracker_raft.server.time_slices import Share, TurnBudget
 
 
 class Clock:
@@ -86,8 +86,8 @@ def test_a_turn_is_over_after_its_time_and_asks_the_system_only_then(
     assert clock.cpu_asked == 0, "no time went by"
     clock.pass_on(1.0)
     assert handled(1000) == 1000, "others had the processor"
-    clock.pass_on(1.0, fair_turns.TURN_S)
-    assert handled(1000) < fair_turns.LOOK_EVERY
+    clock.pass_on(1.0, time_slices.TURN_S)
+    assert handled(1000) < time_slices.LOOK_EVERY
     assert not turns.may_handle(connection) and one.handled == 0
     clock.next_turn()
     assert one.handled == 1
@@ -95,11 +95,11 @@ def test_a_turn_is_over_after_its_time_and_asks_the_system_only_then(
     assert handled(1000) == 1000, "the next turn has its own time"
     assert clock.cpu_asked == asked
     for _ in range(100):  # whatever the clocks say, a turn has its CPU time and not much more
-        clock.pass_on(fair_turns.TURN_S / 50, fair_turns.TURN_S / 50)
+        clock.pass_on(time_slices.TURN_S / 50, time_slices.TURN_S / 50)
         if handled(8) < 8:
             break
-    begun_s = 50.0 + fair_turns.TURN_S
-    used = (clock.cpu_s - begun_s) / fair_turns.TURN_S
+    begun_s = 50.0 + time_slices.TURN_S
+    used = (clock.cpu_s - begun_s) / time_slices.TURN_S
     assert 0.9 < used < 1.1
 
 
@@ -120,7 +120,7 @@ def test_a_turn_is_short_for_a_flood_and_long_for_a_crowd(
     """Broken: a write waits behind a long turn of a flood at each message between the trackers,
     even where nobody but the flood is connected; or a crowd of clients with a request each pays for
     short turns that help nobody."""
-    assert fair_turns.SHORT_TURN_S < fair_turns.TURN_S
+    assert time_slices.SHORT_TURN_S < time_slices.TURN_S
     clock: Any = Clock(monkeypatch)
     share = clock.turns.share_of("a")
     many = [Handled(share, clock, cost_s=0.0002, away_s=away_s) for _ in range(500)]
@@ -129,7 +129,7 @@ def test_a_turn_is_short_for_a_flood_and_long_for_a_crowd(
     clock.next_turn()
     before_s = clock.cpu_s
     clock.next_turn()
-    turn_s = fair_turns.SHORT_TURN_S if requests > 1 else fair_turns.TURN_S
+    turn_s = time_slices.SHORT_TURN_S if requests > 1 else time_slices.TURN_S
     assert turn_s * 0.5 < clock.cpu_s - before_s < turn_s * 2
 
 
@@ -137,14 +137,14 @@ def test_a_crowd_has_short_turns_if_its_requests_take_long(monkeypatch: pytest.M
     """Broken: listings of a few clients hold the loop for a long turn, and everybody waits."""
     clock: Any = Clock(monkeypatch)
     share = clock.turns.share_of("a")
-    many = [Handled(share, clock, cost_s=fair_turns.SLICE_S) for _ in range(100)]
-    many[0].cost_s = many[10].cost_s = fair_turns.SLICE_S / 10
+    many = [Handled(share, clock, cost_s=time_slices.SLICE_S) for _ in range(100)]
+    many[0].cost_s = many[10].cost_s = time_slices.SLICE_S / 10
     for one in many:
         arrive(clock, one, 1)
     clock.next_turn()
     before_s = clock.cpu_s
     clock.next_turn()
-    assert clock.cpu_s - before_s <= fair_turns.SHORT_TURN_S + fair_turns.SLICE_S
+    assert clock.cpu_s - before_s <= time_slices.SHORT_TURN_S + time_slices.SLICE_S
 
 
 def test_whoever_comes_after_a_long_request_waits_for_the_next_turn(
@@ -176,7 +176,7 @@ def test_many_connections_with_a_few_requests_each_are_a_flood_too(
         for one in many:
             arrive(clock, one, 10 - one.asked)
         clock.next_turn()
-        assert clock.cpu_s - before_s < 3 * fair_turns.SHORT_TURN_S
+        assert clock.cpu_s - before_s < 3 * time_slices.SHORT_TURN_S
     assert clock.served, "it is served all the same"
 
 
@@ -214,7 +214,7 @@ def test_a_flood_has_shorter_turns_while_somebody_else_is_there(
             before_s = clock.cpu_s
             clock.next_turn()
             turns[others] = clock.cpu_s - before_s
-    assert turns[True] < 1.5 * fair_turns.SHARED_TURN_S < fair_turns.SHORT_TURN_S <= turns[False]
+    assert turns[True] < 1.5 * time_slices.SHARED_TURN_S < time_slices.SHORT_TURN_S <= turns[False]
 
 
 def test_what_others_caused_is_done_before_a_flood_goes_on(
@@ -243,7 +243,7 @@ def test_what_others_caused_is_done_before_a_flood_goes_on(
 def test_a_flood_goes_on_however_long_consensus_takes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: while each turn applies a long entry, waiting clients are never served."""
     clock: Any = Clock(monkeypatch)
-    long_s = 10 * fair_turns.TURN_S
+    long_s = 10 * time_slices.TURN_S
     clock.turns = TurnBudget(clock, consensus_first=lambda: clock.pass_on(long_s, long_s))
     flood = Handled(clock.turns.share_of("a"), clock, cost_s=0.002)
     arrive(clock, flood, 1000)

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 from test_watches import Loop
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.errors import BadRequest, Busy, ShuttingDown
 from tracker_raft.protocol.commands import Invitations, Invite, token_for
 from tracker_raft.server.invitations import (
@@ -17,6 +16,7 @@ from tracker_raft.server.invitations import (
     InvitationBoard,
     reached_at,
 )
+from tracker_raft.support.boundary import Boundary
 
 TOKEN = bytes(range(16))
 

@@ -14,7 +14,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, Forbidden, NoLeader, P2PError, UnknownOperation
 from tracker_raft.machine.operations import parse
@@ -23,9 +22,10 @@ from tracker_raft.protocol.commands import INTEGER_MAX, Level, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, unpack_operation
 from tracker_raft.protocol.signatures import SIGNER_BYTES, Signature
 from tracker_raft.server.connection import OPENING_MAX
-from tracker_raft.server.fair_turns import TurnBudget
 from tracker_raft.server.requests import SHORT_PAGE
 from tracker_raft.server.server import Server
+from tracker_raft.server.time_slices import TurnBudget
+from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST, OLDEST, SIGNED_SINCE, WIDE_LABELS_SINCE
 
 ANY = st.none() | st.booleans() | st.integers() | st.text(max_size=3) | st.just((1,))

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from machine_driver import Driver, content, publish
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.errors import Busy, Compacted, LimitReached, ShuttingDown
 from tracker_raft.machine import TrackerMachine
@@ -22,6 +21,7 @@ from tracker_raft.protocol.commands import WatchChanges
 from tracker_raft.raft.proposals.pending import Reply, opened
 from tracker_raft.server.long_polls import ANSWERS_PER_TURN, TURN_S
 from tracker_raft.server.watches import Watches
+from tracker_raft.support.boundary import Boundary
 
 LIMITS = MachineLimits(changes_kept_max=4)
 

@@ -11,7 +11,7 @@ import pytest
 
 from tracker_raft.config import Address, Member, NodeConfig, WireLimits
 from tracker_raft.node import within_descriptors
-from tracker_raft.system import descriptors
+from tracker_raft.support.system import descriptors
 
 
 @pytest.mark.parametrize("available", [16, 64, 128, 256, 1024, 4096, 65536])

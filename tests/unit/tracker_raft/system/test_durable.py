@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tracker_raft.backup import recover, take
+from tracker_raft.admin.backup import recover, take
 from tracker_raft.raft.log.directory import Directory
-from tracker_raft.system import durable
+from tracker_raft.support.system import durable
 
 PACKAGE = Path(durable.__file__).parent
 

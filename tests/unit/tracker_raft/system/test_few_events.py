@@ -9,8 +9,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from tracker_raft.system import few_events
-from tracker_raft.system.few_events import FewEvents
+from tracker_raft.support.system import few_events
+from tracker_raft.support.system.few_events import FewEvents
 
 EVENTS_MAX = 16
 READY = 2 * EVENTS_MAX + 10

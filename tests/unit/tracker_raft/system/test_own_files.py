@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tracker_raft.cli.common import error_text
-from tracker_raft.system.own_files import make_directories
+from tracker_raft.support.system.own_files import make_directories
 
 
 def test_a_file_in_place_of_a_directory_is_named(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tracker_raft.system.stopping import DOUBLE_S, Stopper, stopped_by_signals
+from tracker_raft.support.system.stopping import DOUBLE_S, Stopper, stopped_by_signals
 
 
 @pytest.fixture(autouse=True)

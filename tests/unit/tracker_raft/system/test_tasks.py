@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from tracker_raft.system.tasks import Slices
+from tracker_raft.support.system.tasks import Slices
 
 
 def test_a_long_document_waits_while_a_leader_is_elected() -> None:

@@ -16,7 +16,7 @@ from peer.progress import Progress
 from tracker_raft.cli.common import downloads_dir
 from tracker_raft.cli.selection import last_cluster, remember_cluster
 from tracker_raft.errors import LocalError
-from tracker_raft.system import user_dirs
+from tracker_raft.support.system import user_dirs
 
 
 @pytest.fixture(params=["raises", "tilde"], autouse=True)

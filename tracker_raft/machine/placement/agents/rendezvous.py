@@ -27,7 +27,7 @@ from math import inf
 from typing import Final
 
 from tracker_raft.protocol.agents import parse_labels
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 PlacementKey = tuple[str, str]
 """The name and the selector of a placement."""

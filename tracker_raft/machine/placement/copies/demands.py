@@ -26,7 +26,7 @@ from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.copies import KeepVersion
 from tracker_raft.protocol.fields import check_int, split_reference
-from tracker_raft.structs import dataclass
+from tracker_raft.support.structs import dataclass
 
 KEPT: Final = "*"
 """The key of a kept version is ``NAME@vN`` and this, which is no selector."""

@@ -10,12 +10,12 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from tracker_raft.backoff import backoff_s
 from tracker_raft.machine.placement.agents.holders import HolderTable
 from tracker_raft.machine.placement.agents.table import AgentTable
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import FAILED, IDLE, PARKED, QUEUED, HostRow
+from tracker_raft.support.backoff import backoff_s
 
 RETRY_MIN_S: Final = 5
 RETRY_MAX_S: Final = 300

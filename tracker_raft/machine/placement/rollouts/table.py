@@ -36,11 +36,11 @@ from tracker_raft.machine.placement.rollouts.rows import QUEUED, RESTORED_MS, Go
 from tracker_raft.machine.placement.rollouts.stored import StoredRows
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
-from tracker_raft.output.units import first_few
 from tracker_raft.protocol.copies import READY_MARK_BYTES
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.rollouts import ReportRunning, SkipHost
 from tracker_raft.protocol.turns import ReportTurn, TurnStep
+from tracker_raft.support.output.units import first_few
 
 SPECIAL_MAX: Final = 100_000
 """Rows that are not plain. Beyond them, each reference can still switch one host and halt."""

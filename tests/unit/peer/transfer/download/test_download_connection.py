@@ -12,7 +12,7 @@ from peer.limits import PeerLimits
 from peer.transfer.download.connection import DownloadConnection, _Pending
 from peer.transfer.protocol import messages
 from peer.transfer.swarm.brain import Swarm
-from tracker_raft import wire
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import PeerRecord
 
 CONTENT = b"c" * 32

@@ -12,8 +12,8 @@ from types import SimpleNamespace
 import pytest
 from fake_client import FakeClient
 
-from peer import throttle
-from peer.throttle import Throttle, TokenBucket
+from peer.support import throttle
+from peer.support.throttle import Throttle, TokenBucket
 from peer.transfer.announce.trackers import PeerFinder
 from peer.transfer.swarm import rates
 from peer.transfer.swarm.known_peers import KNOWN_PEERS_MAX, KnownPeers

@@ -28,10 +28,10 @@ import pysyncobj.journal
 import pytest
 from engine_driver import Member, append
 
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine.engine import Role
 from tracker_raft.raft.engine.library import syncobj
 from tracker_raft.raft.log.journal import SegmentJournal
-from tracker_raft.wire import Message
 
 ROOT = Path(__file__).resolve().parents[5]
 VERSION = "0.3.17"

@@ -16,10 +16,10 @@ from engine_driver import NO_OP, Member, acknowledgement, append, entry
 
 from tracker_raft.config import RaftTiming
 from tracker_raft.protocol.entries import INDEX_MAX
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.engine.engine import Role
 from tracker_raft.raft.engine.filters import TERM_JUMP_MAX, Filtered
-from tracker_raft.wire import Message
 
 Members = Callable[[], Member]
 

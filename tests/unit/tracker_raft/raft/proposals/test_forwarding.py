@@ -13,7 +13,6 @@ from engine_driver import Member, acknowledgement
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracker_raft.boundary import Boundary
 from tracker_raft.config import WireLimits
 from tracker_raft.errors import BadRequest, NoLeader, UnknownOperation
 from tracker_raft.machine.operations import unknown
@@ -23,12 +22,13 @@ from tracker_raft.protocol.entries import (
     unpack_entry,
     unpack_operations,
 )
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.proposals.forwarding import Forwarding, check_forwarded
 from tracker_raft.raft.proposals.pending import Position, Reply
 from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.read_index import ReadBarrier, Waiter
+from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST, OLDEST
-from tracker_raft.wire import Message
 
 OPEN = pack_operation(0, 0, 0, {"op": "open_session"})
 LEADERLESS_S = 0.4

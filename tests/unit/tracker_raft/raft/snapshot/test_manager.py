@@ -12,8 +12,8 @@ from keeper_driver import SMALL, Clock, Side, pair
 from machine_driver import publish
 
 from tracker_raft.machine import SnapshotCursor, TrackerMachine
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.snapshot import file
-from tracker_raft.wire import Message
 
 
 @pytest.fixture

@@ -15,11 +15,11 @@ from engine_driver import Line, Member, acknowledgement, append
 
 from tracker_raft.config import Address, NodeConfig, WireLimits
 from tracker_raft.config import Member as Voter
+from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.transport.append_epochs import AppendEpochs
 from tracker_raft.raft.transport.outgoing import Outgoing
 from tracker_raft.versions import NEWEST
-from tracker_raft.wire import Message
 
 BACKLOG_BYTES_MAX = 1000
 HERE = Address("127.0.0.1", 1)

@@ -1,0 +1,158 @@
+"""A file of a content as a file object, through the agent of this machine."""
+
+from __future__ import annotations
+
+import io
+import logging
+from collections.abc import Callable
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, BinaryIO, Final
+from urllib.parse import quote
+
+from peer.fetching.stored_file import StoredFileReader
+from peer.reading.file_object import SeekableFile, buffered
+from peer.support.agent_socket.connection import (
+    ENDED,
+    AgentFailed,
+    AgentSilent,
+    LocalAgent,
+    NoHashes,
+    explained,
+)
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.cancel import Cancel
+
+if TYPE_CHECKING:
+    from http.client import HTTPResponse
+
+SKIP_BYTES_MAX: Final = 1024 * 1024
+"""Read and dropped for a seek forward, instead of another request."""
+
+_log = logging.getLogger(__name__)
+
+
+def open_through(
+    agent: LocalAgent,
+    content: bytes,
+    path: str,
+    direct: Callable[[float], SeekableFile],
+    on_close: Callable[[], object] | None = None,
+    *,
+    on_demand: bool = False,
+    late: Cancel | None = None,
+) -> BinaryIO:
+    """The file ``path`` of a content. ``direct`` opens it without the agent, given the time that
+    was spent waiting for the agent. ``late`` ends the wait for the file to open.
+
+    If the store of the agent has it, it is read there: it can be mapped, and stays readable when
+    the store removes it. ``on_demand``: the agent is not made to fetch the whole content.
+    """
+    began_s = time.monotonic()
+    try:
+        stored = StoredFileReader(agent, content, path)
+    except (NoHashes, AgentSilent) as error:
+        _log.warning("reading without the agent: %s", error)
+        return buffered(direct(time.monotonic() - began_s), on_close)
+    except (AgentFailed, OSError):
+        pass  # not yet
+    else:
+        if on_close is not None:
+            on_close()  # the file needs nothing more
+        return io.BufferedReader(stored)
+    try:
+        return buffered(AgentFile(agent, content, path, direct, on_demand, late), on_close)
+    except AgentFailed as error:
+        _log.info("reading without the agent: %s", error)
+        return buffered(direct(time.monotonic() - began_s), on_close)
+
+
+class AgentFile(SeekableFile):
+    """A file that the agent fetches. Reads wait for their bytes, which are fetched first.
+
+    ``direct`` opens the content without the agent. It is called when the agent fails, and reads go
+    on at the same position.
+    """
+
+    def __init__(
+        self,
+        agent: LocalAgent,
+        content: bytes,
+        path: str,
+        direct: Callable[[float], SeekableFile],
+        on_demand: bool = False,
+        late: Cancel | None = None,
+    ) -> None:
+        """Raises :class:`AgentFailed` if the agent cannot fetch it."""
+        super().__init__()
+        self._agent = agent
+        self._place = f"/content/{content.hex()}"
+        if path:
+            self._place += f"/{quote(path)}"
+        if path or on_demand:  # if the agent has nothing of it, this process fetches what it needs
+            self._place += "?here=1"
+        self._tag = f'"{content.hex()}"'
+        self._direct = direct
+        self._own: SeekableFile | None = None
+        self._request = ExitStack()
+        self._ends.callback(self._stop)
+        self._response: HTTPResponse | None = None
+        self._next = 0
+        """The position of the next byte of the response."""
+        self._ask(0, late)
+
+    def _stop(self) -> None:
+        """The agent then stops fetching, unless others want the content."""
+        self._request.close()
+        if self._own is not None:
+            self._own.close()
+
+    def _read(self, view: memoryview) -> int:
+        if self._own is None:
+            view = view[: max(self.size - self._position, 0)]
+            if not view:
+                return 0
+            began_s = time.monotonic()
+            for may_ask_again in (True, False):
+                try:
+                    with explained():
+                        return self._receive(view)
+                except AgentFailed as error:
+                    self._response = None
+                    # It closes connections on which nothing is read, so ask once more.
+                    if isinstance(error, AgentSilent) or not may_ask_again:
+                        _log.warning("reading without the agent: %s", error)
+                        break
+            self._request.close()
+            self._own = self._direct(time.monotonic() - began_s)
+        self._own.seek(self._position)
+        return self._own.readinto(view) or 0  # it never has nothing for now
+
+    def _receive(self, view: memoryview) -> int:
+        """Raises what shows that the agent has failed."""
+        ahead = self._position - self._next
+        if self._response is None or not 0 <= ahead <= SKIP_BYTES_MAX:
+            self._request.close()
+            self._ask(self._position)
+            ahead = 0
+        assert self._response is not None
+        if ahead and len(self._response.read(ahead)) < ahead:
+            raise AgentFailed(ENDED)
+        count = self._response.readinto(view)
+        if not count:
+            raise AgentFailed(ENDED)
+        self._next = self._position + count
+        return count
+
+    def _ask(self, position: int, cancel: Cancel | None = None) -> None:
+        ranges = {"Range": f"bytes={position}-"} if position else {}
+        with ExitStack() as ends:
+            response = ends.enter_context(self._agent.get(self._place, ranges, cancel))
+            length = response.length
+            if length is None or response.headers["ETag"] != self._tag:
+                raise AgentFailed("the agent sends another file")
+            self.size = position + length
+            self._response, self._next = response, position
+            self._request = ends.pop_all()
+
+    def __repr__(self) -> str:
+        return f"<AgentFile {self.size} bytes at {self._position}>"

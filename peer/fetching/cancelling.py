@@ -1,0 +1,53 @@
+"""The ``cancel=`` argument of the public functions, as the token that all steps of a fetch use."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+
+from peer.progress import Progress
+from peer.support.collector import close_outside_collector
+from peer.tasks import Cancel, interrupted_by
+from peer.tasks.foreign import cancelled_by
+from peer.transfer.download.downloader import Cancelled
+from tracker_raft.errors import LocalError
+
+OnProgress = Callable[[Progress], None]
+
+
+@contextmanager
+def cancellable(
+    event: threading.Event | None, progress: Callable[[Progress], object] | None = None
+) -> Iterator[tuple[Cancel | None, OnProgress | None]]:
+    """A token that follows ``event``, and the callback to use for ``progress``. If that sets the
+    event, the token is set when it returns. A generator may be suspended in the block."""
+    stack = ExitStack()
+    cancel = None if event is None else stack.enter_context(cancelled_by(event))
+
+    def report(moment: Progress) -> None:
+        if progress is not None:
+            progress(moment)
+        if event is not None and cancel is not None and event.is_set():
+            cancel.set()
+
+    try:
+        yield cancel, None if progress is None else report
+    finally:
+        close_outside_collector(stack.close)
+
+
+@contextmanager
+def reading_until(cancel: Cancel | None, outcome: str) -> Iterator[None]:
+    """``cancel`` interrupts the reads from the trackers in this block, which then raises
+    :class:`Cancelled` with the text ``outcome``."""
+    if cancel is None:
+        yield
+        return
+    try:
+        with interrupted_by(cancel):
+            yield
+    except LocalError as error:
+        if cancel.is_set():
+            raise Cancelled(outcome) from error
+        raise

@@ -1,0 +1,221 @@
+"""Runs the steps of a fetch (:mod:`peer.fetching`)."""
+
+from __future__ import annotations
+
+import logging
+import os
+import tempfile
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from peer.content.manifest import Manifest
+from peer.fetching.cancelling import reading_until
+from peer.fetching.resolver import Resolved, Resolver
+from peer.fetching.sources import Sources
+from peer.fetching.through_agent import AgentFetch, NothingArrives
+from peer.files.destination import place_for
+from peer.files.local_copy import LocalCopy
+from peer.files.partial import BeingFetched, PartialChanged
+from peer.files.scan import Scanned
+from peer.progress import Fetched
+from peer.store.local.linked import already_linked, looks_linked
+from peer.store.local.versions import VersionPaths
+from peer.support.agent_socket.connection import AgentFailed
+from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions, NoSource
+from peer.transfer.download.interfaces import PieceSource
+from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.download.time_limits import for_trackers
+from tracker_raft.errors import LocalError, NotFound, Unavailable
+from tracker_raft.protocol.commands import PIECE_BYTES_MIN, FileRecord, parse_content_hex
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.cancel import interrupting
+
+if TYPE_CHECKING:
+    from peer.transfer.origin.fetching import Read
+    from peer.transfer.origin.given import GivenOrigin
+
+REPAIRS_MAX: Final = 2
+"""How often a transfer is resumed because its partial was changed."""
+
+_log = logging.getLogger(__name__)
+
+PublishRead = Callable[[str, "Read", Scanned, Callable[[str], object] | None], None]
+"""See :meth:`peer.node.Peer.publish_read`."""
+
+
+class Fetcher:
+    """The fetches of one peer. Any thread. See the methods of :class:`~peer.node.Peer`."""
+
+    def __init__(self, resolver: Resolver, sources: Sources, publish_read: PublishRead) -> None:
+        self._resolver, self._sources, self._publish_read = resolver, sources, publish_read
+
+    def fetch(self, request: FetchRequest) -> Fetched:
+        def place(_: bytes, record: FileRecord | None = None) -> Path:
+            return place_for(request.dest, request.name, record, update=request.options.update)
+
+        try:
+            request, found = self._resolve(request)
+        except NotFound:
+            if (read := self.read_origin(request, place)) is not None:
+                if request.seed:
+                    self._publish_read(request.name, read, read.scanned(), request.on_withdrawn)
+                return read.fetched
+            request, found = self._resolve(request)  # it may be published by now
+        content, record = found.content, found.record
+        needs_name = request.dest is None or os.fspath(request.dest).endswith("/")
+        if needs_name and record is None and request.is_local and not request.offline:
+            record = self._resolver.record_of(request, content)
+        files, fetched = self._obtain(request.resolved(content, record, place(content, record)))
+        if request.seed and files is not None:
+            self._sources.service.serve(files, request.on_withdrawn)
+        self._sources.counters.found(already_there=fetched.already_there)
+        return replace(fetched, binding_age_s=found.age_s, tag_version=found.tag_version)
+
+    def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, Resolved]:
+        """After a binding has replaced the trackers, the rest of the request does without them."""
+        asked, trackers = request, self._sources.trackers
+        limit_s = for_trackers(request.stall_timeout_s, request.left_s, trackers.config.deadline_s)
+        if limit_s is not None and trackers.endpoints:  # a caller's own client may take no limit
+            until_s = time.monotonic() + limit_s
+            asked = replace(asked, options=replace(request.options, until_s=until_s))
+        with reading_until(request.cancel, f"cancelled; {request.name} was not fetched"):
+            found = self._resolver.resolve(asked)
+        offline = request.offline or found.age_s is not None
+        request = replace(request, name=found.asked, offline=offline, is_local=found.is_local)
+        return request, found
+
+    def _find(self, request: ResolvedRequest, copy: LocalCopy) -> tuple[Scanned, Fetched] | None:
+        """The content, if the destination has it. Links to the store are not read."""
+        if request.link and not request.verify and not request.seed:
+            store = self._sources.host.store_with(request.content)
+            if store and (there := already_linked(store, request.content, request.destination)):
+                return there
+            if request.options.update and looks_linked(request.destination):
+                return None  # linking again is cheaper than comparing
+        return copy.find()
+
+    def _obtain(self, request: ResolvedRequest) -> tuple[Scanned | None, Fetched]:
+        """Transfer the content, unless it is there or another process brings it. Returns also the
+        files to serve, if the request seeds."""
+        path, whole = request.destination, not request.options.include
+        copy = LocalCopy(path, request.content, request.record, request.stopped, request.progress)
+        repairs = 0
+        while True:
+            copy.wait_for_others()
+            if request.cancelled() and not os.path.lexists(path):
+                raise Cancelled(f"cancelled; {path} was not created")
+            if whole and (there := self._find(request, copy)) is not None:
+                return there
+            transfer = self._sources.choose(request)
+            try:
+                fetched = transfer.run()
+            except BeingFetched:  # another fetch began a moment before
+                if request.stopped():
+                    raise
+            except PartialChanged as error:
+                if (repairs := repairs + 1) > REPAIRS_MAX or request.stopped():
+                    raise
+                _log.warning("%s; fetching again what is damaged", error)
+            except LocalError:
+                if not whole or request.stopped() or (there := copy.find()) is None:
+                    raise
+                return there  # another fetch finished a moment before
+            else:
+                store = transfer.store if request.seed else None
+                # Without the files that are elsewhere on this machine, there is nothing to serve.
+                return store.scanned() if store and store.selected.whole else None, fetched
+
+    def resolved(self, request: FetchRequest) -> ResolvedRequest:
+        """Only the first step, for a request without a destination."""
+        request, found = self._resolve(request)
+        return request.resolved(found.content, found.record, Path())
+
+    def path(self, request: FetchRequest) -> tuple[Path, Resolved]:
+        request, found = self._resolve(request)
+        return self._path(request, found), found
+
+    def _path(self, request: FetchRequest, found: Resolved) -> Path:
+        content, record = found.content, found.record
+        if (store := self._sources.host.store_with(content)) is not None:
+            with suppress(NotFound):  # it has just left, or was found damaged
+                return VersionPaths(store).use(content)
+        missing = f"{request.name} is not in the store of this host"
+        if request.offline:
+            raise Unavailable(
+                f"{missing}, and no tracker can be asked. Repeat this without --offline once a "
+                f"tracker answers"
+            )
+        timeout_s = self._sources.timeout_s(request)
+        if (agent := self._sources.agent(timeout_s)) is None:
+            raise LocalError(
+                f"{missing}, and no agent runs. Start one with 'p2p-cluster agent --detach', or "
+                f"use 'p2p-cluster get'"
+            )
+        wanted = request.resolved(content, record, Path(f"the path of {request.name}"))
+        try:
+            store = AgentFetch(
+                agent, wanted, lambda _: self._sources.download(wanted), timeout_s
+            ).into_store_alone()
+        except NothingArrives as error:
+            silence = NoSource(
+                f"{missing}, and {error}. {quoted_command('peers', request.name)} shows who "
+                f"serves it"
+            )
+            silence.timed_out = True
+            raise silence from error
+        except AgentFailed as error:
+            raise Unavailable(f"{missing}, and the agent did not fetch it: {error}") from error
+        return VersionPaths(store).use(content)
+
+    def list_files(self, request: FetchRequest) -> Manifest:
+        request = replace(request, options=replace(request.options, only_manifest=True))
+        request, found = self._resolve(request)
+        content, record = found.content, found.record
+        if (store := self._sources.host.store_with(content)) and (stored := store.find(content)):
+            return stored.manifest
+        with tempfile.TemporaryDirectory(prefix="p2p-list-") as place:
+            unused = Path(place, "content")
+            return self._sources.download(request.resolved(content, record, unused)).list()
+
+    def read_origin(
+        self,
+        request: FetchRequest,
+        place: Callable[[bytes], os.PathLike[str]],
+        given: GivenOrigin | None = None,
+    ) -> Read | None:
+        name, sources = request.name, self._sources
+        if "@" in name or parse_content_hex(name) is not None:
+            return None
+        # Imported here: it loads libraries that others do not need.
+        from peer.transfer.origin.fetching import BoundFetch
+
+        def start(content: bytes, source: PieceSource) -> Download:
+            if given is None:
+                unsigned = FileRecord(name, 1, content, 0, 1, PIECE_BYTES_MIN)
+                self._resolver.check_unsigned(unsigned, request.signed_by)
+            sources.service.start()  # what is read here must reach the others
+            resolved = request.resolved(content, None, Path(place(content)))
+            return sources.download(resolved, source=source)
+
+        def final() -> Manifest:
+            asked = FetchRequest(name, DownloadOptions(), signed_by=request.signed_by, fresh=True)
+            return self.list_files(replace(asked, cancel=interrupting()))  # ends with the download
+
+        trackers, peer, allowed = sources.trackers, sources.peer, sources.settings.origins
+        cancel, until_s = request.cancel, request.options.until_s
+        return BoundFetch(
+            name,
+            trackers,
+            peer,
+            allowed,
+            start,
+            final,
+            cancel=cancel,
+            until_s=until_s,
+            timeout_s=request.stall_timeout_s if given is None else None,  # a mirror has its own
+            given=given,
+        ).run()

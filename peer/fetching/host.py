@@ -1,0 +1,178 @@
+"""What this host has for one peer: a store, and the bindings of the peer's cluster in it."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from peer.store import ContentStore
+from peer.store.disk import DISK, Disk
+from peer.store.layout import StoreLayout
+from peer.store.local.bindings import Binding, Bindings, bindings_for
+from peer.store.local.link_history import LinkHistory
+from peer.store.local.location import find_store
+from peer.trackers import Trackers
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.dial import ConnectionLost, PinnedTls, dial
+from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.identity import credentials
+from tracker_raft.identity.credentials import Trust
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.settings import NO_AGENT
+from tracker_raft.support.system import real_time as time
+
+PROBE_MIN_S: Final = 0.1
+
+_log = logging.getLogger(__name__)
+
+
+class Host:
+    """Any thread. The methods raise nothing: without a usable store, the host has nothing.
+
+    ``agent``: the setting. ``trackers``: the peer's client. ``bypassed``: the setting before the
+    caller turned the agent off. Such a peer uses no store, but still follows the agent's links.
+    """
+
+    def __init__(self, agent: str | None, trackers: Trackers, bypassed: str | None = None) -> None:
+        self._agent, self._trackers = agent, trackers
+        self._linking_agent = next((one for one in (agent, bypassed) if one != NO_AGENT), None)
+        self.own: ContentStore | None = None
+        """The store of this peer, if it is the agent."""
+        self._unrecorded: dict[str, Binding] = {}
+        """What no disk has taken, by reference."""
+
+    def _directory(self) -> Path | None:
+        """Looked for each time: an agent may start while this peer lives."""
+        return find_store(self._agent) if self.own is None else self.own.directory
+
+    def _bindings(self) -> Bindings | None:
+        return None if (directory := self._directory()) is None else Bindings(directory, self._disk)
+
+    @property
+    def _disk(self) -> Disk:
+        return DISK if self.own is None else self.own.disk
+
+    def cluster(self) -> list[str]:
+        """Which cluster a binding is of."""
+        if (identity := self._trackers.identity) is not None:
+            return [authority.hex() for authority in identity.clusters]
+        return [str(one) for one in self._trackers.endpoints] or [""]
+
+    def store_with(self, content: bytes) -> ContentStore | None:
+        """The store, if it has all of ``content``."""
+        with suppress(OSError, LocalError):
+            directory = self._directory()
+            if (
+                directory is not None
+                and StoreLayout(directory, self._disk).stored(content).exists()
+            ):
+                return self.own or ContentStore(directory)
+        return None
+
+    def starting_with(self, digits: str) -> set[bytes]:
+        """The stored contents whose id begins so."""
+        with suppress(OSError, LocalError):
+            if (directory := self._directory()) is not None:
+                stored = StoreLayout(directory, self._disk).all_stored()
+                return {one.content for one in stored if one.path.name.startswith(digits)}
+        return set()
+
+    def _history(self) -> LinkHistory | None:
+        store = find_store(self._linking_agent) if self.own is None else self.own.directory
+        return None if store is None else LinkHistory(store, self._disk)
+
+    def linked(self, reference: str) -> FileRecord | None:
+        """The version that its link gives now, if it is placed here with a limit."""
+        with suppress(OSError, LocalError, BadRequest):
+            if (history := self._history()) is not None:
+                return history.linked(reference, self.cluster())
+        return None
+
+    def as_linked(self, records: Iterable[FileRecord]) -> Iterator[FileRecord]:
+        """A listing of names, with the :meth:`linked` version of each name that has one."""
+        history, cluster = None, self.cluster()
+        with suppress(OSError):
+            if (found := self._history()) is not None and found.keys():
+                history = found
+        for record in records:
+            linked = None
+            if history is not None:
+                with suppress(OSError, LocalError):
+                    linked = history.linked(record.name, cluster)
+            yield linked or record
+
+    def last_answer(self, reference: str) -> Binding | None:
+        """What the trackers said last, whether its content is here or not. None after a refusal."""
+        with suppress(OSError, LocalError):
+            if (bindings := self._bindings()) is not None:
+                return self._unrecorded.get(reference) or bindings.newest(reference, self.cluster())
+        return None
+
+    def binding(self, reference: str) -> Binding | None:
+        """The last one whose content is here. The :meth:`linked` version takes its place."""
+        if (linked := self.linked(reference)) and (answer := self.last_answer(reference)):
+            return answer._replace(record=linked)
+        with suppress(OSError, LocalError):
+            if (bindings := self._bindings()) is not None:
+                found = bindings.find(reference, self.cluster(), self._is_intact)
+                newer = self._unrecorded.get(reference)
+                if newer is None or not bindings.is_here(newer.record.content):
+                    return found
+                return found if found is not None and found.verified_s > newer.verified_s else newer
+        return None
+
+    def _is_intact(self, content: bytes) -> bool:
+        """A power cut may have taken the data of a content that was not synced."""
+        if (store := self.store_with(content)) is None:
+            return False
+        entry = StoreLayout(store.directory, self._disk).stored(content)
+        return entry.is_trusted() or store.find(content) is not None
+
+    def record_of(self, content: bytes) -> FileRecord | None:
+        with suppress(OSError, LocalError):
+            if (bindings := self._bindings()) is not None:
+                return bindings.record_of(content, self.cluster())
+        return None
+
+    def remember(self, reference: str, record: FileRecord) -> None:
+        """A failure is a warning: the caller has its answer, and needs no write to use it."""
+        if (bindings := self._bindings()) is None:
+            return
+        try:
+            bindings.remember(reference, record, self.cluster())
+        except LocalError as error:
+            before = self._unrecorded.get(reference)
+            self._unrecorded[reference] = bindings_for(reference, record, self.cluster())[-1]
+            if before is None or before.record.content != record.content:
+                _log.warning("%s; without trackers, jobs get an older version or none", error)
+        else:
+            self._unrecorded.pop(reference, None)
+
+    def end(self, reference: str, *, whole_name: bool) -> None:
+        name = reference.partition("@")[0]
+        for one in [*self._unrecorded]:
+            if one == reference or (whole_name and one.partition("@")[0] == name):
+                self._unrecorded.pop(one, None)
+        try:
+            if (bindings := self._bindings()) is not None:
+                bindings.end(reference, self.cluster(), whole_name=whole_name)
+        except LocalError as error:
+            _log.warning("%s; without trackers, jobs may still get it", error)
+
+    def is_expired_in_outage(self, until_s: float) -> bool:
+        """Whether this peer's certificate has ended, and no tracker shows itself by the monotonic
+        time ``until_s``. The client refuses such a certificate itself, without any tracker."""
+        if (identity := self._trackers.identity) is None or not identity.has_expired():
+            return False
+        authorities = credentials.read(identity.directory / Trust.TRACKERS)
+        tls = PinnedTls(*credentials.certificates_in(authorities))
+        addresses = self._trackers.endpoints
+        for done, address in enumerate(addresses):
+            share_s = (until_s - time.monotonic()) / (len(addresses) - done)
+            with suppress(ConnectionLost):
+                dial(address, Deadline(max(share_s, PROBE_MIN_S)), tls)[0].close()
+                return False
+        return True

@@ -1,0 +1,379 @@
+"""Resolves a name to a content id, and checks who signed it.
+
+Rules
+-----
+* An id that the store has needs no tracker.
+* A name is asked of the trackers. Each verified answer is recorded
+  (:mod:`peer.store.local.bindings`).
+* If the store has what a name meant last, the trackers get little time. Without an answer that
+  binding is used, with a warning.
+* A refusal is an answer. It is raised, and ends the binding.
+* A reference that is placed on this host with a limit means what its link gives
+  (:mod:`peer.store.local.link_history`), unless the request is ``fresh``.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cached_property
+from typing import Any, Final
+
+from peer.fetching import short_ids
+from peer.fetching.hedged import hedged_lookup
+from peer.fetching.host import Host
+from peer.store.local.bindings import Binding
+from peer.tasks import Scope
+from peer.trackers import Trackers
+from peer.transfer.download.request import FetchRequest
+from peer.transfer.protocol.replies import checked_record
+from tracker_raft.client.trust.decision import ANYBODY, signers_of
+from tracker_raft.client.trust.verification import Verification
+from tracker_raft.errors import (
+    BadRequest,
+    Forbidden,
+    NotFound,
+    NotTrusted,
+    OutcomeUnknown,
+    P2PError,
+    Unavailable,
+)
+from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
+from tracker_raft.support.output.units import duration
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.user_dirs import user_state
+
+REPLACED_MAX: Final = 3
+"""Versions that may appear while a name is looked up and verified."""
+LOOKUP_MIN_S: Final = 0.001
+PATIENCE_S: Final = 1.0
+"""For the trackers, if a binding can replace their answer. A command then ends within 2 s."""
+OUTAGE_S: Final = 10.0
+OUTAGE_PATIENCE_S: Final = 0.25
+"""The same for :data:`OUTAGE_S` after they did not answer: a job may read many files by name."""
+WARN_S: Final = 60.0
+"""Between two warnings about one version."""
+
+_log = logging.getLogger(__name__)
+
+
+class _Expired(Forbidden):
+    """This peer's certificate has ended, and no tracker is there to refuse it."""
+
+
+_NO_ANSWER: Final = Unavailable, OutcomeUnknown, _Expired
+
+
+@dataclass(frozen=True, slots=True)
+class Resolved:
+    """What a name or an id means."""
+
+    asked: str
+    """As the caller wrote it; for a short id, the whole one."""
+    content: bytes
+    record: FileRecord | None
+    """None: no name is known for this id."""
+    age_s: float | None = None
+    """The time since this binding was verified; None: a tracker has just answered, or it is an
+    id."""
+    is_local: bool = False
+    """No tracker has answered, and none may be there."""
+    tag_version: int | None = None
+    """The version that the trackers name, if the link of this host gives another one."""
+
+    @property
+    def held_back(self) -> str:
+        """Says so in ASCII, and without the name; empty without a :attr:`tag_version`."""
+        if self.tag_version is None or self.record is None:
+            return ""
+        return (
+            f"this host's link gives v{self.record.version}, and the trackers name "
+            f"v{self.tag_version}; --fresh or @v{self.tag_version} gives that one"
+        )
+
+
+class Resolver:
+    """The first step of a fetch. ``signed_by`` applies to requests that name no signer."""
+
+    def __init__(
+        self, trackers: Trackers, signed_by: str | Sequence[str], host: Host, scope: Scope
+    ) -> None:
+        self._scope = scope
+        self._trackers, self._signed_by, self._host = trackers, signed_by, host
+        self._silent_s = -math.inf
+        """When the trackers last let all of :data:`PATIENCE_S` pass."""
+        self._warned_s: dict[tuple[object, ...], float] = {}
+
+    def resolve(self, request: FetchRequest) -> Resolved:
+        """Raises :class:`NotFound` for an unknown name, :class:`NotTrusted`, and what trackers
+        raise."""
+        if (content := parse_content_hex(request.name)) is not None:
+            return self._by_id(request, content)
+        if digits := short_ids.digits_of(request.name):
+            return self._by_name_or_digits(request, digits)
+        return self.first(request, [request.name])
+
+    def first(self, request: FetchRequest, names: Sequence[str]) -> Resolved:
+        """The first of these ``names`` that exists, in place of that of the ``request``."""
+        known = {} if _needs_trackers(request) else {one: self._host.binding(one) for one in names}
+        if request.offline:
+            return self._last_known(request, [*known.values()], "offline")
+        started_s, left_s = time.monotonic(), request.left_s
+        if any(known.values()):
+            left_s = self._patience_s(left_s)
+        until_s = None if left_s is None else started_s + left_s
+        refusal: P2PError = NotFound("no name was given")
+        for name in names:
+            try:
+                split_reference(name)
+            except BadRequest as error:
+                refusal = error
+                continue
+            try:
+                return self._answered(request, name, until_s)
+            except NotFound as error:
+                known.pop(name, None)
+                refusal = error
+            except _NO_ANSWER as error:
+                if not any(known.values()):
+                    raise
+                if left_s == PATIENCE_S:
+                    self._silent_s = time.monotonic()
+                expired = " and the certificate has expired" if isinstance(error, Forbidden) else ""
+                return self._last_known(request, [*known.values()], f"no tracker answers{expired}")
+        raise refusal
+
+    def _answered(self, request: FetchRequest, name: str, until_s: float | None) -> Resolved:
+        """The link is read after the trackers have answered, because it may move meanwhile."""
+        record, distrust = self._look_up(name, until_s), None
+        try:
+            record = self._verified(record, name, request.signed_by, until_s)
+        except NotTrusted as error:
+            distrust = error
+        linked = None if request.fresh else self._host.linked(name)
+        if linked is not None and not _is_same(linked, record):
+            linked = replace(linked, publishers_ms=record.publishers_ms)
+            return self._by_link(request, name, linked, record)
+        if distrust is not None:
+            raise distrust
+        return Resolved(name, record.content, record)
+
+    def _by_link(
+        self, request: FetchRequest, reference: str, linked: FileRecord, named: FileRecord
+    ) -> Resolved:
+        """The ``linked`` version, in place of the one that the trackers have ``named``."""
+        signed_as = reference if linked.pointer else linked.versioned
+        self._check(linked, signed_as, request.signed_by, earlier=True)
+        found = Resolved(reference, linked.content, linked, tag_version=named.version)
+        if self._is_warning_due(reference, linked.version, named.version):
+            _log.warning("%s: %s", reference, found.held_back)
+        return found
+
+    def _is_warning_due(self, *about: object) -> bool:
+        now_s = time.monotonic()
+        if now_s - self._warned_s.get(about, -math.inf) < WARN_S:
+            return False
+        self._warned_s[about] = now_s
+        return True
+
+    def _patience_s(self, left_s: float | None) -> float:
+        in_outage = time.monotonic() - self._silent_s < OUTAGE_S
+        patience_s = OUTAGE_PATIENCE_S if in_outage else PATIENCE_S
+        return patience_s if left_s is None else min(patience_s, left_s / 2)
+
+    def _last_known(
+        self, request: FetchRequest, known: Sequence[Binding | None], cause: str
+    ) -> Resolved:
+        if (binding := next(filter(None, known), None)) is None:
+            split_reference(request.name)
+            raise Unavailable(
+                f"{request.name} is not in the store of this host, and offline no tracker is "
+                f"asked. Fetch it once without --offline or P2P_OFFLINE"
+            )
+        # The list of publishers that this user remembers counts; no newer one is asked for.
+        reference, record = binding.reference, replace(binding.record, publishers_ms=0)
+        found, answer = None, self._host.last_answer(reference) or binding
+        if (linked := self._host.linked(reference)) is not None:  # it may have moved meanwhile
+            record = replace(linked, publishers_ms=0)
+        signers = [one for one in signers_of(request.signed_by) if one != ANYBODY]
+        if linked is not None and not _is_same(linked, answer.record):
+            limited = replace(request, signed_by=signers)
+            found = self._by_link(limited, reference, record, answer.record)
+        else:
+            # As a version it may have any age: a newer one may have been seen that did not arrive.
+            record = record if linked is None else replace(answer.record, publishers_ms=0)
+            self._check(record, reference if signers else record.versioned, signers)
+        if self._is_warning_due(record.name, record.version):
+            _log.warning(
+                "%s: using v%d of %s from this host, as verified %s ago",
+                *(cause, record.version, reference, duration(binding.age_s)),
+            )
+        found = found or Resolved(reference, record.content, record)
+        return replace(found, age_s=binding.age_s, is_local=True)
+
+    def _by_id(self, request: FetchRequest, content: bytes) -> Resolved:
+        asked = content.hex()
+        if request.signed_by:
+            raise BadRequest(
+                "a content id needs no signature; nothing was fetched. Omit --signed-by"
+            )
+        may_be_local = not _needs_trackers(request)
+        if request.offline or (may_be_local and self._host.store_with(content) is not None):
+            return Resolved(asked, content, self._host.record_of(content), is_local=True)
+        return Resolved(asked, content, self.record_of(request, content))
+
+    def record_of(self, request: FetchRequest, content: bytes) -> FileRecord | None:
+        """What the trackers know of an id."""
+        try:
+            found = self._trackers.lookup(content, **_limit(request.options.until_s))
+        except NotFound:
+            return None  # it may be served without a name
+        return checked_record(found, content.hex())
+
+    def _by_name_or_digits(self, request: FetchRequest, digits: str) -> Resolved:
+        """A name that looks like the id of another content is ambiguous: whoever may publish it
+        could catch those who mean that id."""
+        text, named = request.name, None
+        contents = self._host.starting_with(digits)
+        try:
+            until_s = request.options.until_s
+            if contents and not _needs_trackers(request):
+                until_s = time.monotonic() + self._patience_s(request.left_s)
+            limited = replace(request, options=replace(request.options, until_s=until_s))
+            with suppress(NotFound):
+                named = self.first(limited, [text])
+            if (whole := parse_content_hex(digits)) is not None:
+                if named is None or (not named.is_local and self.record_of(request, whole)):
+                    contents.add(whole)
+            elif named is None or (not named.is_local and len(digits) == short_ids.SHOWN_CHARS):
+                required = named is None and not contents
+                contents |= self._published(request, digits, required=required)
+        except _NO_ANSWER:
+            if _needs_trackers(request) or not (contents or named):
+                raise
+        content = short_ids.only(text, contents | ({named.content} if named else set()))
+        if content is None:
+            raise NotFound(
+                f"no file {text!r}, and no content id begins with these digits; 'p2p-cluster ls' "
+                f"lists both"
+            )
+        return named or self._by_id(request, content)
+
+    def _published(self, request: FetchRequest, digits: str, *, required: bool) -> set[bytes]:
+        found = set[bytes]()
+        try:
+            for content in short_ids.published(self._trackers, request.left_s):
+                if content.hex().startswith(digits):
+                    found.add(bytes(content))
+        except short_ids.TooManyNames:
+            if required:
+                raise
+        return found
+
+    # -- answers of the trackers ------------------------------------------------------------------
+
+    def verify(self, record: FileRecord, asked: str, signed_by: str | Sequence[str]) -> None:
+        """Raises :class:`NotTrusted` unless ``record``, which the trackers have just returned, is
+        signed as the name ``asked`` must be. Otherwise it is the binding from now on."""
+        self._check(record, asked, signed_by)
+        self._host.remember(asked, record)
+
+    def check_unsigned(self, record: FileRecord, signed_by: str | Sequence[str]) -> None:
+        """As :meth:`verify`, for a name that is not published yet. Nothing is recorded."""
+        self._check(record, record.name, signed_by)
+
+    def check_staged(self, record: FileRecord) -> None:
+        """As :meth:`verify`, for a version that may never be published. Nothing is recorded."""
+        self._check(record, record.versioned, (), remember=False)
+
+    def check_earlier(self, record: FileRecord, asked: str) -> None:
+        """As :meth:`verify`, for what ``asked`` meant before. It records only the signers."""
+        self._check(record, asked, (), earlier=True)
+
+    def _check(
+        self,
+        record: FileRecord,
+        asked: str,
+        signed_by: str | Sequence[str],
+        *,
+        remember: bool = True,
+        earlier: bool = False,
+    ) -> None:
+        signed_by = signed_by or self._signed_by
+        if self._verification is not None:
+            signers = signers_of(signed_by)
+            self._verification.check(record, asked, signers, remember=remember, earlier=earlier)
+        elif signed_by:
+            raise BadRequest(
+                "nothing is signed in a cluster without identity; nothing was fetched. Omit "
+                "--signed-by"
+            )
+
+    def verified(
+        self, record: FileRecord, asked: str, signed_by: str | Sequence[str]
+    ) -> FileRecord:
+        """See :meth:`peer.node.Peer.verified`."""
+        return self._verified(record, asked, signed_by, None)
+
+    def _verified(
+        self,
+        record: FileRecord | None,
+        asked: str,
+        signed_by: str | Sequence[str],
+        until_s: float | None,
+    ) -> FileRecord:
+        record = record or self._look_up(asked, until_s)
+        for _ in range(REPLACED_MAX):
+            try:
+                self.verify(record, asked, signed_by)
+                return record
+            except NotTrusted as distrust:
+                try:
+                    newest = self._look_up(asked, until_s)
+                except Unavailable:
+                    raise distrust from None
+                if newest == record:
+                    raise
+                record = newest
+        self.verify(record, asked, signed_by)
+        return record
+
+    def _look_up(self, asked: str, until_s: float | None) -> FileRecord:
+        try:
+            trackers, limit = self._trackers, _limit(until_s)
+            is_hurried = limit.get("deadline_s", math.inf) <= PATIENCE_S
+            if is_hurried and trackers.endpoints:
+                return checked_record(hedged_lookup(self._scope, trackers, asked, **limit), asked)
+            return checked_record(trackers.lookup(asked, **limit), asked)
+        except NotFound:
+            self._host.end(asked, whole_name="@" not in asked)
+            raise
+        except Forbidden as error:
+            if self._host.is_expired_in_outage(until_s or time.monotonic() + PATIENCE_S):
+                raise _Expired(error.message) from error
+            self._host.end(asked, whole_name=True)
+            raise
+
+    @cached_property
+    def _verification(self) -> Verification | None:
+        """None: the cluster has no identity, so nothing is signed."""
+        credentials, lists = self._trackers.identity, self._trackers.publisher_lists
+        return None if credentials is None else Verification(credentials, user_state(), lists)
+
+
+def _needs_trackers(request: FetchRequest) -> bool:
+    return request.fresh or request.seed
+
+
+def _is_same(one: FileRecord, other: FileRecord) -> bool:
+    return (one.version, one.content) == (other.version, other.content)
+
+
+def _limit(until_s: float | None) -> dict[str, Any]:
+    if until_s is None:
+        return {}
+    return {"deadline_s": max(until_s - time.monotonic(), LOOKUP_MIN_S)}

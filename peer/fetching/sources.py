@@ -1,0 +1,140 @@
+"""Chooses where the bytes of a request come from: this machine's store, its agent, or peers."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from functools import partial
+
+from peer.fetching.host import Host
+from peer.fetching.through_agent import AgentFetch
+from peer.limits import PeerLimits
+from peer.support.agent_socket.connection import LocalAgent
+from peer.support.agent_socket.location import find_socket
+from peer.support.counters import FetchCounters
+from peer.trackers import Trackers
+from peer.transfer.announce.service import SharingService, local_address
+from peer.transfer.announce.tracker_location import TrackerLocation
+from peer.transfer.announce.trackers import PeerFinder, may_read
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.interfaces import PieceSource, TrackerView
+from peer.transfer.download.neighbours import Neighbours
+from peer.transfer.download.partial_service import PartialService
+from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.download.time_limits import carried_over, for_agent
+from peer.transfer.protocol.tls import PeerTls
+from tracker_raft.errors import BadRequest, Unavailable
+from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.settings import Settings
+from tracker_raft.support.structs import dataclass
+
+NO_LINK = (
+    "only files in the store of an agent can be linked; nothing was fetched. Omit --link, or start "
+    "an agent with 'p2p-cluster agent --detach' and omit --no-agent, --include, --seed, "
+    "--sequential, --up and --down"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """What one peer can fetch from."""
+
+    peer: str
+    settings: Settings
+    limits: PeerLimits
+    trackers: Trackers
+    location: TrackerLocation
+    tls: PeerTls | None
+    service: SharingService
+    counters: FetchCounters
+    host: Host
+
+    def choose(self, request: ResolvedRequest) -> AgentFetch | Download:
+        """The agent fetches, if there is one, unless this process wants to serve the content, to
+        have a part of it, or to have it in order. What the store has needs no agent; without
+        trackers, it comes from there in those cases too."""
+        options = request.options
+        takes_turns = not options.include and options.local is None
+        by_itself = request.seed or options.include or options.sequential or self._is_limited
+        patience_s = for_agent(self.timeout_s(request))
+        agent = None if by_itself or request.offline else self.agent(patience_s)
+        store = (
+            None if by_itself and not request.is_local else self.host.store_with(request.content)
+        )
+
+        def direct(silent_s: float) -> Download:
+            return self.download(self.after_agent(request, silent_s), takes_turns)
+
+        if agent is not None or store is not None:
+            return AgentFetch(agent, request, direct, patience_s, store)
+        if request.link and not request.offline:
+            raise BadRequest(NO_LINK)
+        return self.download(request, takes_turns)
+
+    def timeout_s(self, request: FetchRequest) -> float:
+        """Its limit on the time without progress."""
+        given_s = request.stall_timeout_s
+        return self.limits.stall_timeout_s if given_s is None else given_s
+
+    def after_agent(self, request: ResolvedRequest, silent_s: float) -> ResolvedRequest:
+        """The request, after it has waited ``silent_s`` for the agent in vain."""
+        silent_s = carried_over(self.timeout_s(request), silent_s)
+        return replace(request, options=replace(request.options, silent_s=silent_s))
+
+    def agent(self, answer_s: float = math.inf) -> LocalAgent | None:
+        """The agent of this machine. None also with a rate limit, which is for this process."""
+        place = None if self._is_limited else find_socket(self.settings.agent)
+        return None if place is None else LocalAgent(place, self.trackers.endpoints, answer_s)
+
+    @property
+    def _is_limited(self) -> bool:
+        return self.limits.up_bytes_s is not None or self.limits.down_bytes_s is not None
+
+    def download(
+        self, request: ResolvedRequest, takes_turns: bool = False, source: PieceSource | None = None
+    ) -> Download:
+        """A download from peers, and from ``source``. ``takes_turns``: of several fetches on this
+        machine one uses the network."""
+        if request.offline:
+            raise Unavailable(
+                f"the store of this host does not have all of {request.name}, and no tracker can "
+                f"be asked; nothing was fetched. Fetch it without --offline once a tracker answers"
+            )
+
+        content, record, limits = request.content, request.record, self.limits
+        if (timeout_s := self.timeout_s(request)) != limits.stall_timeout_s:
+            limits = replace(limits, stall_timeout_s=timeout_s)
+        # Other fetches would wait for this one, so a fetch with a rate limit takes no turn.
+        takes_turns = takes_turns and not self._is_limited
+        running = self.service.for_download(seed=request.seed, local=takes_turns)
+        own, service, neighbours = PeerRecord(self.peer, "", False, self.settings.zone), None, None
+        if running is not None:
+            service = PartialService(content, running.seeder, running.lease, seed=request.seed)
+            own = replace(own, address=str(running.address))
+            if takes_turns:
+                local = str(local_address(running.seeder.address))
+                neighbours = Neighbours(content, replace(own, address=local))
+        finder = PeerFinder(self.trackers, content, tickets=self.tls.tickets if self.tls else None)
+        download = Download(
+            content,
+            request.destination,
+            TrackerView(
+                finder,
+                record.manifest_bytes if record else None,
+                self.location.any_local,
+                partial(may_read, self.trackers),
+            ),
+            own,
+            request.options,
+            service=service,
+            neighbours=neighbours,
+            limits=limits,
+            tls=self.tls,
+            progress=request.progress,
+            cancel=request.cancel,
+            counters=self.counters,
+            source=source,
+        )
+        if request.on_start is not None:
+            request.on_start(download)
+        return download

@@ -1,0 +1,276 @@
+"""A fetch from the store of this machine, through its agent if the content is not there yet."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from peer.content.file_filter import select_files
+from peer.files.destination import check_destination
+from peer.progress import Fetched, Progress
+from peer.store import ContentStore
+from peer.store.checked_file import HEALS_MAX, DamagedFile
+from peer.store.copying import copy_out
+from peer.support.agent_socket import events
+from peer.support.agent_socket.connection import ENDED, AgentFailed, AgentGaveUp, LocalAgent
+from peer.tasks.foreign import cancelled_after
+from peer.transfer.download import time_limits
+from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.download.request import ResolvedRequest
+from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, Unavailable
+from tracker_raft.protocol.commands import ContentId
+from tracker_raft.support.system import real_time as time
+
+REPORT_S: Final = 0.1
+"""Between two progress reports of a copy."""
+
+_log = logging.getLogger(__name__)
+
+
+class NothingArrives(AgentFailed):
+    """The agent has received nothing for as long as the caller waits."""
+
+
+class AgentFetch:
+    """One fetch; :meth:`run` is called once. ``direct`` makes the download that replaces it if the
+    agent cannot help, given the time without progress so far. ``patience_s``: the longest such
+    time. ``here``: a store that has the content. ``agent``: None if only that can."""
+
+    store = None
+    """Nothing is served from the destination: the agent serves its store."""
+
+    def __init__(
+        self,
+        agent: LocalAgent | None,
+        wanted: ResolvedRequest,
+        direct: Callable[[float], Download],
+        patience_s: float,
+        here: ContentStore | None = None,
+    ) -> None:
+        self._agent = agent
+        self._here = here
+        self._wanted = wanted
+        self._direct = direct
+        self._patience_s = patience_s
+        self._alive_at_s = time.monotonic()
+        self._bytes_done = 0
+        self._reported_at_s = 0.0
+
+    def run(self) -> Fetched:
+        """Raises what :meth:`Download.run` raises."""
+        wanted = self._wanted
+        check_destination(wanted.destination, update=wanted.options.update)
+        try:
+            return self._run(time.monotonic())
+        except AgentFailed as error:
+            if wanted.link:
+                _log.warning("fetching a copy without the agent, nothing is linked: %s", error)
+            elif self._bytes_done or not error.quiet:
+                _log.warning("fetching without the agent: %s", error)
+        return self._direct(time.monotonic() - self._alive_at_s).run()
+
+    def _run(self, started_s: float) -> Fetched:
+        wanted = self._wanted
+        if wanted.link:
+            self._check_link()
+        for attempt in range(1 + HEALS_MAX):
+            store, done = (self._here, {}) if self._here and not attempt else self.into_store()
+            try:
+                size, verified_s = self._deliver(store)
+            except Damaged as damage:
+                if wanted.offline:
+                    raise Damaged(f"{damage}, and cannot be fetched without a tracker") from damage
+                by = "it is fetched" if self._agent is None else "the agent fetches it"
+                _log.warning("%s; %s again", damage, by)
+            except NotFound:
+                continue  # it was evicted, or another program has found it damaged
+            else:
+                if self._agent is None:  # nobody fetched anything
+                    done = {"kept": size}
+                fetched = _fetched(done, wanted, size, time.monotonic() - started_s)
+                return replace(fetched, verified_s=verified_s)
+            finally:
+                self._alive_at_s = time.monotonic()
+        raise AgentFailed(f"the store has lost or damaged these files {1 + HEALS_MAX} times")
+
+    def into_store_alone(self) -> ContentStore:
+        """As :meth:`into_store`, for a caller that only the agent can help. The agent has a stall
+        timeout of its own, and is asked again if that was the shorter one."""
+        fruitless_s = 0.0
+        while True:
+            began_s, before = time.monotonic(), self._bytes_done
+            try:
+                return self.into_store()[0]
+            except AgentGaveUp:
+                took_s = time.monotonic() - began_s
+                if took_s < time_limits.AGENT_MAX_S:  # all peers have refused
+                    raise
+            # Each attempt may begin with hashing, which looks like progress.
+            fruitless_s = fruitless_s + took_s if self._bytes_done == before else 0.0
+            if fruitless_s > self._patience_s:
+                raise self._silence()
+
+    def into_store(self) -> tuple[ContentStore, dict[str, Any]]:
+        """Have the agent fetch the content. Returns its store and its last event. Raises
+        :class:`AgentFailed`."""
+        wanted = self._wanted
+        try:
+            with (
+                cancelled_after(wanted.left_s, *filter(None, [wanted.cancel])) as stop,
+                self._running().fetch(wanted.content, wanted.name, stop) as told,
+            ):
+                done = self._wait(told)
+        except AgentFailed:
+            self._check_stop()  # a cancellation or the deadline closes the connection
+            raise
+        return _store_of(done), done
+
+    def _silence(self) -> NothingArrives:
+        return NothingArrives(f"no peer sent the agent anything for {self._patience_s:g} s")
+
+    def _running(self) -> LocalAgent:
+        if self._agent is None:
+            raise AgentFailed("no agent runs", quiet=True)
+        return self._agent
+
+    def _check_link(self) -> None:
+        """Raises :class:`BadRequest` before the content is fetched, not after it."""
+        here = self._here
+        store = here.directory if here else Path(str(self._running().about().get("store")))
+        parent = self._wanted.destination.parent
+        try:
+            same = store.stat().st_dev == parent.stat().st_dev
+        except OSError as error:
+            raise AgentFailed(error) from error
+        if not same:
+            raise BadRequest(
+                f"{parent} is on another file system than the store of the agent, {store}, so "
+                f"nothing can be linked there; nothing was fetched. Omit --link to copy the files"
+            )
+
+    def _wait(self, told: Iterator[dict[str, Any]]) -> dict[str, Any]:
+        """Report the progress of the agent; returns its last event."""
+        for event in told:
+            self._check_stop()
+            if event.get("event") == events.DONE:
+                return event
+            if event.get("event") != events.PROGRESS:
+                continue
+            try:
+                moment = events.progress_in(event)
+            except ValueError as error:
+                raise AgentFailed(error) from error
+            now_s = time.monotonic()
+            if moment.bytes_done != self._bytes_done or moment.phase != "fetching":
+                self._alive_at_s = now_s
+            elif isinstance(silent_s := event.get("silent_s"), float):
+                self._alive_at_s = max(self._alive_at_s, now_s - silent_s)
+            self._bytes_done = moment.bytes_done
+            if now_s - self._alive_at_s > self._patience_s:
+                raise self._silence()
+            self._report(moment)
+        raise AgentFailed(ENDED)
+
+    def _deliver(self, store: ContentStore) -> tuple[int, float | None]:
+        """Make the destination from the store. Returns its size and :attr:`Fetched.verified_s`.
+        Raises :class:`Damaged` after the damaged files have left the store."""
+        wanted, self._reported_at_s = self._wanted, time.monotonic()
+        with ExitStack() as held:
+            with _blaming_the_agent():
+                stored = held.enter_context(store.hold(wanted.content))
+                size = select_files(stored.manifest, wanted.options.include).size
+                verified_s = store.verified_s(wanted.content) if wanted.link else None
+            if wanted.link and wanted.verify:
+                self._verify(store, stored.manifest.size)
+                verified_s = None
+            try:
+                copy_out(
+                    stored,
+                    wanted.destination,
+                    include=wanted.options.include,
+                    update=wanted.options.update,
+                    durable=wanted.options.durable,
+                    link=wanted.link,
+                    progress=partial(self._step, "copying"),
+                )
+            except DamagedFile as damage:
+                with _blaming_the_agent():
+                    store.check([damage.file])
+                raise
+        return size, verified_s
+
+    def _verify(self, store: ContentStore, size: int) -> None:
+        done = 0
+
+        def hashed(count: int) -> None:
+            nonlocal done
+            done += count
+            self._step("hashing", done, size)
+
+        with _blaming_the_agent():
+            damaged = store.verify(self._wanted.content, progress=hashed)
+        if damaged:
+            raise Damaged(f"{damaged[0] or 'the file'} is damaged in the store")
+
+    def _step(self, phase: str, done: int, total: int) -> None:
+        self._check_stop()
+        if (now_s := time.monotonic()) - self._reported_at_s >= REPORT_S:
+            self._reported_at_s = now_s
+            self._report(Progress(done, total, 0, 0.0, phase))
+
+    def _report(self, moment: Progress) -> None:
+        if self._wanted.progress is not None:
+            self._wanted.progress(moment)
+
+    def _check_stop(self) -> None:
+        cancel, until_s = self._wanted.cancel, self._wanted.options.until_s
+        nothing = f"{self._wanted.destination} was not created"
+        if cancel is not None and cancel.is_set():
+            raise Cancelled(f"cancelled; {nothing}")
+        if until_s is not None and time.monotonic() >= until_s:
+            raise Unavailable(f"deadline exceeded; {nothing}. {time_limits.MORE_TIME}")
+
+
+@contextmanager
+def _blaming_the_agent() -> Iterator[None]:
+    """A store that cannot be used is a reason to fetch without it."""
+    try:
+        yield
+    except LocalError as error:
+        raise AgentFailed(error) from error
+
+
+def _store_of(done: Mapping[str, Any]) -> ContentStore:
+    """The store that the agent named in its last event."""
+    directory = Path(str(done.get("store")))
+    if not directory.is_dir():  # the agent is outside of this container
+        raise AgentFailed(f"the agent's store, {directory}, is not visible here; mount it")
+    with _blaming_the_agent():
+        return ContentStore(directory)
+
+
+def _fetched(
+    done: Mapping[str, Any], wanted: ResolvedRequest, size: int, seconds: float
+) -> Fetched:
+    """``done``: the last event of the agent. What is missing there is left out."""
+    taken, kept, holes = done.get("taken"), done.get("kept"), done.get("holes")
+    pairs = taken.items() if isinstance(taken, dict) else ()
+    by_peer = tuple((peer, count) for peer, count in pairs if isinstance(count, int))
+    return Fetched(
+        path=wanted.destination,
+        content=ContentId(wanted.content),
+        bytes=size,
+        seconds=seconds,
+        peers=len(by_peer),
+        bytes_by_peer=by_peer,
+        bytes_resumed=kept if isinstance(kept, int) else 0,
+        bytes_saved=saved if isinstance(saved := done.get("saved"), int) else 0,
+        bytes_repeated=repeated if isinstance(repeated := done.get("repeated"), int) else 0,
+        holes=holes if isinstance(holes, int) else 0,
+        by_agent=True,
+    )

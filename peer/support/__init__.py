@@ -1,0 +1,10 @@
+"""General tools for the parts of a peer. You can follow a fetch or a rollout without them.
+
+* :mod:`.agent_socket` finds the agent of this machine, and sends it requests.
+* :mod:`.throttle` limits rates, and :mod:`.counters` counts fetches for the metrics.
+* :mod:`.http_thread` runs an HTTP port as a task.
+* :mod:`.boundary` keeps an unexpected exception within one connection or one step.
+* :mod:`.collector` closes what the garbage collector finds, and :mod:`.at_exit` closes what a
+  program leaves open when it ends.
+* :mod:`.former_limits` keeps the deprecated fields of :class:`~peer.limits.PeerLimits` working.
+"""

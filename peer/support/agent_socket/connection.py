@@ -1,0 +1,160 @@
+"""Asks the agent of this machine, over its Unix socket."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote, urlencode
+
+from peer.content.manifest import FileEntry
+from peer.store.checked_file import PublishedFile
+from peer.support.agent_socket import events
+from peer.support.agent_socket.location import connect
+from tracker_raft.config import Address
+from tracker_raft.errors import from_wire
+from tracker_raft.support.net.waking import shut_down_by
+from tracker_raft.support.system.cancel import Cancel
+
+if TYPE_CHECKING:
+    from http.client import HTTPResponse
+
+LINE_BYTES_MAX: Final = 1024 * 1024
+ENDED: Final = "the agent has stopped"
+
+
+class AgentFailed(Exception):
+    """The agent cannot help with this. ``quiet``: nobody needs to know, because nothing was
+    expected of it."""
+
+    def __init__(self, reason: object, *, quiet: bool = False) -> None:
+        super().__init__(str(reason) or type(reason).__name__)
+        self.quiet = quiet
+
+
+class AgentSilent(AgentFailed):
+    """The agent has not answered in time."""
+
+
+class AgentGaveUp(AgentFailed):
+    """No peer has served the agent."""
+
+
+class NoHashes(AgentFailed):
+    """The agent has a file, but nothing that is read from it could be verified."""
+
+
+class LocalAgent:
+    """An agent. Its methods raise :class:`AgentFailed`. Any thread.
+
+    ``trackers``: those of the caller. An agent of another cluster has only what is in its store.
+    ``answer_s`` shortens the wait for the next bytes of an answer.
+    """
+
+    def __init__(
+        self, place: Path, trackers: Sequence[Address] = (), answer_s: float = math.inf
+    ) -> None:
+        self.place = place
+        self._answer_s = answer_s
+        self._trackers = ",".join(map(str, trackers))
+
+    def about(self) -> dict[str, Any]:
+        """Its release, peer id, process and store."""
+        return self._json("/agent")
+
+    def stored_file(self, content: bytes, path: str) -> tuple[Path, PublishedFile]:
+        """Where its store has a file, and what that must contain. It may be removed at any time; an
+        open one stays readable."""
+        match self._json(f"/stored/{content.hex()}/{quote(path)}"):
+            case {
+                "file": str(place),
+                "size": int(size),
+                "executable": bool(executable),
+                "piece_bytes": int(piece_bytes),
+                "hashes": str(hashes),
+            } if piece_bytes > 0:
+                with explained():
+                    entry = FileEntry(path, size, executable, bytes.fromhex(hashes))
+                return Path(place), PublishedFile(entry, piece_bytes)
+        raise NoHashes("the agent is too old to verify what is read; upgrade it")
+
+    @contextmanager
+    def fetch(
+        self, content: bytes, name: str = "", cancel: Cancel | None = None
+    ) -> Iterator[Iterator[dict[str, Any]]]:
+        """Have it fetch a content into its store, unless that is there. Yields the events until
+        ``done``. ``name``: by which it was asked for. ``cancel`` ends any wait for the agent."""
+        query = urlencode({"name": name, "trackers": self._trackers})
+        with self.get(f"/fetch/{content.hex()}?{query}", cancel=cancel) as response:
+            yield _events(response)
+
+    @contextmanager
+    def get(
+        self, path: str, headers: Mapping[str, str] | None = None, cancel: Cancel | None = None
+    ) -> Iterator[HTTPResponse]:
+        """The response to a request, if it succeeds."""
+        from http.client import HTTPConnection  # it takes longer to load than a small fetch
+
+        with closing(HTTPConnection("localhost")) as connection, ExitStack() as waking:
+            with explained():
+                connection.sock = connect(self.place, self._answer_s)
+                if cancel is not None:  # the response takes the socket over, so use a second handle
+                    waking.enter_context(
+                        shut_down_by(cancel, waking.enter_context(connection.sock.dup()))
+                    )
+                connection.request("GET", path, headers=dict(headers or {}))
+                response = connection.getresponse()
+                if response.status not in (200, 206):
+                    text = response.read(LINE_BYTES_MAX).decode("utf-8", "replace").strip()
+                    raise AgentFailed(text, quiet=response.status == 404)
+            yield response
+
+    def _json(self, path: str) -> dict[str, Any]:
+        with self.get(path) as response, explained():
+            return _object(response.read())
+
+    def __repr__(self) -> str:
+        return f"<LocalAgent {self.place}>"
+
+
+@contextmanager
+def explained() -> Iterator[None]:
+    """Turn what shows that the agent has failed into :class:`AgentFailed`."""
+    from http.client import HTTPException
+
+    try:
+        yield
+    except TimeoutError as error:
+        raise AgentSilent("the agent does not answer") from error
+    except (ConnectionError, HTTPException) as error:
+        raise AgentFailed(ENDED) from error
+    except (OSError, ValueError) as error:
+        raise AgentFailed(error) from error
+
+
+def _events(response: HTTPResponse) -> Iterator[dict[str, Any]]:
+    while True:
+        with explained():
+            line = response.readline(LINE_BYTES_MAX)
+        if not line:
+            raise AgentFailed(ENDED)
+        if not line.startswith(b"data:"):
+            continue
+        with explained():
+            event = _object(line[5:])
+        if event.get("event") == events.FAILED:
+            error = from_wire(event)
+            if event.get("error") == "no_source":
+                raise AgentGaveUp(error.message, quiet=True)
+            raise AgentFailed(error.message, quiet=event.get("error") == "not_found")
+        yield event
+
+
+def _object(text: bytes) -> dict[str, Any]:
+    value = json.loads(text)
+    if not isinstance(value, dict):
+        raise ValueError("expected an object")  # noqa: TRY004  # the text is wrong, not the program
+    return value

@@ -1,0 +1,102 @@
+"""Counts what the fetches of one peer did, for its metrics."""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import astuple
+from typing import Final, Protocol
+
+from tracker_raft.errors import P2PError
+from tracker_raft.support.structs import dataclass
+
+COMPLETE, ALREADY_THERE, FAILED = "complete", "already_there", "failed"
+FETCH_OUTCOMES: Final = (COMPLETE, ALREADY_THERE, "no_source", "cancelled", FAILED)
+"""``no_source`` and ``cancelled`` are codes of errors. Other errors count as ``failed``."""
+REPEATED: Final = "being_fetched"
+"""The code of a fetch that another one made unnecessary; it begins again."""
+
+
+@dataclass(frozen=True, slots=True)
+class DownloadCounts:
+    """Of one download, or of several."""
+
+    same_zone_bytes: int = 0
+    """Received from peers of the same zone. Right or wrong, as in the next one."""
+    other_bytes: int = 0
+    wrong_pieces: int = 0
+    banned: int = 0
+    """Peers that sent wrong bytes or broke the protocol."""
+    resumed_bytes: int = 0
+    """That were on disk already, from an earlier fetch."""
+    stalled_s: float = 0.0
+    """Time without a byte from any peer, beyond the first second of each silence."""
+
+    @property
+    def received_bytes(self) -> int:
+        return self.same_zone_bytes + self.other_bytes
+
+    def __add__(self, other: DownloadCounts) -> DownloadCounts:
+        return DownloadCounts(*(a + b for a, b in zip(astuple(self), astuple(other), strict=True)))
+
+
+class CountedDownload(Protocol):
+    """A download. Any thread may ask."""
+
+    def counts(self) -> DownloadCounts: ...
+
+
+class FetchCounters:
+    """Of all fetches since the start of the peer. Any thread."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._running: set[CountedDownload] = set()
+        self._ended = DownloadCounts()
+        self._outcomes: Counter[str] = Counter()
+        self._started = 0
+
+    @contextmanager
+    def fetching(self, download: CountedDownload) -> Iterator[None]:
+        """Count ``download``, which runs inside the ``with``."""
+        outcome = FAILED
+        with self._lock:
+            self._running.add(download)
+            self._started += 1
+        try:
+            yield
+            outcome = COMPLETE
+        except P2PError as error:
+            outcome = error.code if error.code in (*FETCH_OUTCOMES, REPEATED) else FAILED
+            raise
+        finally:
+            counts = download.counts()
+            with self._lock:
+                self._running.discard(download)
+                self._ended += counts
+                self._outcomes[outcome] += 1
+
+    def found(self, *, already_there: bool) -> None:
+        """A fetch is over. If the content was at its destination, no download has run."""
+        with self._lock:
+            self._started += already_there
+            self._outcomes[ALREADY_THERE] += already_there
+
+    @property
+    def started(self) -> int:
+        with self._lock:
+            return self._started - self._outcomes[REPEATED]
+
+    @property
+    def outcomes(self) -> dict[str, int]:
+        """Fetches that have ended, by :data:`FETCH_OUTCOMES`."""
+        with self._lock:
+            return {outcome: self._outcomes[outcome] for outcome in FETCH_OUTCOMES}
+
+    def total(self) -> DownloadCounts:
+        """Of all fetches, those that run included."""
+        with self._lock:
+            # The lock is held: a download that ends now would be counted twice, or not at all.
+            return sum((one.counts() for one in self._running), self._ended)

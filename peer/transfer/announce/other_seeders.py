@@ -1,0 +1,43 @@
+"""Counts the other peers that have a complete copy."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+from peer.trackers import Trackers
+from tracker_raft.errors import Unavailable
+from tracker_raft.support.system import real_time as time
+
+COPIES_POLL_S = 0.5
+COPIES_DEADLINE_S = 5.0
+PEERS_ASKED = 200
+"""The most that a tracker names in one reply, complete peers first."""
+_log = logging.getLogger(__name__)
+
+
+def wait_for_copies(
+    trackers: Trackers,
+    own_peer: str,
+    content: bytes,
+    copies: int,
+    *,
+    poll_s: float,
+    deadline_s: float | None,
+    wait: Callable[[float], bool],
+) -> bool:
+    """See :meth:`peer.node.Peer.wait_for_copies`. Only unavailable trackers are asked again;
+    refusals are raised."""
+    seen: set[str] = set()
+    until_s = None if deadline_s is None else time.monotonic() + deadline_s
+    while True:
+        try:
+            found = trackers.peers(content, limit=PEERS_ASKED, deadline_s=COPIES_DEADLINE_S)
+            seen.update(peer.peer for peer in found.peers if peer.complete)
+        except Unavailable as error:
+            _log.info("cannot ask the trackers for copies: %s", error)
+        if len(seen - {own_peer}) >= copies:
+            return True
+        left_s = poll_s if until_s is None else until_s - time.monotonic()
+        if left_s <= 0 or wait(min(poll_s, left_s)):
+            return False

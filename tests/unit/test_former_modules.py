@@ -1,0 +1,45 @@
+"""Modules under the paths that earlier releases gave them."""
+
+import pickle
+from importlib import import_module
+
+import pytest
+
+import peer
+import tracker_raft
+from tracker_raft.support.former_modules import SUCCESSORS
+
+
+@pytest.mark.parametrize(("former", "successor"), SUCCESSORS.items())
+def test_a_former_module_is_its_successor(former, successor):
+    assert import_module(former) is import_module(successor)
+    package, _, name = former.rpartition(".")
+    assert getattr(import_module(package), name) is import_module(successor)
+
+
+def test_a_module_inside_is_loaded_once():
+    from peer.download.downloader import Download
+    from peer.download.latest_version import check_followed
+
+    assert Download is peer.Download
+    assert check_followed.__module__ == "peer.transfer.download.latest_version"
+
+
+def test_a_module_that_moved_twice_is_found():
+    from peer.agent_client import fetching
+
+    assert fetching.__name__ == "peer.fetching.through_agent"
+
+
+def test_a_former_module_is_an_attribute_of_its_package():
+    assert tracker_raft.wire.__name__ == "tracker_raft.protocol.wire"
+
+
+def test_a_pickle_finds_a_class_that_has_moved():
+    pickled = b"cpeer.transfer.fetcher.resolver\nResolved\n."
+    assert pickle.loads(pickled) is peer.Resolved  # noqa: S301 these bytes are the test's own
+
+
+def test_a_module_that_never_existed_is_not_found():
+    with pytest.raises(ModuleNotFoundError):
+        import_module("peer.download.nothing")

@@ -1,0 +1,322 @@
+"""Creates the directories of a new cluster from a backup.
+
+:mod:`tracker_raft.raft.startup.bootstrap` decides what the new cluster takes over.
+
+Rules
+-----
+* A backup is verified completely before anything is written.
+* So are saved authorities. With them the keys of the old trackers are revoked, because their
+  certificates would be valid in the new cluster.
+* A non-empty directory is never used.
+* ``cluster.json`` is written last. Without it, a directory does not count as that of a cluster.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from tracker_raft.admin.backup.authorities import (
+    SavedAuthorities,
+    read_authorities,
+    require_matching,
+)
+from tracker_raft.cluster import identities, ports
+from tracker_raft.cluster.launch import check_nodes, new_name
+from tracker_raft.cluster.state import Layout, NodePlace, require_directory
+from tracker_raft.config import NODE_ID
+from tracker_raft.errors import BadRequest, Damaged, LocalError, P2PError, Unsupported
+from tracker_raft.identity import credentials
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.node import LOCK_NAME
+from tracker_raft.protocol.backup_format import HASH_BYTES, HEAD_BYTES_MAX, BackupHead
+from tracker_raft.protocol.commands import Publish
+from tracker_raft.protocol.entries import INDEX_MAX
+from tracker_raft.protocol.fields import check_int, check_tag
+from tracker_raft.raft.log.directory import Directory
+from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
+from tracker_raft.raft.snapshot.file import IncomingSnapshot, Snapshot
+from tracker_raft.raft.startup.bootstrap import bootstrap, next_era
+from tracker_raft.support.structs import dataclass
+
+CHUNK_BYTES = 1024 * 1024
+
+
+def other_name(wanted: str | None, old: str) -> str:
+    """The name of the new cluster. Raises :class:`BadRequest` if it equals that of the old one."""
+    if wanted is None:
+        return new_name()
+    if wanted == old:
+        raise BadRequest(
+            f"the new cluster cannot have the name {old!r} of the old one, or members of the old "
+            f"one could join it; nothing was done. Choose another name, such as --cluster {old}-b"
+        )
+    return wanted
+
+
+# -- reading a backup -----------------------------------------------------------------------------
+
+
+def read_backup(path: Path) -> tuple[BackupHead, TrackerMachine]:
+    """Read and verify a backup; returns its header and the state in it.
+
+    Raises :class:`Damaged`, :class:`Unsupported`, or :class:`LocalError` if it cannot be read.
+    """
+    try:
+        with path.open("rb") as file:
+            size = file.seek(0, os.SEEK_END)
+            file.seek(0)
+            head, start = BackupHead.read(file.read(HEAD_BYTES_MAX))
+            if size != start + head.size + HASH_BYTES or head.size < HASH_BYTES:
+                expected = start + head.size + HASH_BYTES
+                raise Damaged(f"it has {size} bytes, expected {expected}; nothing was changed")
+            file.seek(start + head.size - HASH_BYTES)
+            offer = Snapshot(head.index, head.term, head.size, file.read(HASH_BYTES))
+            incoming, whole = IncomingSnapshot(head.cluster, offer), hashlib.sha256()
+            file.seek(0)
+            whole.update(file.read(start))
+            left = head.size
+            while left:
+                data = file.read(min(CHUNK_BYTES, left))
+                if not data:
+                    raise Damaged("it was truncated while it was read; nothing was changed")
+                whole.update(data)
+                incoming.feed(data)
+                left -= len(data)
+            if file.read(HASH_BYTES + 1) != whole.digest():
+                raise Damaged("it does not match its hash; nothing was changed")
+            machine = incoming.finish()
+            require_possible(machine)
+            return head, machine
+    except OSError as error:
+        raise LocalError(f"{path} cannot be read: {error.strerror or error}") from error
+    except (Damaged, Unsupported, LocalError) as error:
+        raise type(error)(f"backup {path}: {error.message}") from error
+
+
+def require_possible(machine: TrackerMachine) -> None:
+    """Raise :class:`Damaged` for a state that no request could have produced. A backup may be
+    forged, and its hashes only show that it is unchanged.
+    """
+    where = "the head"
+    try:
+        check_int("applied", machine.applied, 0, INDEX_MAX)
+        check_int("time_ms", machine.time_ms, 0, INDEX_MAX)
+        for record in machine.records():
+            where = f"the file {record.name!a}"
+            check_int("version", record.version, 1, INDEX_MAX)
+            for tag, version in record.tags:
+                check_tag(tag)
+                check_int("version of a tag", version, 1, INDEX_MAX)
+            Publish(
+                record.name,
+                record.content,
+                record.size,
+                record.manifest_bytes,
+                record.piece_bytes,
+                record.owner,
+                record.group,
+            )
+    except (P2PError, TypeError, ValueError, LookupError) as error:
+        raise Damaged(f"{where} is invalid: {error}; nothing was changed") from error
+
+
+# -- restoring ------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """A new cluster, or one member of it, created from a backup."""
+
+    cluster: str
+    nodes: tuple[str, ...]
+    """Empty for the directory of a single node, which gets its id when it is started."""
+    directory: Path
+    files: int
+    index: int
+    """The first log index of the new cluster."""
+    head: BackupHead
+    had_identity: bool = False
+    """Hosts needed certificates in the old cluster."""
+    authority: str = ""
+    """The id of the saved authority of the trackers; empty: none was given."""
+    trackers: tuple[str, ...] = ()
+    """The addresses that were saved with it: hosts look for the trackers there."""
+
+
+def restore_cluster(
+    backup: Path,
+    directory: Path,
+    nodes: int = 3,
+    *,
+    base_port: int | None = None,
+    cluster: str | None = None,
+    secure: bool = True,
+    authorities: Path | None = None,
+) -> Restored:
+    """Create a new cluster of ``nodes`` trackers in ``directory``, for ``Cluster.up`` to start.
+
+    ``base_port`` as in :meth:`~tracker_raft.cluster.Cluster.up`. ``cluster``: its name, None: a new
+    one. ``secure``: give it an identity. ``authorities``: a file of
+    :func:`~tracker_raft.admin.backup.authorities.save_authorities`; the cluster gets them, and
+    without ``base_port`` the saved addresses. Raises :class:`Conflict` if they do not match the
+    backup, :class:`BadRequest` for invalid arguments, :class:`LocalError` if the directory is not
+    empty or cannot be written, and as :func:`read_backup`. After an error the directory is
+    unchanged.
+    """
+    check_nodes(nodes)
+    if authorities is not None and not secure:
+        raise BadRequest("--authorities and --insecure cannot be combined; nothing was done")
+    directory = directory.absolute()
+    _require_empty(directory)
+    head, machine, saved = _read(backup, authorities)
+    name = other_name(cluster, head.cluster)
+    created = datetime.now(UTC).isoformat(timespec="seconds")
+    layout = Layout(name, created, _places(nodes, base_port, saved))
+    with _made(directory), ExitStack() as stack:
+        for node in layout.ids:
+            place = directory / node
+            stack.callback(shutil.rmtree, place, ignore_errors=True)
+            place.mkdir(mode=0o700)
+            _found(place, machine, name)
+            if saved is not None:
+                saved.admit_tracker(place, node)
+        if saved is not None:
+            stack.callback(shutil.rmtree, directory / credentials.DIRECTORY, ignore_errors=True)
+            saved.admit_operator(directory)
+        elif secure:
+            identities.complete(directory, layout.ids)
+        layout.save(directory)
+        stack.pop_all()
+    return _restored(name, layout.ids, directory, machine, head, saved)
+
+
+def restore_node(
+    backup: Path,
+    directory: Path,
+    cluster: str,
+    *,
+    authorities: Path | None = None,
+    node: str = "n1",
+) -> Restored:
+    """Create the directory of one member of a new cluster with this name.
+
+    Call it for each member, with the same backup and the same name. With ``authorities`` it gets a
+    certificate for the id ``node``. Raises as :func:`restore_cluster`.
+    """
+    if not NODE_ID.fullmatch(node):
+        raise BadRequest(f"node id {node[:80]!a}: expected {NODE_ID.pattern}")
+    directory = directory.absolute()
+    _require_empty(directory)
+    head, machine, saved = _read(backup, authorities)
+    name = other_name(cluster, head.cluster)
+    with _made(directory), ExitStack() as stack:
+        # The data first: a node with an identity alone would serve an empty cluster to all hosts.
+        _found(directory, machine, name)
+        if saved is not None:
+            stack.callback(_empty, directory)
+            saved.admit_tracker(directory, node)
+        stack.pop_all()
+    return _restored(name, (), directory, machine, head, saved)
+
+
+def _read(
+    backup: Path, authorities: Path | None
+) -> tuple[BackupHead, TrackerMachine, SavedAuthorities | None]:
+    """Read and verify both files; the state is the one to restore."""
+    saved = None if authorities is None else read_authorities(authorities)
+    head, machine = read_backup(backup)
+    if saved is not None:
+        require_matching(saved, head, machine)
+        machine._tables.access.revoke_other_trackers((), machine.time_ms)
+    return head, machine, saved
+
+
+def _places(
+    nodes: int, base_port: int | None, saved: SavedAuthorities | None
+) -> tuple[NodePlace, ...]:
+    """The saved addresses, as far as there are any and ``base_port`` asks for no others."""
+    places = ports.LOOPBACK.places(nodes, base_port)
+    if saved is None or base_port is not None:
+        return places
+    places = (*saved.places[:nodes], *places[len(saved.places) :])
+    try:
+        ports.require_free(ports.LOOPBACK, places)
+    except LocalError as error:
+        raise LocalError(
+            f"{error.message}. Hosts look for the trackers at these addresses: stop the old "
+            f"cluster first, or choose others with --base-port"
+        ) from None
+    return places
+
+
+def _empty(directory: Path) -> None:
+    """Remove what :func:`restore_node` wrote."""
+    shutil.rmtree(credentials.staging(directory / credentials.DIRECTORY), ignore_errors=True)
+    shutil.rmtree(directory / credentials.DIRECTORY, ignore_errors=True)
+    for path in directory.glob(f"{SNAPSHOT_NAME}*"):
+        path.unlink()
+
+
+def _restored(
+    name: str,
+    nodes: tuple[str, ...],
+    directory: Path,
+    machine: TrackerMachine,
+    head: BackupHead,
+    saved: SavedAuthorities | None,
+) -> Restored:
+    index = next_era(machine.applied, name)
+    made = Restored(name, nodes, directory, machine.counts()["files"], index, head)
+    if saved is None:
+        return replace(made, had_identity=bool(head.authority or machine.tracker_keys()))
+    trackers = tuple(map(str, saved.trackers))
+    return replace(made, had_identity=True, authority=saved.clusters[0].hex(), trackers=trackers)
+
+
+def _require_empty(directory: Path) -> None:
+    if not directory.exists():
+        return
+    if not directory.is_dir():
+        raise LocalError(f"{directory} is not a directory; nothing was done")
+    there = sorted(entry.name for entry in directory.iterdir() if entry.name != LOCK_NAME)
+    if there:
+        raise LocalError(
+            f"{directory} has {there[0]!r}, expected an empty or missing directory; nothing was "
+            f"done. Choose another directory, or stop its tracker and move this one aside"
+        )
+
+
+@contextmanager
+def _made(directory: Path) -> Iterator[None]:
+    """Make the directory if it does not exist, and remove it again if the block fails."""
+    made = require_directory(directory)
+    try:
+        yield
+    except BaseException as error:
+        if made:
+            with suppress(OSError):
+                directory.rmdir()
+        if isinstance(error, OSError):
+            text = f"{directory} cannot be written: {error.strerror or error}; nothing was created"
+            raise LocalError(text) from error
+        raise
+
+
+def _found(place: Path, machine: TrackerMachine, cluster: str) -> None:
+    storage = Directory(place)
+    try:
+        bootstrap(storage, machine, cluster)
+    except BaseException:
+        for name in storage.names():
+            if name.startswith(SNAPSHOT_NAME):
+                storage.delete(name)
+        raise
+    finally:
+        storage.close()

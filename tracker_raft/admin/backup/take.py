@@ -1,0 +1,284 @@
+"""Takes a backup of a running cluster.
+
+1. A linearizable read returns the newest committed entry, which includes every write acknowledged
+before. 2. One tracker takes a snapshot that includes this entry, and holds it open. 3. The client
+reads the snapshot in parts into ``FILE.part`` and hashes it. 4. When it is complete, has the
+announced hash, and is synced to disk, it is renamed to ``FILE``.
+
+After a failure (the tracker dies, the connection breaks, the snapshot is released), this starts
+again with another tracker until the deadline. Then ``FILE.part`` is removed.
+
+The cluster then records when the backup was made. So its ``status`` shows if they have stopped.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import logging
+import os
+import stat
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, BinaryIO
+
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.config import Address
+from tracker_raft.errors import (
+    BadRequest,
+    LocalError,
+    NotFound,
+    P2PError,
+    Unavailable,
+    UnknownOperation,
+    Unsupported,
+)
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.backup_format import HASH_BYTES, MAGIC, BackupHead
+from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.durable import sync_directory
+
+log = logging.getLogger(__name__)
+
+DEADLINE_S = 600.0
+SNAPSHOT_S = 110.0
+"""Time for one tracker to take a snapshot. After that it continues, and the request is repeated."""
+SILENCE_S = 2.0
+RETRY_S = 0.2
+NOTE_S = 5.0
+"""Time to record a backup in the cluster."""
+
+
+@dataclass(frozen=True, slots=True)
+class Backup:
+    """A complete backup."""
+
+    path: Path
+    head: BackupHead
+    sha256: bytes
+    """The last 32 bytes of the file."""
+
+
+def take_backup(
+    client: TrackerClient,
+    path: Path | str,
+    *,
+    overwrite: bool = False,
+    deadline_s: float = DEADLINE_S,
+    check: Callable[[Path], object] | None = None,
+) -> Backup:
+    """Write the state of the client's cluster to the file ``path``.
+
+    It includes every write, of any client, that was acknowledged before this call. Raises
+    :class:`LocalError` if ``path`` exists (unless ``overwrite``) or cannot be written, and the
+    errors of a read if no majority answers. After an error ``path`` is unchanged.
+
+    ``check`` is called with the complete file before it becomes ``path``; what it raises is such an
+    error.
+    """
+    path = Path(path).absolute()
+    deadline = Deadline(deadline_s, client._clock)
+    if path.is_dir():
+        raise LocalError(
+            f"{path} is a directory, expected the name of a file; nothing was done. With --every, "
+            f"the command takes regular backups into a directory"
+        )
+    if path.is_symlink() or (path.exists() and not path.is_file()):
+        raise LocalError(f"{path} is not a regular file and is never replaced; nothing was done")
+    if not overwrite and path.exists():
+        raise LocalError(
+            f"{path} exists already; nothing was done. Choose another name, or replace it with "
+            f"--force"
+        )
+    index = client.list(limit=1, deadline_s=min(deadline_s, client.config.deadline_s)).index
+    with _part_file(path) as (part, file):
+        head, sha256 = _fetch(client._requester, index, file, deadline)
+        if check is not None:
+            check(part)
+        _put_in_place(part, path, overwrite)
+    _note(client, head)
+    return Backup(path, head, sha256)
+
+
+def _note(client: TrackerClient, head: BackupHead) -> None:
+    """Record the backup in the cluster. It is good all the same if that fails."""
+    try:
+        client.call(commands.NoteBackup(int(head.made_s)), deadline_s=NOTE_S)
+    except (Unsupported, UnknownOperation):
+        log.debug("a cluster of this version does not record its backups")
+    except P2PError as error:
+        log.warning("the backup is complete, but the cluster may not have recorded it: %s", error)
+
+
+def take_snapshot(
+    client: TrackerClient, tracker: Address, *, deadline_s: float = SNAPSHOT_S
+) -> dict[str, Any]:
+    """Make one tracker take a snapshot of its state, and return its description.
+
+    Fields: ``docs/internals/protocol.md``. Raises :class:`Unavailable`, also after ``deadline_s``;
+    the tracker then continues.
+    """
+    deadline = Deadline(deadline_s, client._clock)
+    return client._requester.ask(
+        tracker,
+        commands.TakeSnapshot(),
+        deadline,
+        attempt_s=deadline_s,
+        silence_s=SILENCE_S,
+    ).body
+
+
+@contextmanager
+def _part_file(path: Path) -> Iterator[tuple[Path, BinaryIO]]:
+    """Create ``FILE.part`` with an exclusive lock; removed at the end unless it was renamed.
+
+    It is always a new file, so nothing is written through a link of that name.
+    """
+    part = path.with_name(path.name + ".part")
+    with ExitStack() as stack:
+        try:
+            _remove_leftover(part)
+            file = open(part, "ab", opener=_create)  # noqa: SIM115 closed by the stack
+            stack.callback(_close, file)
+            _lock(part, file.fileno())
+        except FileExistsError:
+            raise _in_use(part) from None
+        except OSError as error:
+            raise LocalError(f"{part} cannot be written: {error.strerror or error}") from error
+        try:
+            yield part, file
+        finally:
+            if _is_at(part, file.fileno()):
+                part.unlink()
+
+
+def _create(path: str, flags: int) -> int:
+    return os.open(path, flags | os.O_EXCL, 0o600)
+
+
+def _close(file: BinaryIO) -> None:
+    with suppress(OSError):  # a complete backup is synced, and a failed write was reported
+        file.close()
+
+
+def _remove_leftover(part: Path) -> None:
+    """Remove what a killed backup left. Raises :class:`LocalError` for any other file."""
+    foreign = LocalError(f"{part} is in the way, and is not an unfinished backup; nothing was done")
+    with suppress(FileNotFoundError):
+        if not stat.S_ISREG(part.lstat().st_mode):
+            raise foreign
+        with os.fdopen(os.open(part, os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
+            _lock(part, file.fileno())
+            if not MAGIC.startswith(file.read(len(MAGIC))):
+                raise foreign
+            part.unlink()
+
+
+def _lock(part: Path, handle: int) -> None:
+    """Only the holder of this lock may rename or remove ``part``."""
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise _in_use(part) from None
+    if not _is_at(part, handle):
+        raise _in_use(part)
+
+
+def _is_at(path: Path, handle: int) -> bool:
+    try:
+        return os.path.samestat(path.lstat(), os.fstat(handle))
+    except FileNotFoundError:
+        return False
+
+
+def _in_use(part: Path) -> LocalError:
+    return LocalError(f"another backup is being written to {part}; nothing was done")
+
+
+def _fetch(
+    requester: Requester, index: int, file: BinaryIO, deadline: Deadline
+) -> tuple[BackupHead, bytes]:
+    """Write a complete backup that includes entry ``index`` to ``file``, and sync it."""
+    untried = Unavailable("no tracker was tried")
+    last: P2PError = untried
+    while deadline.left_s() > 0:
+        try:
+            snapshot = requester.wait(
+                commands.TakeSnapshot(index, hold=True),
+                deadline,
+                attempt_s=SNAPSHOT_S,
+                silence_s=SILENCE_S,
+            )
+            return _copy(requester, snapshot, file, deadline)
+        except (Unavailable, NotFound) as error:
+            if last is untried or not deadline.over:  # else the deadline cut this attempt short
+                last = error
+            requester.pause(min(RETRY_S, max(0.0, deadline.left_s())))
+    raise Unavailable(f"no backup was made within {deadline.seconds:g} s: {last.message}") from last
+
+
+def _copy(
+    requester: Requester, snapshot: Reply, file: BinaryIO, deadline: Deadline
+) -> tuple[BackupHead, bytes]:
+    description, where = snapshot.body, snapshot.endpoint
+    try:
+        size = commands.check_int(
+            "bytes", description.get("bytes"), HASH_BYTES, commands.INTEGER_MAX
+        )
+        sha256 = commands.check_content("sha256", description.get("sha256"))
+        status = requester.ask(where, commands.Status(), deadline).body
+        head = BackupHead(
+            cluster=str(status["cluster"]),
+            node=str(status["node"]),
+            made=datetime.now(UTC).isoformat(timespec="seconds"),
+            index=int(description["index"]),
+            term=int(description["term"]),
+            size=size,
+            authority=str((status.get("authorities") or {"id": ""})["id"]),
+        )
+    except (BadRequest, KeyError, TypeError, ValueError) as error:
+        raise Unavailable(
+            f"{where} sent an invalid description of its snapshot: {error}"
+        ) from error
+    inside, whole = hashlib.sha256(), hashlib.sha256()
+    try:
+        file.truncate(0)
+        file.write(packed := head.pack())
+        whole.update(packed)
+        offset, tail = 0, b""
+        while offset < size:
+            part = commands.SnapshotPart(sha256, offset)
+            data = requester.ask(where, part, deadline).body.get("data")
+            if type(data) is not bytes or not data or offset + len(data) > size:
+                raise Unavailable(f"{where} sent no part of its snapshot at byte {offset}")
+            body = data[: max(0, size - HASH_BYTES - offset)]
+            inside.update(body)
+            tail += data[len(body) :]
+            file.write(data)
+            whole.update(data)
+            offset += len(data)
+        if not inside.digest() == tail == sha256:
+            raise Unavailable(f"the snapshot received from {where} does not match its hash")
+        file.write(whole.digest())
+        file.flush()
+        os.fsync(file.fileno())
+    except OSError as error:
+        raise LocalError(f"{file.name} cannot be written: {error.strerror or error}") from error
+    return head, whole.digest()
+
+
+def _put_in_place(part: Path, path: Path, overwrite: bool) -> None:
+    """Rename ``part`` to ``path`` and sync. Unless ``overwrite``, a file created in the meantime
+    stays."""
+    try:
+        if not overwrite and path.exists():
+            raise LocalError(f"{path} was created in the meantime; it is unchanged")
+        part.rename(path)
+        sync_directory(path.parent)
+    except OSError as error:
+        raise LocalError(f"{path} cannot be written: {error.strerror or error}") from error

@@ -1,0 +1,72 @@
+"""Collects the facts of a cluster as this machine sees it: clocks, addresses, certificates."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
+
+from tracker_raft.admin.doctor.cluster_checks import ClusterFacts
+from tracker_raft.client import TrackerClient
+from tracker_raft.cluster.status import ASK_TIMEOUT_S, NodeReport
+from tracker_raft.config import Address
+from tracker_raft.errors import P2PError
+
+_Argument = TypeVar("_Argument")
+_Result = TypeVar("_Result")
+
+
+def cluster_facts(
+    client: TrackerClient, reports: Sequence[NodeReport], silent: Mapping[str, str], *, inside: bool
+) -> ClusterFacts:
+    """``reports``, ``silent``: the status of each tracker, and the addresses that do not answer.
+    ``inside``: a tracker runs on this machine, so the addresses between trackers must be reachable
+    from here too."""
+    answering = [report for report in reports if report.reachable]
+    clocks = _together(lambda report: _clock_ahead_s(client, report), answering)
+    raft = [(report.node, report.place.raft) for report in answering] if inside else []
+    identity = client.identity
+    return ClusterFacts(
+        reports=tuple(reports),
+        silent=dict(silent),
+        clocks_s={
+            report.node: ahead_s
+            for report, ahead_s in zip(answering, clocks, strict=True)
+            if ahead_s is not None
+        },
+        closed={node: why for node, why in _together(_refusal, raft) if why},
+        certificate_left_s=None if identity is None else identity.left_s(),
+        now_s=time.time(),
+    )
+
+
+def _together(
+    function: Callable[[_Argument], _Result], items: Sequence[_Argument]
+) -> list[_Result]:
+    with ThreadPoolExecutor(max(1, len(items))) as pool:
+        return list(pool.map(function, items))
+
+
+def _clock_ahead_s(client: TrackerClient, report: NodeReport) -> float | None:
+    """How far the clock of a tracker is ahead of this machine's, give or take half the time that it
+    took to answer. None: it does not say."""
+    try:
+        before_s = time.time()
+        said = client.status(report.place.endpoint, deadline_s=ASK_TIMEOUT_S)
+        after_s = time.time()
+    except P2PError:
+        return None
+    clock_ms = said.get("clock_ms")
+    return clock_ms / 1000 - (before_s + after_s) / 2 if isinstance(clock_ms, int) else None
+
+
+def _refusal(place: tuple[str, Address]) -> tuple[str, str]:
+    """A node, and why no connection to its address can be made; empty: it can."""
+    node, address = place
+    try:
+        socket.create_connection((address.host, address.port), ASK_TIMEOUT_S).close()
+    except OSError as error:
+        return node, f"{address}: {error.strerror or error}"
+    return node, ""

@@ -1,0 +1,35 @@
+"""The result of one check. Pure."""
+
+from __future__ import annotations
+
+from tracker_raft.support.output.severity import Severity
+from tracker_raft.support.structs import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Diagnosis:
+    """What a check found. A finding that is not ok says what was expected, and what to do."""
+
+    check: str
+    severity: Severity
+    found: str
+    expected: str = ""
+    advice: str = ""
+
+    def __str__(self) -> str:
+        text = f"{self.severity:<8} {self.check}: {self.found}"
+        if self.expected:
+            text += f"; expected {self.expected}"
+        return f"{text}. {self.advice}" if self.advice else text
+
+
+def ok(check: str, found: str) -> Diagnosis:
+    return Diagnosis(check, Severity.OK, found)
+
+
+def warning(check: str, found: str, expected: str, advice: str) -> Diagnosis:
+    return Diagnosis(check, Severity.WARNING, found, expected, advice)
+
+
+def problem(check: str, found: str, expected: str, advice: str) -> Diagnosis:
+    return Diagnosis(check, Severity.PROBLEM, found, expected, advice)

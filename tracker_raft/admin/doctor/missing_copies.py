@@ -1,0 +1,52 @@
+"""Checks that published versions have their copies."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+
+from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
+from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.support.output.units import first_few
+
+
+def check_copies(client: TrackerClient) -> list[Diagnosis]:
+    """Of all pushed and placed versions, and of the first names."""
+    try:
+        short = shortfalls(client)
+        records = [*islice(client.files(), CONTENTS_MAX)]
+        is_partial = len(records) == CONTENTS_MAX
+        for one in [one for one in short if not one.held][:CONTENTS_MAX]:
+            try:
+                records.append(client.lookup(f"{one.name}@v{one.version}"))
+            except NotFound:  # removed meanwhile
+                short.remove(one)
+        lost = unserved(client, (one.content for one in records))
+    except P2PError as error:
+        return [warning("copies", f"not checked: {error}", "an answer", "Run doctor again")]
+    without = [*dict.fromkeys(one.versioned for one in records if one.content in lost)]
+    return [*judge_copies(short, without, is_partial=is_partial)]
+
+
+def judge_copies(
+    short: Sequence[Shortfall], without: Sequence[str], *, is_partial: bool = False
+) -> Iterator[Diagnosis]:
+    """``without``: versions, as ``a@v3``, that no peer has. ``is_partial``: only the first names
+    were looked at for that. Pure."""
+    by_version = {f"{one.name}@v{one.version}": one for one in short}
+    if lost := [one for one in without if one in by_version]:
+        advice = (
+            "Start the agents that held the copies, or run 'p2p-cluster push PATH --name NAME@vN'"
+        )
+        yield problem("copies", f"nobody has {first_few(lost)}", "all copies", advice)
+    if few := [str(one) for version, one in by_version.items() if version not in lost]:
+        advice = "If no transfer is running, start more agents or make room in their stores"
+        yield warning("copies", first_few(few), "all copies", advice)
+    if left := [one for one in without if one not in by_version]:
+        advice = "Store it on agents with 'p2p-cluster push', or remove it with 'p2p-cluster rm'"
+        yield warning("copies", f"nobody has {first_few(left)}", "a peer that serves it", advice)
+    if not short and not without:
+        names = f"each of the first {CONTENTS_MAX} names" if is_partial else "each name"
+        yield ok("copies", f"no copy is missing, and {names} is served")

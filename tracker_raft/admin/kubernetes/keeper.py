@@ -1,0 +1,178 @@
+"""Runs beside each tracker, and keeps join lines and identities in Secrets valid.
+
+Only the keeper beside the leader acts. A change of a Secret fails if somebody else was faster, so
+two keepers do no harm. A line that did not reach its Secret is ended, or expires within an hour.
+"""
+
+from __future__ import annotations
+
+import logging
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from tracker_raft.admin.kubernetes import decisions
+from tracker_raft.admin.kubernetes.api import KubernetesApi, Secret
+from tracker_raft.admin.kubernetes.decisions import LineChange
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.trust.joining import JOIN_S, join_cluster
+from tracker_raft.client.trust.renewing import renew_by_key
+from tracker_raft.config import Address, ClientConfig, MachineLimits
+from tracker_raft.errors import Forbidden, NotFound, P2PError
+from tracker_raft.identity import credentials, signer_trust
+from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.principal import AccessRole
+
+log = logging.getLogger(__name__)
+
+
+class KeptIdentity(NamedTuple):
+    """An identity for pods that have no lasting disk. It has the name of its Secret."""
+
+    secret: str
+    role: AccessRole
+
+
+class Keeper:
+    """``local``: the tracker of this pod, whose identity is in ``directory``. ``trackers``: the
+    addresses of all trackers that the cluster should have, by their ids."""
+
+    def __init__(
+        self,
+        api: KubernetesApi,
+        local: Address,
+        directory: Path,
+        trackers: Mapping[str, Address],
+        identities: Sequence[KeptIdentity] = (),
+    ) -> None:
+        self._api = api
+        self._local = local
+        self._directory = directory
+        self._trackers = trackers
+        self._identities = identities
+
+    def look(self) -> list[str]:
+        """Do what is due. Returns the problems; one Secret's does not hold up the others."""
+        try:
+            own = Credentials.found(self._directory)
+            if own is None:
+                return []
+            with TrackerClient([self._local], identity=own) as client:
+                status = client.status(self._local)
+                if status["leader"] != own.principal.name:
+                    return []
+                members = {str(row["node"]) for row in status["members"]}
+                jobs = [
+                    partial(self._keep_trackers_line, client, own, members),
+                    *(partial(self._keep, client, own, one) for one in self._identities),
+                    partial(self._keep_nodes_line, client, own),
+                ]
+                return [problem for job in jobs if (problem := _problem_of(job))]
+        except (P2PError, OSError) as error:
+            return [str(error)]
+
+    def _keep_trackers_line(
+        self, client: TrackerClient, own: Credentials, members: set[str]
+    ) -> None:
+        secret = self._api.secret(decisions.TRACKERS_SECRET)
+        running = [address for node, address in self._trackers.items() if node in members]
+        missing = len(self._trackers) - len(running)
+        make = partial(_new_line, client, AccessRole.TRACKER, max(missing, 1), running)
+        notes = dict.fromkeys(key for key in secret.data if key.startswith(decisions.EMPTY))
+        self._keep_line(client, own, secret, make, notes, is_needed=missing > 0)
+
+    def _keep_nodes_line(self, client: TrackerClient, own: Credentials) -> None:
+        secret = self._api.secret(decisions.NODES_SECRET)
+        uses = MachineLimits().token_uses_max
+        make = partial(_new_line, client, AccessRole.READER, uses, [*self._trackers.values()])
+        authorities = " ".join(one.hex() for one in own.clusters).encode()
+        self._keep_line(
+            client, own, secret, make, {decisions.AUTHORITIES: authorities}, is_needed=True
+        )
+
+    def _keep_line(
+        self,
+        client: TrackerClient,
+        own: Credentials,
+        secret: Secret,
+        make: Callable[[], JoinLine],
+        others: Mapping[str, bytes | None],
+        *,
+        is_needed: bool,
+    ) -> None:
+        """``others``: what the Secret's other keys should be."""
+        old = decisions.line_in(secret.data)
+        left_s = {one.id: one.left_s for one in client.open_join_lines()}
+        change = decisions.line_change(old, left_s, own.authority, is_needed=is_needed)
+        if change is LineChange.REPLACE:
+            new = make()
+            try:
+                self._api.change(secret, {**others, decisions.LINE: str(new).encode()})
+            except P2PError:
+                _end(client, new)
+                raise
+            log.info("wrote a new join line into the Secret %s", secret.name)
+        elif any(secret.data.get(key) != value for key, value in others.items()):
+            self._api.change(secret, others)
+        if change is not LineChange.KEEP and old is not None:
+            _end(client, old)
+
+    def _keep(self, client: TrackerClient, own: Credentials, kept: KeptIdentity) -> None:
+        secret = self._api.secret(kept.secret)
+        with tempfile.TemporaryDirectory() as scratch:
+            place = Path(scratch) / credentials.DIRECTORY
+            for name, content in secret.data.items():
+                credentials.write(place / name, content)
+            found = Credentials.found(place)
+            if found is None or decisions.is_of_another_cluster(found.clusters, own.clusters):
+                # A write that is refused must not leave one more key in the cluster each time.
+                self._api.change(secret, {})
+                secret = self._api.secret(kept.secret)
+                line = _new_line(client, kept.role, 1, [self._local])
+                found = join_cluster(line, place, kept.secret)
+            elif found.trusted != own.trusted or decisions.is_renewal_due(
+                found.left_s(), kept.role
+            ):
+                self._renew(found, kept)
+            else:
+                return
+            found.keep_trackers(map(str, self._trackers.values()))
+            files = {one.name: one.read_bytes() for one in place.iterdir()}
+            files.setdefault(signer_trust.FILE_NAME, found.signer_trust.file)
+            self._api.change(secret, files)
+        log.info("wrote a certificate of %s into the Secret %s", found.principal, kept.secret)
+
+    def _renew(self, found: Credentials, kept: KeptIdentity) -> None:
+        try:
+            renew_by_key(found, [self._local], Deadline(JOIN_S), ClientConfig())
+        except Forbidden as error:
+            raise Forbidden(
+                f"the Secret {kept.secret} was not renewed: {error}. For a new key, delete the "
+                f"Secret and run 'helm upgrade'"
+            ) from error
+
+
+def _problem_of(job: Callable[[], None]) -> str:
+    try:
+        job()
+    except (P2PError, OSError) as error:
+        return str(error)
+    return ""
+
+
+def _new_line(
+    client: TrackerClient, role: AccessRole, uses: int, trackers: Sequence[Address]
+) -> JoinLine:
+    line = JoinLine.parse(client.join_line(role, uses=uses, valid_s=decisions.LINE_S))
+    return replace(line, trackers=tuple(trackers))
+
+
+def _end(client: TrackerClient, line: JoinLine) -> None:
+    with suppress(NotFound):
+        client.end_join_line(line.token)

@@ -1,0 +1,61 @@
+"""The results of health checks, in the form that Kubernetes and etcd have made common. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+from tracker_raft.support.http.messages import Response, said
+
+Checks = Mapping[str, str]
+"""By name, why the check failed; empty: it passed."""
+WITHHELD: Final = "reason withheld"
+"""What strangers are told."""
+STALE_NAME_S: Final = 40.0
+"""For so long a name may lead to an old address: the 30 s of Kubernetes' DNS cache, and a dial."""
+
+
+def missing_links(
+    unlinked: Collection[str],
+    *,
+    leader: str,
+    leader_links: Collection[str] | None,
+    met: Collection[str],
+    uptime_s: float,
+) -> str:
+    """Why the loss of ``leader`` could leave this tracker without a majority; empty: it could not.
+
+    ``unlinked``: the other members that have no link with it. Those that the leader does not reach
+    either are down, and do not count. ``leader_links`` is None for a leader before 0.5.0, which
+    does not say. Then a member counts until this run has ``met`` it, or no name can be stale.
+    """
+    if leader_links is not None:
+        missing = [node for node in unlinked if node in leader_links or node == leader]
+        why = f"which the leader {leader} reaches"
+    else:
+        is_new = uptime_s < STALE_NAME_S
+        missing = [node for node in unlinked if is_new and node not in met]
+        why = f"which the leader {leader} may reach; it waits up to {STALE_NAME_S:.0f} s"
+    return f"it has no link with {', '.join(missing)}, {why}" if missing else ""
+
+
+def respond(checks: Checks, *, excluded: Sequence[str] = (), reasons: bool = True) -> Response:
+    """Status 200 if all checks but the ``excluded`` ones passed, else 503; a line for each."""
+    lines, failed = [], False
+    for name, reason in checks.items():
+        if name in excluded:
+            lines.append(f"[+]{name} excluded: ok")
+        elif not reason:
+            lines.append(f"[+]{name} ok")
+        else:
+            failed = True
+            lines.append(f"[-]{name} failed: {reason if reasons else WITHHELD}")
+    lines += [f"there is no check {name[:80]!a}" for name in excluded if name not in checks]
+    return said(503 if failed else 200, "\n".join(lines))
+
+
+def respond_one(checks: Checks, name: str, *, reasons: bool = True) -> Response:
+    """The result of one check; status 404 if there is none of this name."""
+    if name not in checks:
+        return said(404, f"there is no check {name[:80]!a}, but {', '.join(checks)}")
+    return respond({name: checks[name]}, reasons=reasons)

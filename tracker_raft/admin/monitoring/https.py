@@ -1,0 +1,175 @@
+"""The certificate that the HTTP port of a tracker shows.
+
+==========================================  ========================================================
+to a client that                            it shows
+==========================================  ========================================================
+asks for :data:`SERVER_NAME`                the tracker's own certificate
+asks for another name, with --http-cert     the operator's certificate
+can verify Ed25519, such as Prometheus      one by the trackers' authority for this tracker's names
+cannot, such as a browser                   a self-signed one with ECDSA
+==========================================  ========================================================
+
+The last two name no principal, so no other port accepts them. Client certificates are verified in
+the same way in every case.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import logging
+import math
+import ssl
+import tempfile
+import time
+from collections.abc import Collection
+from pathlib import Path
+from typing import Final, NamedTuple
+from weakref import WeakKeyDictionary
+
+from tracker_raft.config import HttpConfig
+from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.identity.credentials import Credentials, Trust, for_server, trust_in
+from tracker_raft.identity.principal import SERVER_NAME
+from tracker_raft.identity.protection import Protection
+from tracker_raft.support.net.tls import FallbackContext
+
+log = logging.getLogger(__name__)
+
+LOOK_S: Final = 5.0
+"""Time between two looks at the operator's files, which another program may renew."""
+RETRY_S: Final = 60.0
+
+
+class _Shown(NamedTuple):
+    """A context of this port, and the tracker's own one that it stands for."""
+
+    context: FallbackContext
+    base: ssl.SSLContext | None
+    fingerprint: str
+
+
+def load_given(context: ssl.SSLContext, certificate: Path, key: Path | None) -> str:
+    """Let ``context`` show the operator's certificate. Returns its fingerprint. Raises
+    :class:`LocalError`."""
+
+    def no_password() -> str:
+        raise ValueError("the private key has a password")
+
+    try:
+        context.load_cert_chain(certificate, key, password=no_password)
+        return _fingerprint(certificate.read_bytes())
+    except ssl.SSLError as error:
+        is_other = error.reason in ("KEY_VALUES_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
+        why = "the key belongs to another certificate" if is_other else "expected both as PEM"
+    except OSError as error:
+        why = error.strerror or str(error)
+    except ValueError as error:
+        why = str(error)
+    raise LocalError(f"HTTP certificate {certificate} with key {key or certificate}: {why}")
+
+
+def _fingerprint(pem: bytes) -> str:
+    """SHA-256 of the first certificate, as browsers show it. Raises ``ValueError``."""
+    text = pem.decode("ascii", "ignore")
+    first = text[text.index(ssl.PEM_HEADER) : text.index(ssl.PEM_FOOTER)] + ssl.PEM_FOOTER
+    return hashlib.sha256(ssl.PEM_cert_to_DER_cert(first)).hexdigest()
+
+
+class Https:
+    """The TLS contexts of one HTTP port. ``hosts``: the names and addresses of this tracker."""
+
+    def __init__(self, config: HttpConfig, protection: Protection, hosts: Collection[str]) -> None:
+        self._config = config
+        self._protection = protection
+        self._hosts = hosts
+        self._shown: _Shown | None = None
+        self._bases = WeakKeyDictionary[ssl.SSLContext, ssl.SSLContext | None]()
+        self._made_from: object = None
+        self._stamps: object = None
+        self._look_s = self._retry_s = 0.0
+
+    def context(self) -> ssl.SSLContext | None:
+        """To accept a connection now; None: there is no TLS."""
+        base, shown = self._base(), self._shown
+        return shown.context if shown is not None and shown.base is base else base
+
+    def base_of(self, context: ssl.SSLContext) -> ssl.SSLContext | None:
+        """The tracker's own context that accepts the same authorities; None: it had no identity."""
+        return self._bases.get(context, context)
+
+    @property
+    def fingerprint(self) -> str:
+        """Of the certificate that browsers get; empty: there is none."""
+        return "" if self._shown is None else self._shown.fingerprint
+
+    def _base(self) -> ssl.SSLContext | None:
+        return self._protection.accept(Trust.CLIENTS, Trust.TRACKERS, anonymous=True)
+
+    async def refresh(self) -> None:
+        """Follow renewed certificates and new authorities. After a failure the present certificate
+        stays in use. Call it again and again."""
+        own, base, given = self._protection.credentials, self._base(), self._config.certificate
+        if given is not None and time.monotonic() >= self._look_s:
+            self._look_s = time.monotonic() + LOOK_S
+            self._stamps = await asyncio.to_thread(_stamps, given, self._config.key or given)
+        made_from = base, own and (own.certificate, own.trusted), self._stamps
+        if own is None and given is None:
+            return
+        if made_from == self._made_from and time.monotonic() < self._retry_s:
+            return
+        self._made_from, self._retry_s = made_from, time.monotonic() + RETRY_S
+        try:
+            self._shown = await asyncio.to_thread(self._make, own, base)
+        except (OSError, P2PError) as error:
+            log.warning("the HTTP port has no new certificate for browsers: %s", error)
+        else:
+            for context in filter(None, (self._shown.context, self._shown.context.fallback)):
+                self._bases[context] = base
+            self._retry_s = math.inf
+
+    def _make(self, own: Credentials | None, base: ssl.SSLContext | None) -> _Shown:
+        context = _new_context(own)
+
+        def choose(connection: ssl.SSLObject, name: str | None, _: object) -> None:
+            if name == SERVER_NAME and base is not None:
+                connection.context = base
+
+        context.sni_callback = choose
+        if (given := self._config.certificate) is not None:
+            return _Shown(context, base, load_given(context, given, self._config.key))
+        assert own is not None
+        # Imported here: it is slow, and a cluster without identity does not need it.
+        from tracker_raft.identity.issuer import Issuer
+
+        signed, for_browsers = Issuer.load(own.directory).for_https(self._hosts)
+        context.fallback = _new_context(own)
+        _load(context, signed, own.directory.parent)
+        _load(context.fallback, for_browsers, own.directory.parent)
+        return _Shown(context, base, _fingerprint(for_browsers))
+
+
+def _new_context(own: Credentials | None) -> FallbackContext:
+    """Without a certificate to show. It accepts those of the cluster of ``own``, and none."""
+    context = FallbackContext(ssl.PROTOCOL_TLS_SERVER)
+    for_server(context, ssl.CERT_NONE if own is None else ssl.CERT_OPTIONAL)
+    if own is not None:
+        for trust in Trust:
+            trust_in(context, own.authorities(trust))
+    return context
+
+
+def _load(context: ssl.SSLContext, pem: bytes, place: Path) -> None:
+    """:mod:`ssl` reads keys only from files, so one is in ``place`` for a moment."""
+    with tempfile.NamedTemporaryFile(dir=place, prefix=".https-") as file:
+        file.write(pem)
+        file.flush()
+        context.load_cert_chain(file.name)
+
+
+def _stamps(*files: Path) -> object:
+    """Changes when one of the files does."""
+    try:
+        return [(one.st_ino, one.st_mtime_ns, one.st_size) for one in map(Path.stat, files)]
+    except OSError as error:
+        return error.errno

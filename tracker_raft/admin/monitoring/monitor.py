@@ -1,0 +1,168 @@
+"""Watches one tracker from the inside, for its HTTP port and for the other trackers.
+
+The port needs libraries that take 50 ms to load. They are loaded in a thread once the tracker
+serves, while the socket listens already.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import logging
+import socket
+import ssl
+import time
+from typing import TYPE_CHECKING
+
+from tracker_raft.admin.monitoring.fleet_stats import FleetStats
+from tracker_raft.admin.monitoring.hosts import PlacedHosts
+from tracker_raft.admin.monitoring.https import load_given
+from tracker_raft.admin.monitoring.members import MemberReports
+from tracker_raft.admin.monitoring.source import Source
+from tracker_raft.admin.monitoring.stats import Measured, Stats
+from tracker_raft.config import Address, HttpConfig
+from tracker_raft.errors import LocalError
+from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.wire import Message
+from tracker_raft.support.histogram import Histogram
+from tracker_raft.support.http.documents import Document
+from tracker_raft.support.net import sockets
+from tracker_raft.support.system import tasks
+
+if TYPE_CHECKING:
+    from tracker_raft.admin.monitoring.site import Site
+
+log = logging.getLogger(__name__)
+
+LOOK_S, REST_S = 0.1, 0.5
+"""How soon a new leader or a broken link is noticed: while somebody watches, and otherwise."""
+
+
+async def listen(config: HttpConfig | None) -> list[socket.socket]:
+    """Listen on the HTTP address; nothing if there is none.
+
+    The default address may be in use, for example by another tracker: then any free port will do,
+    and no port is no reason not to start. Raises :class:`LocalError` for an address that was set,
+    and for a certificate that cannot be used.
+    """
+    if config is None:
+        return []
+    if config.certificate is not None:
+        load_given(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), config.certificate, config.key)
+    try:
+        return await sockets.listeners(config.bind)
+    except OSError as error:
+        if not config.is_default:
+            raise LocalError(
+                f"cannot listen on HTTP address {config.bind}: {error.strerror or error}; nothing "
+                f"was started"
+            ) from error
+    try:
+        return await sockets.listeners(Address(config.bind.host, 0))
+    except OSError as error:
+        log.warning("no HTTP port: %s", error.strerror or error)
+        return []
+
+
+def address_of(listening: list[socket.socket], everywhere: str) -> str:
+    """The address of these sockets; ``everywhere``: the host, if they listen on all addresses."""
+    if not listening:
+        return ""
+    host, port, *_ = listening[0].getsockname()
+    return str(Address(everywhere if host in ("0.0.0.0", "::") else host, port))
+
+
+class Monitor:
+    """Watches ``source``."""
+
+    def __init__(self, source: Source) -> None:
+        self.source = source
+        self.reports = MemberReports(source.report, time.monotonic)
+        self.loop_delays = Histogram()
+        hosts = PlacedHosts(
+            lambda: source.replica.machine, lambda: source.replica.time_ms(), source.is_electing
+        )
+        self.measured = Measured(self.reports, self.loop_delays, hosts)
+        self.stats = Document(Stats(source, self.measured).make)
+        self._fleet = FleetStats(source, self.measured)
+        source.links.pings = self._report_to
+        source.links.on_ping = self._received
+        self._listening: list[socket.socket] = []
+        self._boundary = source.replica.boundary
+        self._task: asyncio.Task[None] | None = None
+        self._site: Site | None = None
+
+    async def listen(self) -> str:
+        """Open the HTTP port; it answers after :meth:`start`. Returns its address, empty for none.
+        Raises :class:`LocalError`."""
+        config = self.source.config
+        self._listening = await listen(config.http)
+        self.source.http = address_of(self._listening, config.client_advertised.host)
+        return self.source.http
+
+    async def stats_for(self, actor: Actor | None) -> bytes:
+        """The document of ``stats``, as far as ``actor`` may see it."""
+        if actor is None or actor.is_operator:
+            return await self.stats.get()
+        return await self._fleet.get(actor)
+
+    def is_in_step(self) -> bool:
+        """Whether this tracker has caught up, and is linked with all that the leader reaches."""
+        source = self.source
+        return source.has_caught_up(self.reports) and not source.missing_links(self.reports)
+
+    def start(self) -> None:
+        """Watch from now on, and serve HTTP soon."""
+        loop = asyncio.get_running_loop()
+        self._task = tasks.lasting(loop, self._boundary, "monitoring", self._watch)
+
+    def close(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+        if self._site is not None:
+            self._site.close()
+        for one in self._listening:
+            one.close()
+
+    def _report_to(self, node: str) -> Message:
+        """What a ping to ``node`` has. An error here must not cost the link."""
+        try:
+            return {**self.reports.ping(node), "links": self.source.links.connected}
+        except Exception as error:  # noqa: BLE001 the boundary
+            self._boundary.met("a report to a tracker", error)
+            return {}
+
+    def _received(self, node: str, message: Message) -> None:
+        """A ping of a linked tracker."""
+        try:
+            self.reports.received(node, message)
+        except Exception as error:  # noqa: BLE001 the boundary
+            self._boundary.met("a report of a tracker", error)
+
+    async def _watch(self) -> None:
+        if self._listening and self._site is None:
+            name = "tracker_raft.admin.monitoring.site"
+            module = await asyncio.to_thread(importlib.import_module, name)
+            site: Site = module.Site(self.source, self.measured, self.stats, self._fleet)
+            await site.https.refresh()
+            self._site = site
+            site.port.serve(self._listening)
+            log.info("serving HTTP on %s", self.source.http)
+        loop = asyncio.get_running_loop()
+        happened = False
+        while True:
+            view = self.source.view()
+            happened |= self.source.events.look(view, round(time.time() * 1000))
+            self.measured.note_events(self.source)
+            self.reports.keep(set(view.members))
+            is_watched = self.measured.is_watched()
+            if not self.source.is_electing():
+                if is_watched:
+                    self.measured.unseeded.look(self.source.replica.machine.overview())
+                    self.measured.hosts.look()
+                if self._site is not None:
+                    await self._site.step(happened=happened)
+                    happened = False
+            due_s = loop.time() + (LOOK_S if is_watched else REST_S)
+            await asyncio.sleep(due_s - loop.time())
+            self.loop_delays.observe(max(loop.time() - due_s, 0.0))

@@ -1,0 +1,134 @@
+"""The parts of a tracker that are shown, and what is asked of them in several places."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Callable
+from dataclasses import field
+from pathlib import Path
+
+from tracker_raft.admin.monitoring.events import ClusterEvents, ClusterView
+from tracker_raft.admin.monitoring.health import missing_links
+from tracker_raft.admin.monitoring.members import MemberReport, MemberReports
+from tracker_raft.config import NodeConfig
+from tracker_raft.raft.replica import Replica
+from tracker_raft.raft.snapshot import file as snapshots
+from tracker_raft.raft.transport.links import TcpLinks
+from tracker_raft.server.own_identity import OwnIdentity
+from tracker_raft.server.server import Server
+from tracker_raft.support.histogram import Histogram
+from tracker_raft.support.structs import dataclass
+from tracker_raft.versions import SOFTWARE
+
+
+@dataclass(frozen=True, slots=True)
+class DiskFacts:
+    """The disk of a data directory."""
+
+    free_bytes: int = 0
+    snapshot_s: float = 0.0
+    """When the newest snapshot was written (Unix time); 0: there is none."""
+
+    @classmethod
+    def of(cls, directory: Path) -> DiskFacts:
+        """May wait for the disk. Raises ``OSError``."""
+        free_bytes = shutil.disk_usage(directory).free
+        try:
+            return cls(free_bytes, (directory / snapshots.NAME).stat().st_mtime)
+        except FileNotFoundError:
+            return cls(free_bytes)
+
+
+ELECTION_S = 0.5
+"""A longer time without a leader is an outage, and has to be shown."""
+SETTLES_S = 0.1
+"""After an election clients repeat their requests."""
+
+
+@dataclass(slots=True)
+class Source:
+    """One tracker."""
+
+    config: NodeConfig
+    replica: Replica
+    links: TcpLinks
+    server: Server
+    identity: OwnIdentity
+    disk: Callable[[], DiskFacts]
+    syncs: Histogram
+    """Durations of the syncs of its log."""
+    http: str = ""
+    """The address of the HTTP port; empty: there is none."""
+    started_s: float = field(default_factory=time.monotonic)
+    _leader: tuple[str | None, float] = None, 0.0
+    """The last one seen, and since when."""
+    events: ClusterEvents = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.events = ClusterEvents(self.view())
+
+    def is_electing(self) -> bool:
+        """Whether there is, or just was, an election: everything else can wait for a moment."""
+        leader, now_s = self.replica.leader, time.monotonic()
+        if leader != self._leader[0]:
+            self._leader = leader, now_s
+        hold_s = ELECTION_S if leader is None else SETTLES_S
+        return now_s < self._leader[1] + hold_s
+
+    def uptime_ms(self) -> int:
+        return round((time.monotonic() - self.started_s) * 1000)
+
+    def view(self) -> ClusterView:
+        """The state of the cluster, for :class:`ClusterEvents`. Called ten times a second."""
+        replica, links = self.replica, self.links
+        election = replica.last_election
+        return ClusterView(
+            term=replica.term,
+            leader=replica.leader,
+            linked=links.connected,
+            members=tuple(one.node for one in links.allowed.in_force.configuration.members),
+            reason="" if election is None else election.reason,
+        )
+
+    def missing_links(self, reports: MemberReports) -> str:
+        """Names the members that the leader reaches and this tracker does not; empty: there are
+        none, or there is no leader."""
+        view, own = self.view(), self.config.node
+        if view.leader is None or view.leader == own:
+            return ""
+        return missing_links(
+            [node for node in view.members if node != own and node not in view.linked],
+            leader=view.leader,
+            leader_links=reports.links(view.leader),
+            met=self.links.met,
+            uptime_s=self.uptime_ms() / 1000,
+        )
+
+    def has_caught_up(self, reports: MemberReports) -> bool:
+        """Whether it has applied what the leader last reported as committed."""
+        leader = self.replica.leader
+        if leader is None:
+            return False
+        report = reports.of(leader)
+        return report is None or report.commit <= self.replica.status().applied
+
+    def report(self) -> MemberReport:
+        """What this tracker reports to the others."""
+        status = self.replica.status()
+        elections = status.elections
+        return MemberReport(
+            role=status.role,
+            software=SOFTWARE,
+            http=self.http,
+            term=status.term,
+            commit=status.commit,
+            applied=status.applied,
+            log_bytes=elections.log_bytes,
+            free_bytes=self.disk().free_bytes,
+            late_ms=round(elections.late_s * 1000),
+            sync_ms=round(elections.sync_s * 1000),
+            uptime_ms=self.uptime_ms(),
+            clients=len(self.server.connections),
+            disk_full=status.disk_full,
+        )

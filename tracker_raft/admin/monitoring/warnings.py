@@ -1,0 +1,86 @@
+"""What an operator should know before it becomes a failure. Pure: judges ``/stats``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any, Final, NamedTuple
+
+from tracker_raft.admin.monitoring.words import counted
+from tracker_raft.support.output.severity import Severity
+from tracker_raft.support.output.units import size
+
+FREE_BYTES_MIN: Final = 2_000_000_000
+"""A log grows by gigabytes before snapshots shorten it."""
+SYNC_MS_MAX: Final = 500
+LATE_MS_MAX: Final = 1000
+MISSING_MAX: Final = 5
+CERTIFICATE_DAYS_MIN: Final = 7
+"""Trackers renew theirs long before."""
+
+
+class ClusterWarning(NamedTuple):
+    severity: Severity
+    node: str
+    """Empty: it concerns the cluster."""
+    text: str
+
+
+def find(stats: Mapping[str, Any]) -> Iterator[ClusterWarning]:
+    """The warnings for this document; one that does not answer is for the verdict."""
+    changes = stats["leader_changes"]
+    if changes["flapping"]:
+        text = f"The leader changed {changes['recent']} times in 15 minutes"
+        yield ClusterWarning(Severity.PROBLEM, "", text)
+    for member in stats["members"]:
+        yield from _of(member)
+    ends = stats["certificate_ends"]
+    if ends is not None:
+        left = datetime.fromisoformat(ends).timestamp() - stats["time_ms"] / 1000
+        if (days := left / 86_400) < CERTIFICATE_DAYS_MIN:
+            when = f"expires in {days:.0f} days" if days > 0 else "has expired"
+            text = f"The certificate of {stats['node']} {when} and was not renewed; see its log"
+            yield ClusterWarning(Severity.PROBLEM, stats["node"], text)
+    if failures := sum(stats["failures"].values()):
+        text = f"{stats['node']} had {counted(failures, 'internal error')}; see its log"
+        yield ClusterWarning(Severity.WARNING, stats["node"], text)
+
+
+def missing_copies(
+    copies: Mapping[str, Any], placements: Sequence[Mapping[str, Any]]
+) -> tuple[int, list[ClusterWarning]]:
+    """How many versions lack copies, and warnings for the first ones. A placement counts if it has
+    a number of copies, and hosts have failed or are too few; otherwise it is on its way."""
+    short = {(one["name"], one["version"]): one for one in copies["versions"]}
+    unlisted = copies["missing"] - len(short)
+    for one in placements:
+        is_stuck = one["failed"] or one["unassigned"]
+        if one["version"] and one["stored"] < one["copies"] and is_stuck:
+            key = one["name"].partition("@")[0], one["version"]
+            short.setdefault(key, {"wanted": one["copies"], "held": one["stored"]})
+    found = [
+        ClusterWarning(
+            Severity.WARNING, "", f"{name}@v{version} has {one['held']} of {one['wanted']} copies"
+        )
+        for (name, version), one in short.items()
+    ]
+    return len(short) + unlisted, found[:MISSING_MAX]
+
+
+def _of(member: Mapping[str, Any]) -> Iterator[ClusterWarning]:
+    node = member["node"]
+    if member["refused"]:
+        text = f"The connection with {node} was refused: {member['refused']}"
+        yield ClusterWarning(Severity.PROBLEM, node, text)
+    if member["disk_full"]:
+        text = f"The disk of {node} is full, so it accepts no writes"
+        yield ClusterWarning(Severity.PROBLEM, node, text)
+    elif member["free_bytes"] is not None and member["free_bytes"] < FREE_BYTES_MIN:
+        free = size(member["free_bytes"])
+        yield ClusterWarning(Severity.WARNING, node, f"The disk of {node} has {free} left")
+    if (member["sync_ms"] or 0) > SYNC_MS_MAX:
+        text = f"The disk of {node} takes {member['sync_ms']} ms to sync"
+        yield ClusterWarning(Severity.WARNING, node, text)
+    if (member["late_ms"] or 0) > LATE_MS_MAX:
+        text = f"{node} is overloaded: its event loop lags by up to {member['late_ms']} ms"
+        yield ClusterWarning(Severity.WARNING, node, text)

@@ -1,0 +1,175 @@
+"""When the replica works: when something arrived, and when the next deadline is due.
+
+There are three kinds of work, and each includes the ones before it:
+
+* a *flush* sends messages and gives new journal records to the disk;
+* a *log* turn also moves the log: propose or forward, commit, apply, answer;
+* a *full* turn also does everything else a node has to do, elections first of all.
+
+Requests of one loop iteration are merged, and the highest of them is done
+(:meth:`TurnScheduler.request`). Work that need not wait for more input is done at once
+(:meth:`TurnScheduler.at_once`): each loop iteration costs a system call and cold caches.
+
+The loop's lateness is measured here as well: from the moment when work was requested, or due, to
+the moment when it is done.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from enum import IntEnum
+from typing import Any, Protocol
+
+from tracker_raft.raft.election.timeout import ElectionTimeout
+from tracker_raft.raft.interfaces import Handle, Scheduler
+
+TIMER_FLOOR_S = 0.001
+"""Deadlines are rounded up by this, so that a turn finds them over, and those of one moment all."""
+WAITING_S = 0.01
+"""A log turn is this close while something waits for a leader or for an entry to arrive."""
+
+
+class TurnKind(IntEnum):
+    """How much is to be done."""
+
+    NOTHING = 0
+    FLUSH = 1
+    LOG = 2
+    FULL = 3
+
+
+class TurnTaker(Protocol):
+    """Who does the work: the replica. Nothing is called any more after ``failed``."""
+
+    def flush(self) -> None: ...
+    def move_log(self, now_s: float) -> None: ...
+    def take_turn(self, now_s: float) -> None: ...
+    def failed(self, error: Exception) -> None: ...
+
+
+class TurnScheduler:
+    """Calls ``taker`` for what was requested or is due."""
+
+    def __init__(self, scheduler: Scheduler, timeout: ElectionTimeout, taker: TurnTaker) -> None:
+        """``timeout`` learns how late the loop is."""
+        self.time = scheduler.time
+        self._scheduler = scheduler
+        self._timeout = timeout
+        self._taker = taker
+        self._requested = TurnKind.NOTHING
+        self._requested_s = 0.0
+        self._full_due_s = self._log_due_s = math.inf
+        self._timer: Handle | None = None
+        self._timer_s = 0.0
+        self.stopped = False
+        """Nothing is done any more: something failed, or the replica is closed."""
+
+    # -- requested ------------------------------------------------------------------------------
+
+    def request(self, kind: TurnKind) -> None:
+        """Do this soon, together with whatever else arrives in this loop iteration."""
+        if kind > self._requested and not self.stopped:
+            if self._requested is TurnKind.NOTHING:
+                self._requested_s = self._scheduler.time()
+                self._scheduler.call_soon(self.guarded, self._do_requested)
+            self._requested = kind
+
+    def kick(self) -> None:
+        """Take a full turn soon."""
+        self.request(TurnKind.FULL)
+
+    def at_once(self, kind: TurnKind) -> None:
+        """Do this now, unless as much is to be done soon."""
+        if kind > self._requested:
+            self._requested = TurnKind.NOTHING
+            self.guarded(self._do, kind, self._scheduler.time())
+
+    def do_requested(self) -> None:
+        """Do now what was requested to be done soon."""
+        if self._requested is not TurnKind.NOTHING:
+            self.guarded(self._do_requested)
+
+    def _do_requested(self) -> None:
+        kind, self._requested = self._requested, TurnKind.NOTHING
+        if kind is TurnKind.NOTHING:
+            return  # it was done at once meanwhile
+        requested_s, now_s = self._requested_s, self._scheduler.time()
+        self._do(kind, now_s, requested_s)
+        if kind is not TurnKind.FLUSH:
+            now_s = self._scheduler.time()
+            self._timeout.observe(now_s - requested_s, now_s)
+
+    def _do(self, kind: TurnKind, now_s: float, requested_s: float = math.inf) -> None:
+        match kind:
+            case TurnKind.FLUSH:
+                self._taker.flush()
+            case TurnKind.LOG:
+                self._taker.move_log(now_s)
+            case TurnKind.FULL:
+                overdue_s = self._timer_s if self._timer is not None else now_s
+                self._timeout.late_s = max(now_s - min(overdue_s, requested_s), 0.0)
+                self._taker.take_turn(now_s)
+
+    def guarded(self, work: Callable[..., None], *args: Any) -> None:
+        """Run a step of consensus. An error in it leaves the engine or the state machine in an
+        unknown state, which is on the list of kind may end a tracker
+        (:mod:`tracker_raft.support.boundary`): the node stops. Serving clients within a step does
+        not raise into it."""
+        if self.stopped:
+            return
+        try:
+            work(*args)
+        except Exception as error:  # noqa: BLE001 whatever it was, no promise can be kept any more
+            self.fail(error)
+
+    def fail(self, error: Exception) -> None:
+        """Stop, and report ``error`` once."""
+        if not self.stopped:
+            self.stopped = True
+            self._taker.failed(error)
+
+    # -- due -------------------------------------------------------------------------------------
+
+    def full_turn_due(self, due_s: float, now_s: float) -> None:
+        """The next full turn is due then at the latest."""
+        self._full_due_s = max(due_s, now_s)
+        self._set_timer(now_s)
+
+    def log_turn_due(self, due_s: float, now_s: float) -> None:
+        """The next log turn is due then at the latest; a full turn is one."""
+        self._log_due_s = max(due_s, now_s)
+        self._set_timer(now_s)
+
+    def _set_timer(self, now_s: float) -> None:
+        """Keep a timer that is early enough and set it anew when it fires: deadlines move on all
+        the time, and cancelling timers is expensive."""
+        due_s = min(self._full_due_s, self._log_due_s) + TIMER_FLOOR_S
+        if self._timer is not None:
+            if now_s < self._timer_s <= due_s:
+                return
+            self._timer.cancel()
+        self._timer_s = due_s
+        self._timer = self._scheduler.call_at(due_s, self._timer_over)
+
+    def _timer_over(self) -> None:
+        self._timer = None
+        now_s = self._scheduler.time()
+        if now_s >= self._full_due_s:
+            due = TurnKind.FULL
+        elif now_s >= self._log_due_s:
+            due = TurnKind.LOG
+        else:
+            self._set_timer(now_s)
+            return
+        if self._requested is TurnKind.NOTHING:
+            self._requested, self._requested_s = due, self._timer_s
+            self.guarded(self._do_requested)
+        else:
+            self._requested = max(self._requested, due)
+
+    def stop(self) -> None:
+        """Do nothing any more."""
+        self.stopped = True
+        if self._timer is not None:
+            self._timer.cancel()

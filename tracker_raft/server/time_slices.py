@@ -1,0 +1,412 @@
+"""Shares the time of a tracker's event loop among its clients.
+
+Requests that arrive are handled at once, for up to :data:`TURN_S` of CPU time in each iteration of
+the loop. A connection that has more to do than :data:`SLICE_S` waits for its turn, and so does its
+whole source. The same holds for a source with many connections that each send several requests at
+once, and for all that arrives in the same turn after a long listing. The loop serves waiting
+connections last, after all messages that arrived, for about :data:`SHORT_TURN_S`. Replies and the
+work of consensus go before those who already waited in the turn before. So each message of another
+client or tracker waits for one short turn at most, and clients cannot delay heartbeats.
+
+Waiting connections are served by start-time fair queueing on two levels: among the sources of the
+connections, then among the connections of a source. The one that used least time goes first. After
+an idle period a connection is ahead by one turn at most. A new connection is not, or reconnecting
+for each burst would give an advantage. A source with a thousand connections gets as much time as a
+source with one.
+
+Time is measured by the wall clock while no connection waits, and otherwise as CPU time, which costs
+a system call.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Callable
+from heapq import heappop, heappush
+from itertools import count
+from typing import TYPE_CHECKING, Protocol
+
+from tracker_raft.support.boundary import Boundary
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
+
+RECEIVE_BYTES = 64 * 1024
+RECEIVING_MAX = 4
+"""Connections that receive more of a long request in one turn. Memory for 64 KiB takes 0.1 ms."""
+TURN_S = 0.01
+"""CPU time of a turn, a quarter of the heartbeat period. With wall-clock time, a process on a
+shared processor could end its turn without having handled anything."""
+SHORT_TURN_S = 0.001
+"""The part of a turn for waiting connections, unless most sources wait with few requests on each
+connection. A write of another client waits for it at each message between the trackers. For a crowd
+longer turns have less overhead, and nobody is ahead of it, unless its requests take longer than
+:data:`SLICE_S`."""
+SHARED_TURN_S = 0.0005
+"""The same while several sources use the tracker. Half as long costs a flood up to 45 % more CPU
+per request."""
+SHARED_FOR_S = 0.05
+"""They do if requests of two sources were handled within this time."""
+FREE_SHARE = 0.25
+"""The first part of a turn, in which CPU time is not measured."""
+LOOK_EVERY = 8
+"""Requests between two checks of the clock."""
+LOOK_S = 0.0005
+"""After a request that took longer, the clock is checked at once."""
+
+CREDIT_S = TURN_S
+"""The largest advantage after an idle period."""
+SLICE_S = 0.0005
+"""Time for a waiting connection before the next one is served."""
+CALM_AFTER = 32
+"""A source floods no more when so many of its connections were served within their slices."""
+RESTED_MAX = 1024
+_numbers = count()
+
+
+class Share:
+    """The time used by the connections of one source."""
+
+    __slots__ = (
+        "connections",
+        "floods",
+        "further_s",
+        "now_s",
+        "queued",
+        "source",
+        "turn",
+        "used_s",
+        "waiting",
+    )
+
+    def __init__(self, source: str, used_s: float) -> None:
+        self.source = source
+        self.connections = 0
+        self.used_s = used_s
+        self.now_s = 0.0
+        """Virtual time among its connections."""
+        self.queued = False
+        self.floods = 0
+        """Above 0: its connections had more requests than fit into a slice, lately. A single
+        request on each of many connections does not count."""
+        self.turn = 0
+        self.further_s = 0.0
+        """Time used in that turn for all but the first request of each connection."""
+        self.waiting: list[tuple[float, int, ScheduledConnection]] = []
+
+
+class ScheduledConnection(Protocol):
+    """A connection that takes turns."""
+
+    share: Share
+    used_s: float
+    """In the virtual time of its source."""
+    queued: bool
+
+    def handle(self) -> None:
+        """Handle received requests, as far as :meth:`TurnBudget.may_handle` allows."""
+
+    def flush(self) -> None: ...
+
+    def receive(self) -> None:
+        """Go on reading from the socket."""
+
+
+class TurnBudget:
+    """Shared by the connections of one tracker: the time of a turn, a receive buffer, and the time
+    at which replies are sent."""
+
+    def __init__(
+        self,
+        loop: AbstractEventLoop,
+        boundary: Boundary | None = None,
+        consensus_first: Callable[[], object] = lambda: None,
+    ) -> None:
+        """``consensus_first()``: do now what consensus is to do soon."""
+        self._consensus_first = consensus_first
+        self._boundary = boundary or Boundary()
+        self.buffer = bytearray(RECEIVE_BYTES)
+        self.view = memoryview(self.buffer)
+        self._loop = loop
+        self._ends_s: float | None = None
+        """The CPU time at which the turn ends; None: not determined yet."""
+        self._not_before_s = 0.0
+        """The time until which CPU time is not measured."""
+        self._left = 0
+        self._over = False
+        self._asked = False
+        self._had_long = False
+        """See :meth:`note_long`."""
+        self._turn = 0
+        """Number of the current turn."""
+        self._answered: list[ScheduledConnection] = []
+        self._receiving: deque[ScheduledConnection] = deque()
+        self._now_s = 0.0
+        """Virtual time among the sources."""
+        self._shares: dict[str, Share] = {}
+        self._rested: dict[str, float] = {}
+        """Time used by sources without a connection, in case they connect again."""
+        self._waiting: list[tuple[float, int, Share]] = []
+        self._flooding = 0
+        """Sources that flood."""
+        self._left_over = 0
+        """Sources whose requests did not fit into the last turn."""
+        self._first_new = 0
+        """They have lower numbers in :attr:`_waiting` than this."""
+        self._serving: ScheduledConnection | None = None
+        self._handled: ScheduledConnection | None = None
+        self._slice_s = 0.0
+        """Time used by :attr:`_handled`, the last connection that was handled, without a break."""
+        self._latest: Share | None = None
+        """The source of the last request, and when it was another one than before."""
+        self._changed_s = -SHARED_FOR_S
+
+    # -- sources ---------------------------------------------------------------------------------
+
+    def share_of(self, source: str) -> Share:
+        """Register a connection of ``source``; :meth:`left` unregisters it."""
+        share = self._shares.get(source)
+        if share is None:
+            share = self._shares[source] = Share(source, self._rested.pop(source, self._now_s))
+        share.connections += 1
+        return share
+
+    def left(self, share: Share) -> None:
+        """A connection of this source is closed."""
+        share.connections -= 1
+        if not share.connections:
+            del self._shares[share.source]
+            self._set_floods(share, 0)
+            if share.used_s > self._now_s:
+                self._rested[share.source] = share.used_s
+                if len(self._rested) > RESTED_MAX:
+                    del self._rested[next(iter(self._rested))]
+
+    @property
+    def crowded(self) -> bool:
+        """Whether a request should take as little time as possible: some source has more than fits
+        into a turn, or this turn had a long request."""
+        return self._had_long or self._left_over > 0 or self._flooding > 0
+
+    def note_long(self) -> None:
+        """The request that is being handled takes longer than a turn. Whatever else has arrived
+        waits, and then those who used least time go first."""
+        self._had_long = True
+        if not self._asked:
+            self._ask()
+
+    # -- one turn --------------------------------------------------------------------------------
+
+    def may_handle(self, connection: ScheduledConnection) -> bool:
+        """Whether another request fits into this turn. If not, the connection is called again
+        later."""
+        serving, share = connection is self._serving, connection.share
+        if serving or not (share.floods or self._had_long):  # else it waits with the others
+            self._left -= 1
+            if self._left >= 0:
+                return True
+            had_its_part = connection is self._handled and self._slice_s >= SLICE_S
+            if serving and not self._waiting:
+                had_its_part = False
+            if not had_its_part and self._has_time():
+                return True
+        self.handle_later(connection)
+        return False
+
+    def _has_time(self) -> bool:
+        if self._over:
+            return False
+        if not self._asked:
+            self._ask()
+        self._left = 0
+        if self._is_over():
+            self._over = True
+            return False
+        self._left = LOOK_EVERY - 1
+        return True
+
+    def _is_over(self) -> bool:
+        """Reading the CPU time is a system call, and most turns are short. So the first part of a
+        turn is measured by the wall clock, which CPU time cannot exceed."""
+        now_s = self._loop.time()
+        if now_s < self._not_before_s:
+            return False
+        used_s = time.thread_time()
+        if self._ends_s is None:
+            self._ends_s = used_s + TURN_S * (1 - FREE_SHARE)
+        self._not_before_s = now_s + self._ends_s - used_s
+        return used_s >= self._ends_s
+
+    def used(self, connection: ScheduledConnection, took_s: float) -> None:
+        """Charge ``took_s`` to ``connection``, which was handled without waiting."""
+        if took_s > LOOK_S:
+            self._left = 0
+        if connection is not self._handled:
+            self._handled, self._slice_s = connection, 0.0
+        elif connection is not self._serving:
+            self._used_further(connection.share, took_s)
+        self._slice_s += took_s
+        if self._slice_s >= SLICE_S:
+            self._left = 0
+        if connection is self._serving:
+            return  # charged in _serve
+        if connection.share is not self._latest:
+            self._take_note(connection.share)
+        # Without max(), which would take a sixth of the time here.
+        share, begun_s = connection.share, self._now_s - CREDIT_S
+        if begun_s < share.used_s:
+            begun_s = share.used_s
+            if begun_s > self._now_s:
+                self._now_s = begun_s
+        share.used_s = begun_s + took_s
+        begun_s = share.now_s - CREDIT_S
+        if begun_s < connection.used_s:
+            begun_s = connection.used_s
+            if begun_s > share.now_s:
+                share.now_s = begun_s
+        connection.used_s = begun_s + took_s
+
+    def _take_note(self, share: Share) -> None:
+        """A request of another source than before is handled."""
+        if self._latest is not None:
+            self._changed_s = self._loop.time()
+        self._latest = share
+
+    def _used_further(self, share: Share, took_s: float) -> None:
+        if share.turn != self._turn:
+            share.turn, share.further_s = self._turn, 0.0
+        share.further_s += took_s
+        if share.further_s >= SLICE_S:
+            self._set_floods(share, CALM_AFTER)
+
+    # -- waiting connections ---------------------------------------------------------------------
+
+    def handle_later(self, connection: ScheduledConnection) -> None:
+        """Call :meth:`~ScheduledConnection.handle` at the connection's next turn."""
+        if connection.queued:
+            return
+        connection.queued = True
+        if connection is not self._serving:
+            self._enqueue(connection)
+        if not self._asked:
+            self._ask()
+
+    def _enqueue(self, connection: ScheduledConnection) -> None:
+        share = connection.share
+        connection.used_s = max(connection.used_s, share.now_s - CREDIT_S)
+        heappush(share.waiting, (connection.used_s, next(_numbers), connection))
+        self._enqueue_share(share)
+
+    def _enqueue_share(self, share: Share) -> None:
+        if share.waiting and not share.queued:
+            share.queued = True
+            tag_s = max(share.used_s, self._now_s - CREDIT_S)
+            heappush(self._waiting, (tag_s, next(_numbers), share))
+
+    def _ask(self) -> None:
+        """Begin a turn."""
+        self._asked = True
+        self._over, self._left = False, 0
+        self._not_before_s = self._loop.time() + TURN_S * FREE_SHARE
+        self._ends_s = None
+        # The loop calls due timers after everything that arrived.
+        self._loop.call_at(self._loop.time(), self._next)
+
+    def _next(self) -> None:
+        """Serve those that wait, then leave the rest of the turn to what arrives next."""
+        self._asked = self._over = self._had_long = False
+        self._left = 0
+        self._turn += 1
+        self._handled = None
+        if self._waiting:
+            self._ask()
+            begun_s = time.thread_time()
+            self._serve_waiting(begun_s)
+            self._over, self._left = False, 0
+            self._ends_s = begun_s + TURN_S
+        self._left_over, self._first_new = len(self._waiting), next(_numbers)
+
+    def _serve_waiting(self, begun_s: float) -> None:
+        """Serve them for their part of a turn, at least one request."""
+        crowd = 2 * (self._left_over - self._flooding) > len(self._shares)
+        shared = self._loop.time() < self._changed_s + SHARED_FOR_S
+        short_s = SHARED_TURN_S if shared else SHORT_TURN_S
+        self._ends_s = begun_s + (TURN_S if crowd else short_s)
+        short_ends_s = begun_s + short_s
+        self._not_before_s = 0.0
+        self._left = 1
+        all_new = True
+        while self._waiting:
+            if all_new and self._waiting[0][1] < self._first_new:
+                all_new = False
+                self._flush()
+                self._boundary.guard("consensus", self._consensus_first)
+                now_s = time.thread_time()
+                self._ends_s += now_s - begun_s
+                short_ends_s += now_s - begun_s
+                begun_s = now_s
+            before_s, begun_s = begun_s, self._serve(begun_s)
+            if begun_s - before_s >= SLICE_S and self._ends_s > short_ends_s:
+                self._ends_s, self._not_before_s = short_ends_s, 0.0
+            if not self._has_time():
+                return
+
+    def _serve(self, begun_s: float) -> float:
+        """Serve the connection that used least time. Takes and returns the CPU time."""
+        tag_s, _, share = heappop(self._waiting)
+        share.queued = False
+        self._now_s = max(self._now_s, tag_s)
+        began_s, _, connection = heappop(share.waiting)
+        share.now_s = max(share.now_s, began_s)
+        connection.queued = False
+        if share is not self._latest:
+            self._take_note(share)
+        self._serving = self._handled = connection
+        self._slice_s = 0.0
+        self._boundary.guard("connection", connection.handle)
+        self._serving = None
+        now_s = time.thread_time()
+        share.used_s = tag_s + now_s - begun_s
+        connection.used_s = began_s + now_s - begun_s
+        if connection.queued:
+            self._enqueue(connection)
+        if connection.queued and now_s - begun_s >= SLICE_S / 2:
+            self._set_floods(share, CALM_AFTER)
+        elif share.floods:
+            self._set_floods(share, share.floods - 1)
+        self._enqueue_share(share)
+        return now_s
+
+    def _set_floods(self, share: Share, floods: int) -> None:
+        if not share.connections:
+            floods = 0  # its last request was handled after it had left
+        self._flooding += (floods > 0) - (share.floods > 0)
+        share.floods = floods
+
+    # -- long requests ---------------------------------------------------------------------------
+
+    def receive_later(self, connection: ScheduledConnection) -> None:
+        """Call :meth:`~ScheduledConnection.receive` in the next turn, or later if many wait."""
+        if not self._receiving:
+            self._loop.call_soon(self._receive)
+        self._receiving.append(connection)
+
+    def _receive(self) -> None:
+        for _ in range(min(RECEIVING_MAX, len(self._receiving))):
+            self._boundary.guard("receive", self._receiving.popleft().receive)
+        if self._receiving:
+            self._loop.call_soon(self._receive)
+
+    # -- replies ---------------------------------------------------------------------------------
+
+    def flush_later(self, connection: ScheduledConnection) -> None:
+        """Call :meth:`~ScheduledConnection.flush` at the end of this turn."""
+        if not self._answered:
+            self._loop.call_soon(self._flush)
+        self._answered.append(connection)
+
+    def _flush(self) -> None:
+        answered, self._answered = self._answered, []
+        for connection in answered:
+            self._boundary.guard("flush", connection.flush)

@@ -1,0 +1,25 @@
+"""General tools for trackers, clients and peers. They decide nothing about files or consensus, so
+you can read the core without them.
+
+These packages reach the outside:
+
+* :mod:`.net` opens sockets and TLS connections, and limits how many stay open.
+* :mod:`.http` is a small HTTP server.
+* :mod:`.system` handles signals, streams, descriptors and durable files.
+* :mod:`.output` prints what commands and logs show.
+
+These modules keep the public API strict and compatible:
+
+* :mod:`.arguments` checks the arguments of a call, and :mod:`.unused` warns about an ignored
+  result.
+* :mod:`.values` parses sizes, rates and durations as people type them.
+  :mod:`.switch_settings` parses the settings of switch commands.
+* :mod:`.exports` imports a public name at its first use.
+* :mod:`.deprecated` keeps former names working, and :mod:`.former_modules` former module paths.
+
+The others are small helpers:
+
+* :mod:`.boundary` keeps an unexpected exception from stopping a tracker.
+* :mod:`.structs` makes dataclasses that are quick to import.
+* :mod:`.backoff` computes the pauses between retries, and :mod:`.histogram` counts durations.
+"""

@@ -1,0 +1,49 @@
+"""The public names of a package, each imported when it is first used.
+
+So ``import tracker_raft.errors`` loads no client, and a command starts before its modules are
+imported (:mod:`tracker_raft.support.system.entry`).
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Mapping
+from importlib import import_module
+from typing import Any
+
+
+def attach(
+    package: str, names: Mapping[str, str], renamed: Mapping[str, str] | None = None
+) -> tuple[Callable[[str], Any], Callable[[], list[str]], list[str]]:
+    """``__getattr__``, ``__dir__`` and ``__all__`` of ``package``.
+
+    ``names``: by module of the package, the public names that it holds, divided by spaces.
+    ``renamed``: the successor of each deprecated name.
+    """
+    successors = renamed or {}
+    module_of = {name: module for module, held in names.items() for name in held.split()}
+
+    def get(name: str) -> Any:
+        if name in module_of:
+            value = getattr(import_module(f"{package}.{module_of[name]}"), name)
+            setattr(sys.modules[package], name, value)
+            return value
+        if name in successors:
+            # ``import *`` fetches every name: warn only code that mentions this one.
+            if name in sys._getframe(1).f_code.co_names:
+                from tracker_raft.support.deprecated import warn
+
+                warn(f"{package}.{name}", successors[name])
+            return get(successors[name])
+        if not name.startswith("_"):
+            try:
+                return import_module(f"{package}.{name}")
+            except ModuleNotFoundError as error:
+                if error.name != f"{package}.{name}":
+                    raise
+        raise AttributeError(f"module {package!r} has no attribute {name!r}")
+
+    def listed() -> list[str]:
+        return sorted({*vars(sys.modules[package]), *module_of})
+
+    return get, listed, sorted({*module_of, *successors})

@@ -1,0 +1,95 @@
+"""Lets programs import modules by the paths that earlier releases gave them.
+
+Programs and pickles name modules that have moved since. :data:`SUCCESSORS` is the one table of
+those moves, for both packages. A former path gives the very same module object as its successor, so
+``isinstance`` and patched attributes work across the two.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Final
+
+
+def _moved(names: str, *, out_of: str, into: str) -> dict[str, str]:
+    return {f"{out_of}.{name}": f"{into}.{name}" for name in names.split()}
+
+
+SUCCESSORS: Final = {
+    # The paths of 0.3.0.
+    **_moved(
+        "announce delta download fetcher origin protocol swarm upload",
+        out_of="peer",
+        into="peer.transfer",
+    ),
+    **_moved("fsspec hub", out_of="peer", into="peer.gateways"),
+    "peer.agent_client": "peer.agent.client",
+    "peer.content_store": "peer.store",
+    "peer.local": "peer.store.local",
+    "peer.storage": "peer.files",
+    # The paths of 0.4.0.
+    **_moved("backup doctor monitoring", out_of="tracker_raft", into="tracker_raft.admin"),
+    **_moved(
+        "arguments backoff boundary deprecated exports histogram http net output structs "
+        "switch_settings system unused values",
+        out_of="tracker_raft",
+        into="tracker_raft.support",
+    ),
+    **_moved(
+        "at_exit boundary collector counters former_limits http_thread throttle",
+        out_of="peer",
+        into="peer.support",
+    ),
+    "tracker_raft.admin.doctor.copies": "tracker_raft.admin.doctor.missing_copies",
+    "tracker_raft.raft.turns": "tracker_raft.raft.wakeups",
+    "tracker_raft.server.fair_turns": "tracker_raft.server.time_slices",
+    "tracker_raft.wire": "tracker_raft.protocol.wire",
+    "peer.agent.client": "peer.support.agent_socket",
+    "peer.agent.copies": "peer.agent.copy_reports",
+    "peer.former_modules": "tracker_raft.support.former_modules",
+    "peer.monitoring": "peer.transfer.monitoring",
+    "peer.support.agent_socket.fetching": "peer.fetching.through_agent",
+    "peer.support.agent_socket.reading": "peer.fetching.agent_file",
+    "peer.support.agent_socket.stored_file": "peer.fetching.stored_file",
+    "peer.transfer.announce.copies": "peer.transfer.announce.other_seeders",
+    "peer.transfer.download.copies": "peer.transfer.download.equal_pieces",
+    "peer.transfer.fetcher": "peer.fetching",
+}
+"""The modules inside a package move with it. A successor may have a successor of its own."""
+
+
+def successor_of(name: str) -> str | None:
+    """Where the module ``name`` has moved, or None if it has not."""
+    former = name
+    while former not in SUCCESSORS:
+        former, dot, _ = former.rpartition(".")
+        if not dot:
+            return None
+    return SUCCESSORS[former] + name.removeprefix(former)
+
+
+class FormerModules:
+    """A finder and loader for :data:`sys.meta_path`."""
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if (successor := successor_of(name)) is None:
+            return None
+        return ModuleSpec(name, self, loader_state=successor)  # type: ignore[arg-type]
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        assert module.__spec__ is not None
+        sys.modules[module.__name__] = import_module(module.__spec__.loader_state)
+
+
+def install() -> None:
+    """The finder goes first, because another one would load the file of a module a second time."""
+    sys.meta_path.insert(0, FormerModules())

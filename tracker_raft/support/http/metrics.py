@@ -1,0 +1,50 @@
+"""The table of metrics of a process: what each is called, what it means, and how it is read. Pure.
+
+Names follow the conventions of Prometheus: base units, and counters end with ``_total``. Labels
+have few values, which nobody outside of the cluster can choose.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from enum import StrEnum
+from typing import Generic, TypeVar
+
+from tracker_raft.support.histogram import Histogram
+from tracker_raft.support.structs import dataclass
+
+State = TypeVar("State", contravariant=True)
+Reading = float | Histogram | Mapping[str, float] | None
+"""A value, a value for each value of the label, or none at present."""
+
+
+class MetricKind(StrEnum):
+    GAUGE = "gauge"
+    COUNTER = "counter"
+    HISTOGRAM = "histogram"
+
+
+@dataclass(frozen=True, slots=True)
+class Metric(Generic[State]):
+    """One row."""
+
+    name: str
+    help: str
+    read: Callable[[State], Reading]
+    label: str = ""
+    is_histogram: bool = False
+
+    @property
+    def kind(self) -> MetricKind:
+        if self.is_histogram:
+            return MetricKind.HISTOGRAM
+        return MetricKind.COUNTER if self.name.endswith("_total") else MetricKind.GAUGE
+
+
+def documented(metrics: Iterable[Metric[State]]) -> str:
+    """The table for ``docs/metrics.md``."""
+    rows = ["| metric | meaning |", "|---|---|"]
+    for one in metrics:
+        label = f"{{{one.label}}}" if one.label else ""
+        rows.append(f"| `{one.name}{label}` | {'histogram: ' * one.is_histogram}{one.help} |")
+    return "\n".join(rows) + "\n"

@@ -1,0 +1,392 @@
+"""The accept loop of a tracker's ports.
+
+asyncio's own loop accepts the whole backlog at once, makes a transport for each connection before
+it receives a byte, and after EMFILE logs a traceback for every connection in the backlog. This one:
+
+* accepts and opens a few connections per turn of the event loop, so that many new ones do not delay
+  others;
+* spends only a descriptor on a connection until its first byte arrives. 0x00 begins a frame (frames
+  are shorter than 16 MiB), 0x16 begins TLS. A port accepts one of them or both; its refusals are
+  constant. Without TLS the protocol gets the bytes, whatever they are;
+* begins TLS handshakes one at a time (:mod:`tracker_raft.support.net.handshakes`);
+* closes connections that send no hello in time (:mod:`tracker_raft.support.net.admission`);
+* pauses with exponential back-off when the system is out of descriptors or memory, and logs that at
+  a limited rate. No error here ends the loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from tracker_raft.config import Address
+from tracker_raft.errors import BadRequest, Forbidden, P2PError
+from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.net import sockets
+from tracker_raft.support.net.admission import NO_HELLO, Admission, Place, source_of
+from tracker_raft.support.net.handshakes import HandshakeQueue
+from tracker_raft.support.net.local_users import LocalUsers
+from tracker_raft.support.net.tcp import GONE, TLS_FIRST_BYTE, TLS_REFUSAL
+from tracker_raft.support.net.tls import TlsTransport, explain
+from tracker_raft.support.output.rare_log import RareLog
+from tracker_raft.support.system.descriptors import SHORT, Spare
+
+log = logging.getLogger(__name__)
+
+NEW_EVERY_S = 0.001
+"""A turn of the event loop accepts one connection, and one more for each millisecond since the last
+one. The same for opening those without TLS. Together that takes about 0.25 ms for each."""
+NEW_AT_ONCE = 8
+"""The most in one turn, after a long one."""
+PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 1.0
+"""Pause after the system ran out of descriptors or memory; doubles each time in a row."""
+STALL_S = 0.5
+"""A timer that comes so late shows that this process was stopped or overloaded."""
+READ_BYTES = 4096
+CLEAR_REFUSAL = (
+    "this tracker needs a certificate; get an invitation from an operator of the cluster, and run "
+    "'p2p-cluster join' with it"
+)
+"""For connections without TLS. The same for everyone: it tells nothing about the tracker."""
+HANDSHAKE_EVERY_S = 0.004
+"""Time from the begin of one handshake to the next, so that the loop has most of its time for
+others."""
+HANDSHAKES_AT_ONCE = 4
+"""So many begin together when the loop comes late, as on a busy machine. Otherwise half handshakes
+at a low rate would keep others out."""
+UNIX = "unix"
+"""The source of all connections to a Unix socket."""
+
+Factory = Callable[[Place], asyncio.BaseProtocol]
+"""Makes the protocol of a connection. It must set ``place.holder``, call :meth:`Acceptor.greet`
+after the hello, and call :meth:`Acceptor.leave` when the connection is closed."""
+
+
+class PendingConnection:
+    """A connection without a protocol: it has sent nothing yet, or its TLS handshake goes on."""
+
+    __slots__ = ("_acceptor", "begins_tls", "place", "socket", "tls")
+    place: Place
+
+    def __init__(self, acceptor: Acceptor, connection: socket.socket) -> None:
+        self._acceptor = acceptor
+        self.socket = connection
+        self.begins_tls = False
+        self.tls: TlsTransport | None = None
+
+    def idle_since_s(self) -> float | None:
+        return None
+
+    def has_asked(self) -> bool:
+        return False
+
+    def give_up(self, error: P2PError) -> None:
+        if self.tls is not None:
+            self.tls.abort()
+        else:
+            self._acceptor.refuse(self, error)
+
+    def first_byte(self) -> None:
+        """Called when the socket has data, or was closed."""
+        self._acceptor.opened(self)
+
+
+class Acceptor:
+    """One port. ``says`` encodes a refusal; if it returns no bytes, the connection is just
+    closed. ``tls`` returns the context for a connection that begins TLS; None: it is refused.
+    ``clear``: whether others are accepted."""
+
+    def __init__(
+        self,
+        admission: Admission,
+        factory: Factory,
+        *,
+        what: str,
+        says: Callable[[P2PError], bytes] = lambda error: b"",
+        tls: Callable[[], ssl.SSLContext | None] = lambda: None,
+        clear: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self.admission = admission
+        self.sockets: list[socket.socket] = []
+        self._factory = factory
+        self._what = what
+        self._says = says
+        self._tls = tls
+        self._clear = clear
+        self._loop = asyncio.get_running_loop()
+        self._waiting: dict[socket.socket, PendingConnection] = {}
+        self._ready_to_open: HandshakeQueue[PendingConnection] = HandshakeQueue()
+        self._next_opening: asyncio.TimerHandle | None = None
+        self._opening_due_s = 0.0
+        self._accepted_s = 0.0
+        self._local_users = LocalUsers()
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._spare = Spare()
+        self._retries = 0
+        self._resume: asyncio.TimerHandle | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._closed = False
+        self._rare_log = RareLog(self._loop.time)
+
+    async def listen(self, address: Address, *, backlog: int = 128) -> None:
+        """Open the port. Raises ``OSError`` if that fails; then nothing is open."""
+        self.serve(await sockets.listeners(address, backlog=backlog))
+
+    def serve(self, listening: list[socket.socket]) -> None:
+        """Accept connections of sockets that listen already."""
+        self.sockets = listening
+        self._local_users.open()
+        for listener in self.sockets:
+            self._loop.add_reader(listener, self._ready, listener)
+
+    def close(self) -> None:
+        """Stop accepting and close pending connections. Established ones stay open."""
+        if self._closed:
+            return
+        self._closed = True
+        for timer in (self._resume, self._timer, self._next_opening):
+            if timer is not None:
+                timer.cancel()
+        for listener in self.sockets:
+            self._loop.remove_reader(listener)
+            listener.close()
+        for connection, pending in list(self._waiting.items()):
+            self.admission.leave(pending.place)
+            self._close(connection)
+        for task in self._tasks:
+            task.cancel()
+        self._spare.close()
+        self._local_users.close()
+
+    # -- accepting -------------------------------------------------------------------------------
+
+    def _ready(self, listener: socket.socket) -> None:
+        now_s = self._loop.time()
+        count = _due(now_s - self._accepted_s, NEW_EVERY_S, NEW_AT_ONCE)
+        self._accepted_s = now_s
+        for _ in range(count):
+            try:
+                connection, remote = listener.accept()
+            except OSError as error:
+                if error.errno in SHORT:
+                    self._out_of(listener, error)
+                elif error.errno not in GONE:
+                    self._problem(f"cannot accept a connection: {error}")
+                    self._rest()
+                return
+            self._retries = 0
+            try:
+                self._accepted(connection, str(remote[0]) if remote else UNIX)
+            except Exception as error:  # noqa: BLE001 the boundary: affects this connection only
+                connection.close()
+                self._problem(f"a connection was not accepted: {error!r}")
+
+    def _accepted(self, connection: socket.socket, host: str) -> None:
+        connection.setblocking(False)
+        pending = PendingConnection(self, connection)
+        source = self._local_users.source_of(connection, source_of(host))
+        pending.place, victim = self.admission.admit(source, self._loop.time(), pending)
+        self._waiting[connection] = pending
+        # By number: with the socket, asyncio formats it for an error that nobody sees.
+        self._loop.add_reader(connection.fileno(), pending.first_byte)
+        if victim is not None:
+            limit = self.admission.limits.pending_max
+            why = f"{NO_HELLO} yet, and over {limit} others are pending"
+            victim.holder.give_up(BadRequest(why))
+        if self._timer is None:
+            self._arm()
+
+    def opened(self, pending: PendingConnection) -> None:
+        """The first byte has arrived: let the connection wait for its protocol, and its TLS
+        handshake if there is one, or refuse it."""
+        connection = pending.socket
+        try:
+            first = connection.recv(1, socket.MSG_PEEK)
+        except (BlockingIOError, InterruptedError):
+            return
+        except OSError:
+            first = b""
+        pending.begins_tls = first == TLS_FIRST_BYTE
+        accepted = self._tls() is not None if pending.begins_tls else self._clear()
+        if not first or not accepted:
+            self.admission.leave(pending.place)
+            if first:
+                connection.recv(READ_BYTES)  # closing with unread data could discard the refusal
+                clear = self._says(Forbidden(CLEAR_REFUSAL))
+                self._send(connection, TLS_REFUSAL if pending.begins_tls else clear)
+            self._close(connection)
+        else:
+            self._loop.remove_reader(connection.fileno())
+            self._ready_to_open.add(pending)
+            if self._next_opening is None:
+                self._opening_due_s = self._loop.time()
+                self._open_some()
+
+    def _open_some(self) -> None:
+        """Open the connections that are due, and the next ones a little later."""
+        if not self._ready_to_open:
+            self._next_opening = None
+            return
+        late_s, after_s = self._loop.time() - self._opening_due_s, 0.0
+        count = _due(late_s, NEW_EVERY_S, NEW_AT_ONCE)
+        if self._tls() is not None:
+            after_s = HANDSHAKE_EVERY_S
+            count = _due(late_s, HANDSHAKE_EVERY_S, HANDSHAKES_AT_ONCE)
+        for _ in range(count):
+            if (pending := self._ready_to_open.pop()) is not None:
+                self._open(pending)
+        self._opening_due_s = self._loop.time() + after_s
+        self._next_opening = self._loop.call_at(self._opening_due_s, self._open_some)
+
+    def _open(self, pending: PendingConnection) -> None:
+        """Hand the connection to its protocol, after the TLS handshake if there is one."""
+        connection = pending.socket
+        del self._waiting[connection]
+        try:
+            made = self._factory(pending.place)
+            if pending.begins_tls and (context := self._tls()) is not None:
+                assert isinstance(made, asyncio.BufferedProtocol)
+                shaken = partial(self._shaken, pending)
+                made = pending.tls = TlsTransport(context, made, shaken, server_side=True)
+            task = self._loop.create_task(self._connect(made, connection, pending.place))
+        except Exception as error:  # noqa: BLE001 the boundary: affects this connection only
+            self.admission.leave(pending.place)
+            connection.close()
+            self._problem(f"a connection was not opened: {error!r}")
+            return
+        self._tasks.add(task)
+        task.add_done_callback(partial(self._connected, connection, pending.place))
+
+    def _connected(self, connection: socket.socket, place: Place, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if task.cancelled():  # perhaps before its first step, so that it has closed nothing
+            self.admission.leave(place)
+            connection.close()
+
+    def _shaken(self, pending: PendingConnection, error: Exception | None) -> None:
+        """The TLS handshake is over: it succeeded, failed, or the place was given to another
+        connection."""
+        pending.tls = None  # they refer to each other: no cycle is left to the collector
+        if error is None or pending.place.left:
+            return
+        self.admission.leave(pending.place)
+        if (more := self._rare_log.due("handshake")) is not None:
+            reason, source = explain(error), pending.place.source
+            log.info("%s: no TLS connection with %s: %s%s", self._what, source, reason, more)
+
+    async def _connect(
+        self, made: asyncio.BaseProtocol, connection: socket.socket, place: Place
+    ) -> None:
+        try:
+            await self._loop.connect_accepted_socket(lambda: made, connection)
+        except BaseException as error:
+            self.admission.leave(place)
+            connection.close()
+            if not isinstance(error, OSError):
+                raise
+
+    # -- places ----------------------------------------------------------------------------------
+
+    def greet(self, place: Place) -> None:
+        """The connection sent its hello. Raises :class:`Busy` if the limit is reached."""
+        victim = self.admission.greet(place, self._loop.time())
+        if victim is not None:
+            victim.holder.give_up(self.admission.made_room())
+
+    def leave(self, place: Place) -> None:
+        """The connection is closed."""
+        self.admission.leave(place)
+
+    def _arm(self) -> None:
+        due_s = self.admission.next_due_s()
+        self._timer = None if due_s is None else self._loop.call_at(due_s, self._expire, due_s)
+
+    def _expire(self, due_s: float) -> None:
+        """After a stall, hellos may lie unread, so their connections get that time back once."""
+        if (late_s := self._loop.time() - due_s) < STALL_S:
+            self._overdue()
+        else:
+            grace_s = min(late_s, self.admission.limits.hello_s)
+            self._timer = self._loop.call_later(grace_s, self._overdue)
+
+    def _overdue(self) -> None:
+        late = f"{NO_HELLO} in time" if self._clear() else f"{NO_HELLO} with a certificate in time"
+        try:
+            for place in self.admission.overdue(self._loop.time()):
+                place.holder.give_up(BadRequest(late))
+        finally:
+            self._arm()
+
+    def refuse(self, pending: PendingConnection, error: P2PError) -> None:
+        """Close a pending connection, without waiting. It gets the reason if it is in the clear.
+
+        One that is being handed to its protocol belongs to a transport already. The protocol closes
+        it, because its place is left.
+        """
+        self._ready_to_open.discard(pending)
+        if pending.socket not in self._waiting:
+            return
+        if self._clear() and not pending.begins_tls:
+            self._send(pending.socket, self._says(error))
+        self._close(pending.socket)
+
+    def _send(self, connection: socket.socket, data: bytes) -> None:
+        with suppress(OSError):  # closed, or its buffer is full
+            if data:
+                connection.send(data)
+
+    def _close(self, connection: socket.socket) -> None:
+        if (pending := self._waiting.pop(connection, None)) is not None:
+            self._loop.remove_reader(connection.fileno())
+            del pending.place  # they refer to each other: no cycle is left to the collector
+        connection.close()
+
+    # -- errors ----------------------------------------------------------------------------------
+
+    def _out_of(self, listener: socket.socket, error: OSError) -> None:
+        """The system is out of descriptors or memory: close the first waiting connection, and
+        pause."""
+        self._problem(f"cannot accept connections: {error.strerror}")
+        with self._spare.lent():
+            try:
+                connection, _ = listener.accept()
+            except OSError:
+                pass
+            else:
+                connection.close()
+        self._rest()
+
+    def _rest(self) -> None:
+        """Pause accepting."""
+        for listener in self.sockets:
+            self._loop.remove_reader(listener)
+        if self._resume is None:
+            pause_s = backoff_s(self._retries, PAUSE_MIN_S, PAUSE_MAX_S)
+            self._resume = self._loop.call_later(pause_s, self._again)
+            self._retries += 1
+
+    def _again(self) -> None:
+        self._resume = None
+        self._spare.take()
+        for listener in self.sockets:
+            self._loop.add_reader(listener, self._ready, listener)
+
+    def _problem(self, text: str) -> None:
+        """Log a problem, at a limited rate."""
+        if (more := self._rare_log.due("problem")) is not None:
+            log.warning("%s: %s%s", self._what, text, more)
+
+    def __repr__(self) -> str:
+        return f"<Acceptor {self._what} {self.admission!r}>"
+
+
+def _due(late_s: float, every_s: float, most: int) -> int:
+    """How many connections to take now, so that long turns of the event loop take more than short
+    ones."""
+    return min(1 + int(late_s / every_s), most)

@@ -1,0 +1,308 @@
+"""Admission of connections at a port: limits, and which connection is closed for a new one. Pure.
+
+All ports (clients, Raft, peers) use this policy. A connection is *pending* until its hello, and
+*greeted* afterwards. Both kinds have a limit, shared fairly among the sources of the connections. A
+source is an IPv4 address, or the /64 network of an IPv6 address.
+
+Rules
+-----
+* A new connection is always accepted as pending. At the limit, the oldest pending connection of the
+  source with the most is closed. So a client that sends its hello at once is served, however many
+  half-open connections others hold.
+* After its hello a connection needs a free place. At the limit, one connection is closed for it, of
+  the source with the most places:
+
+  * If that source has at least two places more than the new connection's source: any, idle ones
+    first.
+  * Otherwise: one of the newest that sent no request for ``idle_s``, or one of the oldest that was
+    idle for ``rest_s``. Only a few connections of a source are replaced at a time.
+  * If there is none, the new connection is refused with ``busy``.
+* ``kept`` places of each kind are reserved for the sources that ``is_kept`` selects: the members on
+  the Raft port, this machine on the client port.
+
+One source may use all places while no other needs them. On one machine, all clients are 127.0.0.1.
+
+What to re-check when you change it: no step may iterate over all connections. ``LOOKS_MAX`` limits
+the search for an idle one at either end; busy ones found at the front move to the end.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Callable
+from itertools import islice
+from typing import Protocol
+
+from tracker_raft.errors import Busy, P2PError
+from tracker_raft.support.net.budgets import BudgetUse
+from tracker_raft.support.structs import dataclass
+
+LOOKS_MAX = 16
+NO_HELLO = "no hello"
+"""Begins the refusal of a connection whose hello came too late. Clients try again after it."""
+BUSY_RETRY_S = 1.0
+PACE = 100
+"""A source may replace 1/100 of all places with its own new connections per ``idle_s``."""
+
+
+@dataclass(frozen=True, slots=True)
+class AdmissionLimits:
+    """The limits of one port."""
+
+    places_max: int
+    """Connections after their hello."""
+    pending_max: int
+    """Connections before their hello, in addition."""
+    kept: int = 0
+    """Places of each kind that are reserved."""
+    hello_s: float = 5.0
+    """Time from accept to hello."""
+    idle_s: float = 1.0
+    """After this time without any request a connection may be closed for a new one."""
+    rest_s: float = 10.0
+    """The same since the last request of a connection that sent some."""
+
+
+class Holder(Protocol):
+    """A connection that holds a place."""
+
+    def idle_since_s(self) -> float | None:
+        """The time of its last request; None: a request is in progress."""
+
+    def has_asked(self) -> bool:
+        """Whether it sent a request after its hello."""
+
+    def give_up(self, error: P2PError) -> None:
+        """Send ``error`` and close. :meth:`Admission.leave` then frees the place as usual."""
+
+
+class Place:
+    """The place of one connection. Whoever accepts the connection sets ``holder``."""
+
+    __slots__ = ("greeted", "holder", "kept", "left", "since_s", "source")
+
+    def __init__(self, source: str, since_s: float, holder: Holder, *, kept: bool) -> None:
+        self.source = source
+        self.since_s = since_s
+        self.holder = holder
+        self.kept = kept
+        self.greeted = False
+        self.left = False
+
+    def __repr__(self) -> str:
+        state = "left" if self.left else "greeted" if self.greeted else "pending"
+        return f"<Place {self.source} {state}>"
+
+
+class _Table:
+    """Places of one kind, by source, oldest first."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.ordinary = 0
+        """Places of sources without reserved places."""
+        self.by_source: dict[str, dict[Place, None]] = {}
+
+    def add(self, place: Place) -> None:
+        self.by_source.setdefault(place.source, {})[place] = None
+        self.count += 1
+        self.ordinary += not place.kept
+
+    def remove(self, place: Place) -> None:
+        own = self.by_source[place.source]
+        del own[place]
+        if not own:
+            del self.by_source[place.source]
+        self.count -= 1
+        self.ordinary -= not place.kept
+
+    def of(self, source: str) -> int:
+        return len(self.by_source.get(source, ()))
+
+    def heaviest(self, *, kept: bool) -> str:
+        """The source with the most places; ``kept`` False: only among those without reserved
+        ones."""
+        return max(
+            (source for source, own in self.by_source.items() if kept or not next(iter(own)).kept),
+            key=self.of,
+            default="",
+        )
+
+    def is_full(self, limit: int, kept_places: int, *, kept: bool) -> bool:
+        return self.count >= limit or (not kept and self.ordinary >= limit - kept_places)
+
+
+class Admission:
+    """The places of one port."""
+
+    def __init__(
+        self, limits: AdmissionLimits, is_kept: Callable[[str], bool] = lambda source: False
+    ) -> None:
+        self.limits = limits
+        self._is_kept = is_kept
+        self._pending = _Table()
+        self._greeted = _Table()
+        self._order: dict[Place, None] = {}
+        """Pending places by age."""
+        self._next_s = 0.0
+        """The earliest time at which a source may replace an idle connection of its own."""
+        self.refused = 0
+        """Connections refused, or closed for others."""
+
+    @property
+    def greeted(self) -> int:
+        return self._greeted.count
+
+    @property
+    def pending(self) -> int:
+        return self._pending.count
+
+    def admit(self, source: str, now_s: float, holder: Holder) -> tuple[Place, Place | None]:
+        """Admit a new connection as pending. Returns its place, and that of a connection to
+        close."""
+        limits, kept = self.limits, self._is_kept(source)
+        place, victim = Place(source, now_s, holder, kept=kept), None
+        self._pending.add(place)
+        self._order[place] = None
+        if self._pending.count > limits.pending_max or (
+            not kept and self._pending.ordinary > limits.pending_max - limits.kept
+        ):
+            heaviest = self._pending.heaviest(kept=kept) or source
+            victim = next(iter(self._pending.by_source[heaviest]))
+            if victim is place:  # the only one of its source, and all others have one as well
+                victim = next(one for one in self._order if kept or not one.kept)
+            self.leave(victim)
+            self.refused += 1
+        return place, victim
+
+    def charge(self, place: Place, source: str) -> None:
+        """Count a pending connection for ``source`` from now on: it has shown who it is."""
+        if not place.left and not place.greeted:
+            self._pending.remove(place)
+            place.source = source
+            self._pending.add(place)
+
+    def greet(self, place: Place, now_s: float) -> Place | None:
+        """Give a place to a connection after its hello. Returns the place of a connection to close
+        for it, or None. Raises :class:`Busy`; then the connection stays pending."""
+        if place.left or place.greeted:
+            return None
+        victim = None
+        limits = self.limits
+        if self._greeted.is_full(limits.places_max, limits.kept, kept=place.kept):
+            self.refused += 1
+            victim = self._yielding(place, now_s)
+            if victim is None:
+                own = self._greeted.of(place.source)
+                raise Busy(
+                    f"{self._greeted.count} connections, {own} of them from {place.source}, limit "
+                    f"{limits.places_max}",
+                    retry_after_s=BUSY_RETRY_S,
+                )
+            self.leave(victim)
+        self._pending.remove(place)
+        del self._order[place]
+        place.greeted = True
+        self._greeted.add(place)
+        return victim
+
+    def made_room(self) -> Busy:
+        """The error for a connection that is closed for another one."""
+        return Busy(
+            f"closed for another connection: the limit of {self.limits.places_max} is reached, and "
+            f"this one was idle, or its address has the most connections",
+            retry_after_s=BUSY_RETRY_S,
+        )
+
+    def _yielding(self, newcomer: Place, now_s: float) -> Place | None:
+        """The place that a new connection may take over."""
+        source = self._greeted.heaviest(kept=newcomer.kept)
+        queue = self._greeted.by_source.get(source)
+        if queue is None:
+            return None
+        if source != newcomer.source and len(queue) > self._greeted.of(newcomer.source) + 1:
+            return self._idle(queue, now_s) or next(iter(queue))
+        if now_s < self._next_s:
+            return None
+        found = self._idle(queue, now_s)
+        if found is not None:
+            self._next_s = now_s + self.limits.idle_s / max(self.limits.places_max // PACE, 1)
+        return found
+
+    def _idle(self, queue: dict[Place, None], now_s: float) -> Place | None:
+        """An idle connection: one of the newest that never sent a request, or one of the oldest."""
+        for place in list(islice(reversed(queue), LOOKS_MAX)):
+            if not place.holder.has_asked() and self._rests(place, self.limits.idle_s, now_s):
+                return place
+        for place in list(islice(queue, LOOKS_MAX)):
+            if self._rests(place, self.limits.rest_s, now_s):
+                return place
+            if place.holder.idle_since_s() is None:
+                queue[place] = queue.pop(place)  # to the end
+        return None
+
+    def _rests(self, place: Place, after_s: float, now_s: float) -> bool:
+        idle_since_s = place.holder.idle_since_s()
+        return idle_since_s is not None and idle_since_s + after_s <= now_s
+
+    def leave(self, place: Place) -> None:
+        """Free the place. Idempotent."""
+        if place.left:
+            return
+        place.left = True
+        if place.greeted:
+            self._greeted.remove(place)
+        else:
+            self._pending.remove(place)
+            del self._order[place]
+
+    def overdue(self, now_s: float) -> list[Place]:
+        """Places of connections without a hello in time, oldest first. The caller closes them."""
+        late = []
+        for place in self._order:
+            if place.since_s + self.limits.hello_s > now_s:
+                break
+            late.append(place)
+        for place in late:
+            self.leave(place)
+        return late
+
+    def next_due_s(self) -> float | None:
+        """The next time at which :meth:`overdue` may return a place; None: no connection is
+        pending."""
+        first = next(iter(self._order), None)
+        return None if first is None else first.since_s + self.limits.hello_s
+
+    def uses(self, name: str) -> tuple[BudgetUse, BudgetUse]:
+        """The use of its places, before and after the hello. Refusals count for the latter."""
+        limits = self.limits
+        return (
+            BudgetUse(f"pending_{name}", self.pending, limits.pending_max, 0),
+            BudgetUse(name, self.greeted, limits.places_max, self.refused),
+        )
+
+    def __repr__(self) -> str:
+        return f"<Admission {self.greeted} greeted, {self.pending} pending>"
+
+
+def source_of(host: str) -> str:
+    """The source of connections from ``host``: the IPv4 address, or the /64 network of an IPv6
+    address, from which one machine may choose many addresses."""
+    if "." in host and ":" not in host:
+        return host
+    try:
+        address = ipaddress.ip_address(host.partition("%")[0])
+    except ValueError:
+        return host
+    if not isinstance(address, ipaddress.IPv6Address):
+        return str(address)
+    if address.ipv4_mapped is not None:
+        return str(address.ipv4_mapped)
+    if address.is_loopback:
+        return str(address)
+    return str(ipaddress.IPv6Network((int(address) >> 64 << 64, 64)))
+
+
+def is_local(source: str) -> bool:
+    """Whether ``source`` is this machine."""
+    return source.startswith(("127.", "::1 ")) or source == "::1"

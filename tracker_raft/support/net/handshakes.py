@@ -1,0 +1,70 @@
+"""Which connection begins its TLS handshake next, or has its HTTP request answered. Pure.
+
+A handshake costs the event loop about 1.5 ms, so a port begins one at a time, with a pause for
+other work. Sources with reserved places go first, but :data:`RESERVED_IN_A_ROW` of them let another
+one go, so that a flood from this machine keeps no other machine out. Sources of a kind take turns.
+Of one source, the newest connection goes first: in a burst, the older ones are closer to their time
+limit, and might be served in vain.
+"""
+
+from __future__ import annotations
+
+from typing import Generic, Protocol, TypeVar
+
+from tracker_raft.support.net.admission import Place
+
+RESERVED_IN_A_ROW = 3
+
+
+class Newcomer(Protocol):
+    """A connection that waits for its handshake."""
+
+    @property
+    def place(self) -> Place: ...
+
+
+One = TypeVar("One", bound=Newcomer)
+
+
+class HandshakeQueue(Generic[One]):
+    """The connections of one port that wait. ``newest_first``: of one source; else in order."""
+
+    def __init__(self, *, newest_first: bool = True) -> None:
+        self._newest_first = newest_first
+        self._reserved: dict[str, dict[One, None]] = {}
+        self._others: dict[str, dict[One, None]] = {}
+        self._in_a_row = 0
+        """Reserved ones since the last other one."""
+
+    def _table(self, one: One) -> dict[str, dict[One, None]]:
+        return self._reserved if one.place.kept else self._others
+
+    def add(self, one: One) -> None:
+        self._table(one).setdefault(one.place.source, {})[one] = None
+
+    def discard(self, one: One) -> None:
+        """The connection is closed, or its handshake has begun."""
+        table, source = self._table(one), one.place.source
+        own = table.get(source)
+        if own is not None and one in own:
+            del own[one]
+            if not own:
+                del table[source]
+
+    def pop(self) -> One | None:
+        """Take the next one; None: there is none."""
+        reserved = self._in_a_row < RESERVED_IN_A_ROW or not self._others
+        table = self._reserved if self._reserved and reserved else self._others
+        if not table:
+            return None
+        self._in_a_row = self._in_a_row + 1 if table is self._reserved else 0
+        source = next(iter(table))
+        own = table.pop(source)
+        one = next(reversed(own) if self._newest_first else iter(own))
+        del own[one]
+        if own:
+            table[source] = own  # behind the other sources
+        return one
+
+    def __len__(self) -> int:
+        return sum(map(len, [*self._reserved.values(), *self._others.values()]))

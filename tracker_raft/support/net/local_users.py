@@ -1,0 +1,107 @@
+"""Which user of this machine opened a connection, so that one cannot use the share of all, nor read
+what others send each other.
+
+The kernel tells it (``sock_diag`` of Linux), not the other side. It does not for connections that
+begin in another network namespace, such as those of a container.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+import struct
+from contextlib import suppress
+from typing import Self
+
+from tracker_raft.support.net.admission import is_local
+from tracker_raft.support.net.same_machine import stays_here
+
+_INET_DIAG = 4
+"""The netlink protocol."""
+_BY_FAMILY, _REQUEST = 20, 1
+_HEADER = struct.Struct("=IHHII")
+"""Length, type, flags, number, port."""
+_WANTED = struct.Struct("=BBBxI")
+"""Family, protocol, extensions, states."""
+_OWNER = struct.Struct("=II")
+"""User and inode."""
+_OWNER_AT = _HEADER.size + 4 + 48 + 12
+"""Behind the states and the id of the socket, three numbers."""
+_ANY_COOKIE = b"\xff" * 8
+_WAIT_S = 0.05
+ROOT = " (user 0)"
+
+
+def is_own_user(source: str) -> bool:
+    """Whether a connection of this :meth:`~LocalUsers.source_of` belongs to the user of this
+    process, or to root."""
+    return is_local(source) and (" (" not in source or source.endswith(ROOT))
+
+
+class LocalUsers:
+    """Names the sources of connections at one port."""
+
+    def __init__(self) -> None:
+        self._kernel: socket.socket | None = None
+
+    def open(self) -> None:
+        """Before it, and where the system has no such service, users are not told apart."""
+        with suppress(OSError, AttributeError):  # another system
+            self._kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _INET_DIAG)
+            self._kernel.settimeout(_WAIT_S)
+
+    def source_of(self, connection: socket.socket, source: str) -> str:
+        """``source``, with the user if that is another one of this machine, or unknown."""
+        if self._kernel is None or not is_local(source):
+            return source
+        user = self.user_of(connection)
+        if user == os.geteuid():
+            return source
+        return f"{source} (user {'unknown' if user is None else user})"
+
+    def user_of(self, connection: socket.socket) -> int | None:
+        """The user who opened an accepted connection on this machine; None: it is not known."""
+        kernel = self._kernel
+        if kernel is None:
+            return None
+        try:
+            here, there = connection.getsockname(), connection.getpeername()
+            addresses = (
+                socket.inet_pton(connection.family, host).ljust(16, b"\0")
+                for host in (there[0], here[0])
+            )
+            ports = struct.pack("!HH", there[1], here[1])
+            meant = ports + b"".join(addresses) + bytes(4) + _ANY_COOKIE
+            wanted = _WANTED.pack(connection.family, socket.IPPROTO_TCP, 0, 0xFFFFFFFF) + meant
+            size = _HEADER.size + len(wanted)
+            kernel.send(_HEADER.pack(size, _BY_FAMILY, _REQUEST, 0, 0) + wanted)
+            reply = kernel.recv(4096)
+        except OSError as error:
+            if error.errno not in (errno.ENOTCONN, errno.EINVAL):
+                self.close()  # it may be late, and then answer the next question
+                self.open()
+            return None
+        if _HEADER.unpack_from(reply)[1] != _BY_FAMILY:
+            return None
+        user, inode = _OWNER.unpack_from(reply, _OWNER_AT)
+        return int(user) if inode else None  # closed already: then the user is 0
+
+    def is_own(self, connection: socket.socket) -> bool:
+        """Whether a process of this user opened an accepted connection on this machine."""
+        return stays_here(connection) and self.user_of(connection) == os.geteuid()
+
+    def close(self) -> None:
+        if self._kernel is not None:
+            self._kernel.close()
+            self._kernel = None
+
+    def __enter__(self) -> Self:
+        self.open()
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        return f"<LocalUsers {'off' if self._kernel is None else 'on'}>"

@@ -1,0 +1,29 @@
+"""Ends the wait of a blocking socket when a token is set."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import threading
+from collections.abc import Iterator
+
+from tracker_raft.support.system.cancel import Cancel
+
+
+@contextlib.contextmanager
+def shut_down_by(cancel: Cancel, sock: socket.socket) -> Iterator[None]:
+    """Shut ``sock`` down if ``cancel`` is set before or during the block, and never after it: by
+    then another thread may use the socket, or its number."""
+    lock, is_open = threading.RLock(), True
+
+    def wake() -> None:
+        with lock, contextlib.suppress(OSError):  # not connected
+            if is_open:
+                socket.socket.shutdown(sock, socket.SHUT_RDWR)  # keeps the state of TLS
+
+    try:
+        with cancel.waking(wake):
+            yield
+    finally:
+        with lock:
+            is_open = False

@@ -1,0 +1,139 @@
+"""Prints the output of commands, escaped by :mod:`tracker_raft.support.output.escape`.
+
+A house rule forbids ``click.echo``, ``print`` and rich tables in other modules, so that no command
+can omit the escaping. Logs are formatted in :mod:`tracker_raft.support.output.log_format`, progress
+bars in ``peer.cli.display``.
+"""
+
+from __future__ import annotations
+
+import logging
+import shutil
+import sys
+import threading
+import traceback
+from collections.abc import Iterable, Sequence
+from types import TracebackType
+
+import click
+
+from tracker_raft.support.output.escape import shown, shown_lines
+from tracker_raft.support.output.log_format import TextLines
+
+LIBRARIES = ("tracker_raft", "peer")
+WIDTH_UNKNOWN = 1_000_000
+"""Width of a file or a pipe: everything fits."""
+COMPLETER = f"{__name__}.completer"
+"""Key of click's ``meta``: the function behind :func:`with_typed_options`."""
+
+
+def echo(text: object = "", *, err: bool = False) -> None:
+    """Print one line on stdout, or on stderr, where it passes :func:`with_typed_options`."""
+    click.echo(shown(with_typed_options(text) if err else text), err=err)
+
+
+def with_typed_options(text: object) -> str:
+    """``text`` with the options that selected this cluster in the commands that it suggests.
+    stdout carries data, so a hint there must ask for this."""
+    context = click.get_current_context(silent=True)
+    complete = context.meta.get(COMPLETER) if context else None
+    return str(complete(str(text)) if complete else text)
+
+
+def echo_lines(lines: Iterable[object], *, err: bool = False) -> None:
+    """Print each item as a line."""
+    for line in lines:
+        echo(line, err=err)
+
+
+def echo_part(text: str) -> None:
+    """Print part of a file on stdout, without adding line breaks."""
+    click.echo(shown_lines(text), nl=False)
+
+
+def echo_json(line: str, *, err: bool = False) -> None:
+    """Print a line from ``json.dumps`` on stdout, or on stderr, uncut. It is ASCII and needs no
+    escaping."""
+    click.echo(line, err=err)
+
+
+def print_table(
+    columns: Sequence[str], rows: Iterable[Sequence[object]], *, spare: Sequence[str] = ()
+) -> None:
+    """Print aligned columns with uncut cells.
+
+    ``spare``: columns that may be omitted, in this order, until the rows fit the terminal. A last
+    line names them. A file or a pipe gets all columns, unless ``COLUMNS`` sets its width.
+    """
+    room = shutil.get_terminal_size((WIDTH_UNKNOWN, 0)).columns
+    lines, left_out = aligned(columns, rows, room, spare)
+    echo_lines(lines)
+    if left_out:
+        echo(f"left out on this narrow terminal: {', '.join(left_out)}")
+
+
+def aligned(
+    columns: Sequence[str], rows: Iterable[Sequence[object]], room: int, spare: Sequence[str] = ()
+) -> tuple[list[str], list[str]]:
+    """The lines of a table that fits into ``room`` characters, if omitting ``spare`` columns is
+    enough; and the omitted columns."""
+    table = [tuple(columns), *(tuple(map(shown, row)) for row in rows)]
+    widths = {name: max(len(row[at]) for row in table) for at, name in enumerate(columns)}
+    left_out = list[str]()
+    for name in spare:
+        if sum(widths.values()) + 2 * (len(widths) - 1) <= room:
+            break
+        del widths[name]
+        left_out.append(name)
+    lines = [
+        "  ".join(
+            cell.ljust(widths[name])
+            for name, cell in zip(columns, row, strict=True)
+            if name in widths
+        ).rstrip()
+        for row in table
+    ]
+    return lines, [name for name in columns if name in left_out]
+
+
+# -- output of Python itself ----------------------------------------------------------------------
+
+
+def set_up() -> None:
+    """Set up the process of a command.
+
+    Escapes tracebacks, log warnings, and characters that the terminal's encoding lacks. Programs
+    that use the packages as libraries do not call this.
+    """
+    for stream in (sys.stdout, sys.stderr):
+        reconfigure = getattr(stream, "reconfigure", None)
+        if reconfigure is not None:
+            reconfigure(errors="backslashreplace")
+    if sys.excepthook is sys.__excepthook__:
+        sys.excepthook = _defect
+    if threading.excepthook is threading.__excepthook__:
+        threading.excepthook = _defect_in_thread
+    for library in LIBRARIES:  # silent as libraries; a command shows their warnings
+        logger = logging.getLogger(library)
+        for handler in logger.handlers[:]:
+            if isinstance(handler, logging.NullHandler):
+                logger.removeHandler(handler)
+    if logging.lastResort is not None:
+        logging.lastResort.setFormatter(TextLines("%(message)s"))
+
+
+def print_traceback(error: BaseException) -> None:
+    """Print the traceback of ``error`` on stderr, as Python does."""
+    text = "".join(traceback.format_exception(error))
+    click.echo(shown_lines(text), err=True, nl=False)
+
+
+def _defect(kind: type[BaseException], error: BaseException, place: TracebackType | None) -> None:
+    print_traceback(error.with_traceback(place))
+
+
+def _defect_in_thread(arguments: threading.ExceptHookArgs) -> None:
+    if arguments.exc_value is not None and arguments.exc_type is not SystemExit:
+        name = arguments.thread.name if arguments.thread is not None else "?"
+        echo(f"Exception in thread {name}:", err=True)
+        print_traceback(arguments.exc_value)

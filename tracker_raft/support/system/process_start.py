@@ -1,0 +1,52 @@
+"""When a process started, which tells it from a later one with the same id."""
+
+from __future__ import annotations
+
+import os
+import time
+from pathlib import Path
+
+from tracker_raft.support.system import real_time
+from tracker_raft.support.system.this_machine import boot_id
+
+
+def start_time(pid: int) -> str | None:
+    """The start time of a running process as opaque text; None if it has ended or is a zombie."""
+    if (boot := boot_id()) is None:
+        return _start_time_without_proc(pid)
+    try:
+        stat = Path(f"/proc/{pid}/stat").read_text(errors="replace")
+    except FileNotFoundError:
+        return _start_time_without_proc(pid)
+    except ProcessLookupError:
+        return None
+    # The second field is the program's name in parentheses, with any characters.
+    state, *fields = stat.rpartition(")")[2].split()
+    threads, born_ticks = int(fields[16]), fields[18]
+    # The main thread may be a zombie while other threads still hold ports and locks.
+    return None if state in "ZX" and threads <= 1 else f"{boot.decode().strip()}:{born_ticks}"
+
+
+def _start_time_without_proc(pid: int) -> str | None:
+    """The start time on systems without ``/proc``."""
+    import psutil  # slow to import
+
+    try:
+        process = psutil.Process(pid)
+        if process.status() == psutil.STATUS_ZOMBIE:
+            return None
+        return f"{process.create_time():.2f}"
+    except psutil.NoSuchProcess:
+        return None
+
+
+def wall_clock_start_s(pid: int) -> float | None:
+    """The start time in seconds on the wall clock; None if there is no such process."""
+    if (start := start_time(pid)) is None:
+        return None
+    _, in_ticks, number = start.rpartition(":")
+    if not in_ticks:
+        return float(number)
+    boot_s = real_time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
+    # Whole seconds, as in /proc/stat: earlier releases read that, and compare with this result.
+    return int(boot_s) + int(number) / os.sysconf("SC_CLK_TCK")

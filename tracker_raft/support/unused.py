@@ -1,0 +1,103 @@
+"""Warns about a call that did nothing, because its result was never entered or iterated.
+
+The warning is a :class:`RuntimeWarning` at the line of the call, as for a coroutine that is never
+awaited. It comes when the result is collected, or when the program ends.
+"""
+
+from __future__ import annotations
+
+import functools
+import warnings
+import weakref
+from collections.abc import Callable, Generator, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from types import TracebackType
+from typing import Any, NoReturn, ParamSpec, TypeVar
+
+from tracker_raft.support.deprecated import caller
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+_Function = TypeVar("_Function", bound=Callable[..., Any])
+
+
+class Reminder:
+    """Warns with ``text`` at the caller's line, unless :meth:`cancel` is called before its end.
+
+    ``depth``: how many frames of this project lie between this constructor and that caller.
+    """
+
+    def __init__(self, text: str, depth: int = 1) -> None:
+        self.text = text
+        frame, _ = caller(depth + 1)
+        where = frame.f_code.co_filename, frame.f_lineno, frame.f_globals.get("__name__", "?")
+        self._warning = weakref.finalize(self, _warn, text, *where)
+
+    def cancel(self) -> None:
+        self._warning.detach()
+
+
+def until_entered(name: str) -> Reminder:
+    """The reminder of a context manager. Call this in the function or constructor ``name``."""
+    return Reminder(f"{name}() does nothing until it is entered; write 'with {name}(...):'", 2)
+
+
+def _warn(text: str, file: str, line: int, module: str) -> None:
+    warnings.warn_explicit(text, RuntimeWarning, file, line, module)
+
+
+class Block(AbstractContextManager[_T]):
+    """A context manager that does its work only in a ``with`` statement, or as a decorator."""
+
+    def __init__(self, inner: Any, reminder: Reminder) -> None:
+        self._inner, self._reminder = inner, reminder
+
+    def __enter__(self) -> _T:
+        self._reminder.cancel()
+        entered: _T = self._inner.__enter__()
+        return entered
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> bool | None:
+        is_handled: bool | None = self._inner.__exit__(kind, error, trace)
+        return is_handled
+
+    def __call__(self, function: _Function) -> _Function:
+        self._reminder.cancel()
+        decorated: _Function = self._inner(function)
+        return decorated
+
+    def __getattr__(self, name: str) -> NoReturn:
+        advice = "" if name.startswith("_") else f": {self._reminder.text}"
+        raise AttributeError(f"a context manager has no attribute {name!r}{advice}")
+
+
+def must_enter(function: Callable[_P, Iterator[_T]]) -> Callable[_P, Block[_T]]:
+    """As :func:`contextlib.contextmanager`, and it warns if the result is never entered."""
+    make = contextmanager(function)
+
+    @functools.wraps(function)
+    def call(*arguments: _P.args, **named: _P.kwargs) -> Block[_T]:
+        return Block(make(*arguments, **named), until_entered(function.__name__))
+
+    return call
+
+
+def must_iterate(function: Callable[_P, Iterator[_T]]) -> Callable[_P, Iterator[_T]]:
+    """Make a generator function warn if its result is never iterated."""
+    name = function.__name__
+    text = f"{name}() does nothing until it is iterated; write 'for ... in {name}(...):'"
+
+    def iterate(inner: Iterator[_T], reminder: Reminder) -> Generator[_T, None, None]:
+        reminder.cancel()
+        yield from inner
+
+    @functools.wraps(function)
+    def call(*arguments: _P.args, **named: _P.kwargs) -> Iterator[_T]:
+        return iterate(function(*arguments, **named), Reminder(text))
+
+    return call
