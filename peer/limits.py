@@ -1,7 +1,9 @@
 """Limits and timing of a peer. Units are in the names.
 
-:class:`ManifestLimits` belongs to the manifest format and cannot be configured: a lower limit would
-refuse what other peers share. :class:`PeerLimits` configures one process.
+* :class:`PeerLimits` configures one process.
+* :class:`ManifestLimits` belongs to the manifest format and cannot be configured: a lower limit
+  would refuse what other peers share.
+* :class:`Tuning` is internal. It holds the numbers by which peers exchange pieces.
 """
 
 from __future__ import annotations
@@ -9,7 +11,7 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Any
 
-from peer.support.former_limits import Former, with_former_fields
+from peer.support.former_limits import Former, resolve, with_former_fields
 from tracker_raft.config import KIB, MIB
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN
 from tracker_raft.support import deprecated
@@ -49,8 +51,109 @@ class ManifestLimits:
     demand."""
 
 
+@dataclass(frozen=True, slots=True)
+class Tuning:
+    """Internal: the numbers by which a peer requests and serves pieces.
+
+    A peer uses :data:`DEFAULT_TUNING`, unless its program gives one of these numbers as a
+    deprecated field of :class:`PeerLimits`. :mod:`peer.transfer.swarm` defines the terms.
+    """
+
+    # -- the size of a request --------------------------------------------------------------------
+
+    run_s: float = 0.15
+    """One run should take a peer about this long."""
+    run_bytes_first: int = 512 * KIB
+    """A run has this size while the peer's rate is unknown."""
+    run_bytes_target: int = 2 * MIB
+    """A download requests no larger run. At this size the cost of a request disappears beside its
+    bytes, and little must be requested again when a peer is lost."""
+    run_pieces_max: int = RUN_PIECES_MAX
+    """A download requests at most this many pieces in one run."""
+
+    # -- the requests in flight -------------------------------------------------------------------
+
+    requests_in_flight_max: int = 8
+    """A peer has at most this many requests, over all connections to it."""
+    requests_in_flight_crowd: int = 3
+    """The limit is lower in a crowd, because pieces that only one peer has now are available from
+    others a moment later."""
+    requests_in_flight_spared: int = 1
+    """This limit applies to a complete peer while ``many_peers - 1`` partial ones have requests."""
+    ahead_s: float = 0.4
+    """A peer gets another request while it needs less than this time for those that it has. The
+    first two requests do not depend on this time."""
+    grows_with_distance: bool = True
+    """A peer with a long round trip gets more requests, and gets them further ahead."""
+    manifest_wait_s: float = 1.0
+    """After this time a download asks the next peer for the manifest as well."""
+
+    # -- late pieces ------------------------------------------------------------------------------
+
+    steal_factor: float = 4.0
+    """A run is stolen if its owner would deliver it this many times later than the thief."""
+    steal_after_s: float = 0.25
+    """Nothing that arrives within this time is stolen or requested twice."""
+    steal_after_pieces: float = 2.0
+    """The same holds for what arrives within this many usual times of a piece."""
+    endgame_bytes_max: int = 4 * MIB
+    """At most this much is requested twice at any moment, over all peers. One piece always fits."""
+
+    # -- the peers of a download ------------------------------------------------------------------
+
+    many_peers: int = 4
+    """This many peers are a crowd."""
+    far_peers_min: int = 2
+    """A download reserves this many of its places for peers of other zones."""
+    connections_per_peer: int = 2
+    """Two connections overlap hashing with receiving. In a crowd, one to each peer is enough."""
+    adds_connections: bool = True
+    """A download adds connections where they pay (:mod:`peer.transfer.swarm.widening`)."""
+    idle_close_s: float = 20.0
+    """A download disconnects from a peer that had nothing to give for this long."""
+    retry_min_s: float = 0.25
+    """A download waits up to this long before it dials a lost peer again."""
+    retry_max_s: float = 5.0
+    """That pause doubles with each failure, up to this time."""
+    ask_interval_min_s: float = 0.1
+    """This is the first pause between two requests to the trackers for peers. It doubles up to
+    ``PeerLimits.ask_interval_s``."""
+    grace_s: float = 1.0
+    """A download fails after this time if it has given up every known peer."""
+
+    # -- serving ----------------------------------------------------------------------------------
+
+    hello_timeout_s: float = HELLO_TIMEOUT_S
+    """A seeder closes a connection that sends no hello within this time."""
+    frame_bytes_max: int = FRAME_BYTES_MAX
+    """A seeder accepts no larger frame after the hello."""
+    run_bytes_max: int = RUN_BYTES_MAX
+    """A seeder refuses a larger run, unless it is a single piece."""
+    requests_queued_max: int = 64
+    """A peer that sends more requests ahead of the answers breaks the protocol."""
+    slot_idle_s: float = 1.0
+    """An upload slot that is not used for this long is free."""
+    slot_turn_s: float = 10.0
+    """After this time an upload slot goes to a peer that was refused one."""
+    turns_max: int = 4
+    """A seeder sends this many runs at a time on a fast uplink that is full."""
+    turn_s: float = 0.2
+    """A run that ends within this time delays nobody much, and is never late."""
+    measures_uplink: bool = True
+    """A seeder adapts the two numbers above to its uplink (:mod:`peer.transfer.upload.uplink`)."""
+    lone_peer_skips_queue: bool = True
+    """While all runs go to one peer, its connections do not wait for each other."""
+    tell_interval_s: float = 0.05
+    """A seeder collects new pieces for this time, and announces them together."""
+    open_files_max: int = 128
+    """A cache of descriptors keeps at most this many files open, and fewer under a low ulimit."""
+
+
+DEFAULT_TUNING = Tuning()
+
+
 @deprecated.keywords(patience_s="stall_timeout_s")
-@with_former_fields
+@with_former_fields(defaults=DEFAULT_TUNING)
 @dataclass(frozen=True, slots=True)
 class PeerLimits:
     """How one peer serves and fetches. Times, sizes and rates may be given as text, such as
@@ -93,4 +196,10 @@ class PeerLimits:
 
     @property
     def former(self) -> Former:
+        """Internal: the deprecated fields that were given, by name."""
         return dict(self.former_fields)
+
+    @property
+    def tuning(self) -> Tuning:
+        """Internal: :data:`DEFAULT_TUNING`, changed by the deprecated fields that were given."""
+        return resolve(self.former, defaults=DEFAULT_TUNING)

@@ -1,66 +1,103 @@
-"""Deprecated fields of :class:`~peer.limits.PeerLimits`, which are constants now. Pure.
+"""Keeps the deprecated fields of :class:`~peer.limits.PeerLimits` working. Pure.
 
-A value that a program still gives goes into ``PeerLimits.former``. The user of the constant looks
-there first: ``former.get("ahead_s", AHEAD_S)``.
+Programs could once set the numbers that :class:`~peer.limits.Tuning` holds now, and some still do.
+:func:`with_former_fields` lets ``PeerLimits`` accept and show those numbers, and :func:`resolve`
+puts them into a ``Tuning``. The rest of the peer reads the ``Tuning`` alone.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import inspect
 import warnings
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any, TypeVar
 
-from tracker_raft.config import KIB, MIB
-
 Former = Mapping[str, Any]
 NONE: Former = MappingProxyType({})
-DEFAULTS: Former = {
-    "frame_bytes_max": 64 * KIB,
-    "run_pieces_max": 64,
-    "run_bytes_max": 16 * MIB,
-    "run_bytes_target": 2 * MIB,
-    "run_bytes_first": 512 * KIB,
-    "run_s": 0.15,
-    "ahead_s": 0.4,
-    "requests_in_flight_max": 8,
-    "requests_in_flight_crowd": 3,
-    "requests_in_flight_spared": 1,
-    "requests_queued_max": 64,
-    "steal_factor": 4.0,
-    "steal_after_s": 0.25,
-    "endgame_bytes_max": 4 * MIB,
-    "manifest_wait_s": 1.0,
-    "slot_idle_s": 1.0,
-    "slot_turn_s": 10.0,
-    "turns_max": 4,
-    "turn_s": 0.2,
-    "tell_interval_s": 0.05,
-    "open_files_max": 128,
-    "hello_timeout_s": 5.0,
-    "far_peers_min": 2,
-    "idle_close_s": 20.0,
-    "connections_per_peer": 2,
-    "many_peers": 4,
-    "ask_interval_min_s": 0.1,
-    "retry_min_s": 0.25,
-    "retry_max_s": 5.0,
-    "grace_s": 1.0,
-}
+NAMES = (
+    "frame_bytes_max",
+    "run_pieces_max",
+    "run_bytes_max",
+    "run_bytes_target",
+    "run_bytes_first",
+    "run_s",
+    "ahead_s",
+    "requests_in_flight_max",
+    "requests_in_flight_crowd",
+    "requests_in_flight_spared",
+    "requests_queued_max",
+    "steal_factor",
+    "steal_after_s",
+    "endgame_bytes_max",
+    "manifest_wait_s",
+    "slot_idle_s",
+    "slot_turn_s",
+    "turns_max",
+    "turn_s",
+    "tell_interval_s",
+    "open_files_max",
+    "hello_timeout_s",
+    "far_peers_min",
+    "idle_close_s",
+    "connections_per_peer",
+    "many_peers",
+    "ask_interval_min_s",
+    "retry_min_s",
+    "retry_max_s",
+    "grace_s",
+)
+"""The deprecated fields. Each of them is also a field of ``Tuning``, which holds its default."""
 
 _Class = TypeVar("_Class", bound=type)
+_Tuning = TypeVar("_Tuning")
 
 
-def with_former_fields(cls: _Class) -> _Class:
-    """Let a dataclass with the field ``former_fields`` take and show those of :data:`DEFAULTS`."""
+def resolve(former: Former, defaults: _Tuning) -> _Tuning:
+    """Return the tuning ``defaults`` with the deprecated fields that a program gave.
+
+    A program that gives a number expects the peer to keep to it. So a given number also switches
+    off the rules that would adapt it, even if it equals the default.
+    """
+    if not former:
+        return defaults
+    usual: Any = defaults
+    changes = {name: former[name] for name in NAMES if name in former}
+    if "requests_in_flight_max" in former:
+        changes.update(grows_with_distance=False, adds_connections=False)
+    if "connections_per_peer" in former:
+        changes.update(adds_connections=False)
+    if "turns_max" in former:
+        changes.update(measures_uplink=False, lone_peer_skips_queue=False)
+    if "turn_s" in former:
+        changes.update(measures_uplink=False)
+    if "steal_after_s" in former:
+        changes.update(steal_after_pieces=0.0)
+    if "run_bytes_max" in former:  # a peer requests no run that it would refuse to serve
+        target = former.get("run_bytes_target", usual.run_bytes_target)
+        changes.update(run_bytes_target=min(target, former["run_bytes_max"]))
+    resolved: _Tuning = dataclasses.replace(usual, **changes)
+    return resolved
+
+
+def with_former_fields(defaults: object) -> Callable[[_Class], _Class]:
+    """Let a dataclass with the field ``former_fields`` take and show those of :data:`NAMES`.
+
+    A field that was not given shows its value in the tuning ``defaults``.
+    """
+    shown = {name: getattr(defaults, name) for name in NAMES}
+    return lambda cls: _add_fields(cls, shown)
+
+
+def _add_fields(cls: _Class, defaults: Former) -> _Class:
     target: Any = cls
     init = target.__init__
 
     @functools.wraps(init)
     def take(self: object, *args: Any, **given: Any) -> None:
-        old = {name: given.pop(name) for name in DEFAULTS.keys() & given.keys()}
+        old = {name: given.pop(name) for name in defaults.keys() & given.keys()}
         for name in old:
             warnings.warn(f"PeerLimits({name}=) is deprecated", DeprecationWarning, stacklevel=2)
         merged = dict(given.pop("former_fields", ())) | old
@@ -68,14 +105,14 @@ def with_former_fields(cls: _Class) -> _Class:
 
     def show(self: Any, name: str) -> Any:
         warnings.warn(f"PeerLimits.{name} is deprecated", DeprecationWarning, stacklevel=2)
-        return self.former.get(name, DEFAULTS[name])
+        return self.former.get(name, defaults[name])
 
     signature, keyword = inspect.signature(init), inspect.Parameter.KEYWORD_ONLY
-    added = [inspect.Parameter(name, keyword, default=value) for name, value in DEFAULTS.items()]
+    added = [inspect.Parameter(name, keyword, default=value) for name, value in defaults.items()]
     target.__init__ = take
     target.__init__.__signature__ = signature.replace(
         parameters=[*signature.parameters.values(), *added]
     )
-    for name in DEFAULTS:
+    for name in defaults:
         setattr(cls, name, property(functools.partial(show, name=name), doc="Deprecated."))
     return cls

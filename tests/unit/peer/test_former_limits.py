@@ -10,7 +10,7 @@ import pytest
 
 from peer import PeerLimits
 from peer.content.pieces import PieceMap
-from peer.support.former_limits import DEFAULTS
+from peer.support.former_limits import NAMES
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import RequestRun
 from peer.transfer.swarm.reach import back_off_s
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 PIECE = 16 * 1024
 
 
-@pytest.mark.parametrize("name", [*DEFAULTS, "patience_s"])
+@pytest.mark.parametrize("name", [*NAMES, "patience_s"])
 def test_a_former_field_is_taken_and_kept(name):
     with pytest.warns(DeprecationWarning, match=name):
         limits = PeerLimits(**{name: 77})
