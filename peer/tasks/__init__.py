@@ -3,7 +3,7 @@
 ::
 
     scope = Scope()                             # owns threads; close() cancels, wakes, joins
-    loop = scope.every("agent-report", step)    # step(now_s) returns the time until its next turn
+    loop = scope.every("agent-report", step)    # step(now_s) returns the time until its next call
     scope.spawn("hub-ask", work)                # runs once; returns a future
     with jobs.joined(key, make_job) as job:     # one job for all who ask for the key
         ...

@@ -28,7 +28,7 @@ class Runner(Protocol):
         """Run ``work`` soon, not within this call. Raises :class:`Busy`."""
 
     def repeat(self, loop: Loop) -> Running:
-        """Call :meth:`Loop.turn` whenever it is due, until it is cancelled. Raises
+        """Call :meth:`Loop.run_once` whenever it is due, until it is cancelled. Raises
         :class:`Busy`."""
 
 

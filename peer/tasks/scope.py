@@ -25,7 +25,7 @@ from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 T = TypeVar("T")
 Step = Callable[[float], float | None]
-"""Gets the time, and returns the seconds until its next turn. None: only when it is woken."""
+"""Gets the time, and returns the seconds until its next call. None: only when it is woken."""
 
 RETRY_S: Final = 2.0
 """After a step has raised."""
@@ -48,12 +48,12 @@ class Loop:
         self._problem = ""
 
     def wake(self, within_s: float = 0.0) -> None:
-        """Have a turn begin within this time, also if one is running now. Any thread."""
+        """Run the step within this time, also if it is running now. Any thread."""
         with self._changed:
             self.due_s = min(self.due_s, self._now_s() + within_s)
             self._changed.notify()
 
-    def turn(self) -> None:
+    def run_once(self) -> None:
         """Run the step once. Raises no :class:`Exception`."""
         with self._changed:
             self.due_s = math.inf
@@ -66,16 +66,16 @@ class Loop:
             before, self._problem = self._problem, type(error).__name__
             is_news = before != self._problem and not self.cancel.is_set()
             _log.log(logging.WARNING if is_news else logging.DEBUG, "%s: %s", self.name, error)
-        except Exception as error:  # noqa: BLE001  # the next turn may work
+        except Exception as error:  # noqa: BLE001  # the next call may work
             BOUNDARY.met(self.name, error)
         if pause_s is not None:
             self.wake(pause_s)
 
     def run(self) -> None:
-        """Take turns in this thread until the loop is cancelled."""
+        """Repeat the step in this thread until the loop is cancelled."""
         with self.cancel.waking(self.wake):
             while self._wait():
-                self.turn()
+                self.run_once()
 
     def _wait(self) -> bool:
         with self._changed:

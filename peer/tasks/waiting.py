@@ -51,17 +51,17 @@ class Slots:
             if self._free:
                 self._free -= 1
                 return True
-            turn = Future[None]()
-            self._waiting[turn] = None
-        wait_for([turn], cancel)
+            waiter = Future[None]()
+            self._waiting[waiter] = None
+        wait_for([waiter], cancel)
         with self._lock:
-            self._waiting.pop(turn, None)
-            return turn.done()
+            self._waiting.pop(waiter, None)
+            return waiter.done()
 
     def release(self) -> None:
         with self._lock:
-            if (turn := next(iter(self._waiting), None)) is None:
+            if (waiter := next(iter(self._waiting), None)) is None:
                 self._free += 1
             else:
-                del self._waiting[turn]
-                turn.set_result(None)
+                del self._waiting[waiter]
+                waiter.set_result(None)

@@ -43,7 +43,7 @@ from tracker_raft.raft.proposals.read_index import ReadBarrier
 from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.startup import verify
 from tracker_raft.server import time_slices
-from tracker_raft.server.time_slices import TurnBudget
+from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net import sockets
 from tracker_raft.support.net.admission import Admission, Holder, Place
@@ -252,10 +252,10 @@ NO_BOUNDARY = instead(Boundary, "met", _raised)
 def _moved(genuine: Any, pipeline: LogPipeline, now_s: float, *, full: bool = False) -> None:
     genuine(pipeline, now_s, full=full)
     if pipeline._engine.has_more:
-        pipeline._turns.request(pipeline.turn_kind)
+        pipeline._steps.request(pipeline.step_kind)
 
 
-TURNS_WHILE_THE_DISK_WORKS = wrapped(LogPipeline, "move", _moved)
+STEPS_WHILE_THE_DISK_WORKS = wrapped(LogPipeline, "move", _moved)
 
 
 # -- what clients and members send -----------------------------------------------------------------
@@ -319,12 +319,12 @@ LAST_OUT_FIRST_IN = both(
 
 
 def _clients_first(
-    genuine: Any, turns: TurnBudget, loop: Any, boundary: Any = None, consensus_first: Any = None
+    genuine: Any, rounds: RoundBudget, loop: Any, boundary: Any = None, consensus_first: Any = None
 ) -> None:
-    genuine(turns, loop, boundary)
+    genuine(rounds, loop, boundary)
 
 
-CLIENTS_BEFORE_CONSENSUS = wrapped(TurnBudget, "__init__", _clients_first)
+CLIENTS_BEFORE_CONSENSUS = wrapped(RoundBudget, "__init__", _clients_first)
 
 
 def _first_come(

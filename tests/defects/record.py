@@ -41,7 +41,7 @@ RARE = "sim/test_rare_stories.py::test_a_rare_story_holds_and_its_canary_does_no
 RAFT = "unit/tracker_raft/raft/"
 POLICY = f"{RAFT}election/test_policy.py::"
 EPOCHS = f"{RAFT}transport/test_append_epochs.py::"
-TURNS = "unit/tracker_raft/server/test_connection.py::"
+ROUNDS = "unit/tracker_raft/server/test_connection.py::"
 
 LIBRARY = "study of PySyncObj"
 """Its source was read, and experiments were made with it, before it was used here."""
@@ -503,7 +503,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ),
         ),
         "unset-field": Defect(
-            "One request with an unset field raised within a turn, and stopped the tracker.",
+            "One request with an unset field raised within a step, and stopped the tracker.",
             "2026-12-01",
             ATTACK,
             ByTest(
@@ -592,24 +592,24 @@ RECORD: dict[str, dict[str, Defect]] = {
             ),
         ),
         "greedy-client": Defect(
-            "A client that had used up its turn was first in the next one: one packet kept all "
+            "A client that had used up its slice was first in the next one: one packet kept all "
             "others waiting for 8.7 s.",
             "2026-12-01",
             ATTACK,
             ByTest(
                 without.LAST_OUT_FIRST_IN,
-                f"{TURNS}test_who_asks_for_little_is_served_in_the_next_turn",
+                f"{ROUNDS}test_who_asks_for_little_is_served_in_the_next_round",
                 r"AssertionError: and the greedy share the rest",
             ),
         ),
-        "failed-turn": Defect(
-            "An exception in one request ended the turn of all clients that waited. They were "
+        "failed-round": Defect(
+            "An exception in one request ended the round of all clients that waited. They were "
             "never answered.",
             "2026-12-01",
             ATTACK,
             ByTest(
                 without.NO_BOUNDARY,
-                f"{TURNS}test_a_connection_that_fails_in_its_turn_costs_the_others_nothing",
+                f"{ROUNDS}test_a_connection_that_fails_in_its_time_slice_costs_the_others_nothing",
                 r"RuntimeError: a defect",
             ),
         ),
@@ -677,14 +677,14 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-12-23",
             ATTACK,
             ByTest(
-                instead(watches, "TURN_S", 60.0),
+                instead(watches, "ITERATION_S", 60.0),
                 "unit/tracker_raft/server/test_watches.py::"
-                "test_many_changes_are_examined_in_several_turns",
-                r"the last changes are left for the next turn",
+                "test_many_changes_are_examined_in_several_iterations",
+                r"the last changes are left for the next iteration",
             ),
         ),
         "closed-together": Defect(
-            "Connections that were closed at once were all handled in one turn: 4,000 held the "
+            "Connections that were closed at once were all handled in one round: 4,000 held the "
             "event loop for 0.15 s.",
             "2026-12-23",
             ATTACK,
@@ -848,7 +848,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ATTACK,
             ByTest(
                 without.CLIENTS_BEFORE_CONSENSUS,
-                f"{TURNS}test_what_others_caused_is_done_before_a_flood_goes_on",
+                f"{ROUNDS}test_what_others_caused_is_done_before_a_flood_goes_on",
                 r"At index 1 diff: .* != 'consensus'",
             ),
         ),
@@ -947,9 +947,9 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-11-22",
             SIMULATION,
             ByTest(
-                without.TURNS_WHILE_THE_DISK_WORKS,
+                without.STEPS_WHILE_THE_DISK_WORKS,
                 "sim/test_slow_disks.py::test_a_node_alone_rests_while_its_disk_works",
-                r"it takes one turn after the other",
+                r"it takes one step after the other",
             ),
         ),
         "removed-early": Defect(

@@ -57,4 +57,4 @@ class VirtualRunner:
                 self.time_s = max(self.time_s, until_s)  # a task may have advanced it too
                 return
             self.time_s = max(self.time_s, due_s)
-            next(loop for loop in self.loops if loop.due_s == due_s).turn()
+            next(loop for loop in self.loops if loop.due_s == due_s).run_once()

@@ -15,7 +15,7 @@ from tracker_raft.protocol import commands, wire
 from tracker_raft.server import time_slices
 from tracker_raft.server.buffers import Buffers
 from tracker_raft.server.connection import ClientConnection, ReplyCallback
-from tracker_raft.server.time_slices import TurnBudget
+from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.output.rare_log import RareLog
 
@@ -37,7 +37,7 @@ class Host:
     def __init__(self, **limits: int) -> None:
         self.loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
         self.limits = replace(LIMITS, **limits)
-        self.turns = TurnBudget(self.loop)
+        self.rounds = RoundBudget(self.loop)
         self.buffers = Buffers(self.loop, self.limits)
         self.connections: set[ClientConnection] = set()
         self.boundary = Boundary()
@@ -188,12 +188,12 @@ def test_a_packed_reply_over_the_limit_is_told_so() -> None:
     with_clients(1, {"client_frame_bytes_max": 4096}, story)
 
 
-@pytest.mark.parametrize("turn_s", [0.0001, 10.0])
-def test_each_request_is_answered_however_short_a_turn_is(
-    turn_s: float, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("round_s", [0.0001, 10.0])
+def test_each_request_is_answered_however_short_a_round_is(
+    round_s: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Broken: what a turn has no time for is lost, or overwritten by what another client sent."""
-    monkeypatch.setattr(time_slices, "TURN_S", turn_s)
+    """Broken: what a round has no time for is lost, or overwritten by what another client sent."""
+    monkeypatch.setattr(time_slices, "ROUND_S", round_s)
 
     async def story(host: Host, clients: list[Client]) -> None:
         for number, client in enumerate(clients):
@@ -229,14 +229,14 @@ def test_long_requests_are_received_a_few_at_a_time(monkeypatch: pytest.MonkeyPa
     of these requests never arrive."""
     monkeypatch.setattr(time_slices, "RECEIVING_MAX", 2)
     resumed: list[int] = []
-    receive = TurnBudget._receive
+    receive = RoundBudget._receive
 
-    def counted(turns: TurnBudget) -> None:
-        before = len(turns._receiving)
-        receive(turns)
-        resumed.append(before - len(turns._receiving))
+    def counted(rounds: RoundBudget) -> None:
+        before = len(rounds._receiving)
+        receive(rounds)
+        resumed.append(before - len(rounds._receiving))
 
-    monkeypatch.setattr(TurnBudget, "_receive", counted)
+    monkeypatch.setattr(RoundBudget, "_receive", counted)
 
     async def story(host: Host, clients: list[Client]) -> None:
         for client in clients:

@@ -1,4 +1,4 @@
-"""Replicas on one loop with real links and journals: the order of a turn, and what it is for."""
+"""Replicas on one loop with real links and journals: the order of a step, and what it is for."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def test_what_a_node_answered_is_there_after_a_restart(tmp_path: Path) -> 
 
 
 @story
-async def test_all_that_arrives_in_one_turn_is_one_entry_and_one_sync(tmp_path: Path) -> None:
+async def test_all_that_arrives_in_one_step_is_one_entry_and_one_sync(tmp_path: Path) -> None:
     """Broken: group commit is gone: a sync for every operation."""
     async with cluster(tmp_path, 1) as (node,):
         await leader_of([node])
@@ -309,10 +309,10 @@ async def test_a_hand_over_goes_on_with_the_commit_that_it_waits_for(tmp_path: P
         leader = await leader_of(nodes)
         (other,) = (node for node in nodes if node is not leader)
         await until(lambda: leader.machine.version == NEWEST and not leader.behind)
-        turns, engine = leader.replica._turns, leader.replica.engine
-        turns.full_turn_due = turns.log_turn_due = lambda due_s, now_s: None  # type: ignore[method-assign]
-        if turns._timer is not None:
-            turns._timer.cancel()
+        steps, engine = leader.replica._steps, leader.replica.engine
+        steps.full_step_due = steps.log_step_due = lambda due_s, now_s: None  # type: ignore[method-assign]
+        if steps._timer is not None:
+            steps._timer.cancel()
         written = asyncio.ensure_future(leader.write())
         before = engine.last_log[1]
         while engine.last_log[1] == before:  # noqa: ASYNC110 the next round of the loop proposes it

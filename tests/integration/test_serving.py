@@ -363,7 +363,7 @@ def test_what_is_raised_deeper_stays_with_its_connection(
     name: str,
     message: dict[str, Any],
 ) -> None:
-    """Broken: a read, a watch or an answer that fails within a turn of the replica stops it."""
+    """Broken: a read, a watch or an answer that fails within a step of the replica stops it."""
 
     async def story(tracker: Serving) -> None:
         evil, honest = await tracker.client(), await tracker.client()
@@ -393,7 +393,7 @@ def test_what_is_raised_deeper_stays_with_its_connection(
 def test_watches_that_cannot_be_answered_are_refused_each(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Broken: the first watch that fails in a turn leaves those behind it without an answer."""
+    """Broken: the first watch that fails in an iteration leaves those behind it unanswered."""
 
     async def story(tracker: Serving) -> None:
         client, writer = await tracker.client(), await tracker.client()
@@ -481,7 +481,7 @@ def test_few_parts_of_a_snapshot_are_read_from_disk_at_a_time(
 def test_a_part_of_a_snapshot_that_is_in_memory_is_read_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Broken: parts are answered outside of the turn of who asks, and a thousand of them are one
+    """Broken: parts are answered outside the caller's time slice, and a thousand of them are one
     long one."""
 
     async def story(tracker: Serving) -> None:
@@ -504,18 +504,18 @@ def test_a_part_of_a_snapshot_that_is_in_memory_is_read_at_once(
 def test_a_read_beside_a_flood_waits_for_few_of_its_requests(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, level: str
 ) -> None:
-    """Broken: each message that a client's request causes waits for a whole turn of a flood."""
-    monkeypatch.setattr(time_slices, "SLICE_S", 1e-9)  # so that a turn handles as few as it can,
-    monkeypatch.setattr(time_slices, "SHORT_TURN_S", 1e-9)
-    monkeypatch.setattr(time_slices, "TURN_S", 60.0)  # unless it is one for a crowd
+    """Broken: each message that a client's request causes waits for a whole round of a flood."""
+    monkeypatch.setattr(time_slices, "SLICE_S", 1e-9)  # so a round handles as few as it can,
+    monkeypatch.setattr(time_slices, "SHORT_ROUND_S", 1e-9)
+    monkeypatch.setattr(time_slices, "ROUND_S", 60.0)  # unless it is one for a crowd
     # All work costs the same. A connection is charged for a pause or a garbage collection within
     # its request, and then rightly waits until the flood has used as much.
-    steps, used = itertools.count(), time_slices.TurnBudget.used
+    steps, used = itertools.count(), time_slices.RoundBudget.used
     monkeypatch.setattr(
         time_slices, "time", SimpleNamespace(thread_time=lambda: next(steps) * 1e-6)
     )
     monkeypatch.setattr(
-        time_slices.TurnBudget, "used", lambda turns, who, _: used(turns, who, 1e-6)
+        time_slices.RoundBudget, "used", lambda rounds, who, _: used(rounds, who, 1e-6)
     )
     served: list[str] = []
     query = TrackerMachine.query

@@ -233,7 +233,7 @@ class Loop:
         heappush(self.timers, (when, self.count, timer, lambda: callback(*args)))
         return timer
 
-    def turn(self) -> None:
+    def iterate(self) -> None:
         soon, self.soon = self.soon, []
         for callback in soon:
             callback()
@@ -347,7 +347,7 @@ def test_clients_that_move_between_trackers_see_every_change_once(seed: int) -> 
         if kind < 0.4:
             tracker.apply()
         elif kind < 0.6:
-            tracker.loop.turn()
+            tracker.loop.iterate()
         elif kind < 0.7:
             tracker.loop.pass_s(chance.choice([0.1, 1.0]))
         elif kind < 0.72:
@@ -377,6 +377,6 @@ def test_clients_that_move_between_trackers_see_every_change_once(seed: int) -> 
     for tracker in trackers:  # nothing is left behind by those who went away
         for client in clients:
             tracker.watches.forget(client)
-        tracker.loop.turn()
+        tracker.loop.iterate()
         assert len(tracker.watches) == 0
         assert repr(tracker.watches).startswith("<Watches 0 prefixes=0")

@@ -175,5 +175,5 @@ def test_a_node_alone_rests_while_its_disk_works() -> None:
         cluster.nodes["n1"].disk.latency_s = (0.1, 0.1)
         cluster.start()
         world.run_until(2.0, stop=lambda: world.events > 1_000)
-        assert world.events <= 1_000, "it takes one turn after the other"
+        assert world.events <= 1_000, "it takes one step after the other"
         assert leading(cluster)

@@ -22,7 +22,7 @@ from tracker_raft.raft.interfaces import Links
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership.configuration import is_members, read_command
 from tracker_raft.raft.transport.outgoing import Outgoing
-from tracker_raft.raft.wakeups import TurnKind
+from tracker_raft.raft.wakeups import StepKind
 
 log = logging.getLogger(__name__)
 
@@ -51,18 +51,18 @@ voters raise the term here, or are counted."""
 OPERATIONS = frozenset({"forward", "answered", "forwarded", "read", "read_at", "probed"})
 """Messages about operations and reads: the log is to move by them, or has moved."""
 SILENT = frozenset({"append_entries", "next_node_idx", "alive", "state", "probe"})
-"""Messages that are handled, and perhaps answered, when they arrive: they need no turn unless they
+"""Messages that are handled, and perhaps answered, when they arrive: they need no step unless they
 changed something."""
 
 
-def turn_needed(message: Message) -> TurnKind:
-    """The turn to take soon for a message that changed nothing by itself."""
+def step_needed(message: Message) -> StepKind:
+    """The step to take soon for a message that changed nothing by itself."""
     kind = message.get("type")
     if type(kind) is not str or message.get("reset") is True:
-        return TurnKind.FULL
+        return StepKind.FULL
     if kind in OPERATIONS:
-        return TurnKind.LOG
-    return TurnKind.NOTHING if kind in SILENT else TurnKind.FULL
+        return StepKind.LOG
+    return StepKind.NOTHING if kind in SILENT else StepKind.FULL
 
 
 class Receiver(Protocol):

@@ -1,7 +1,7 @@
 """What moves the log of one replica: operations handed on, entries committed, applied, answered.
 
 Every write passes here on each tracker, so this module holds nothing else. What only time or
-another event asks for is done in full turns (:mod:`tracker_raft.raft.replica`), a few times a
+another event asks for is done in full steps (:mod:`tracker_raft.raft.replica`), a few times a
 second.
 """
 
@@ -14,11 +14,11 @@ from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.proposals.proposals import Proposals
 from tracker_raft.raft.reconfiguration.applier import ConfigurationApplier
 from tracker_raft.raft.transport.outgoing import Outgoing
-from tracker_raft.raft.wakeups import TurnKind, TurnScheduler
+from tracker_raft.raft.wakeups import StepKind, StepScheduler
 
 
 class LogPipeline:
-    """The order of one turn; :mod:`tracker_raft.raft.replica` has the argument."""
+    """The order of one step; :mod:`tracker_raft.raft.replica` has the argument."""
 
     def __init__(
         self,
@@ -29,7 +29,7 @@ class LogPipeline:
         elections: ElectionDriver,
         transfer: LeadershipTransfer,
         applier: ConfigurationApplier,
-        turns: TurnScheduler,
+        steps: StepScheduler,
     ) -> None:
         self._engine = engine
         self._proposals = proposals
@@ -37,7 +37,7 @@ class LogPipeline:
         self._elections = elections
         self._transfer = transfer
         self._applier = applier
-        self._turns = turns
+        self._steps = steps
         self._heartbeat_s = timing.heartbeat_s
 
     def move(self, now_s: float, *, full: bool = False) -> None:
@@ -64,15 +64,15 @@ class LogPipeline:
             proposals.answer_reads(now_s)
         outgoing.flush()
         if engine.may_tick and (engine.has_more or proposals.may_propose(now_s)):
-            self._turns.request(self.turn_kind)
+            self._steps.request(self.step_kind)
         elif self._transfer.waits and engine.raftCommitIndex > committed:
-            self._turns.request(TurnKind.FULL)  # the transfer may go on now
-        self._turns.log_turn_due(self._due_s(now_s), now_s)
+            self._steps.request(StepKind.FULL)  # the transfer may go on now
+        self._steps.log_step_due(self._due_s(now_s), now_s)
 
     @property
-    def turn_kind(self) -> TurnKind:
-        """The turn to take when the log may move. A leadership transfer goes on in full turns."""
-        return TurnKind.FULL if self._transfer.waits else TurnKind.LOG
+    def step_kind(self) -> StepKind:
+        """The step to take when the log may move. A leadership transfer goes on in full steps."""
+        return StepKind.FULL if self._transfer.waits else StepKind.LOG
 
     def _due_s(self, now_s: float) -> float:
         due_s = self._engine.deadline()

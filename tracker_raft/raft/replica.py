@@ -1,11 +1,11 @@
 """One replica: operations come in, the log moves, answers go out.
 
 Everything runs on one loop (:mod:`tracker_raft.raft.interfaces`); nothing here is touched by a
-second thread. Work is done in *turns* (:mod:`tracker_raft.raft.wakeups`): whatever arrived since
+second thread. Work is done in *steps* (:mod:`tracker_raft.raft.wakeups`): whatever arrived since
 the last one (operations, reads, messages) is handled together, so that one log entry and one sync
 serve all of it. An idle replica sleeps until its next deadline.
 
-The order of a turn is the safety argument (S4, S5 of the library's defects):
+The order of a step is the safety argument (S4, S5 of the library's defects):
 
 1. A leader packs the operations that wait into an entry and appends it to its log, unless they
    gather while an entry is on its way (:meth:`Proposer.gathers`). A follower forwards them.
@@ -13,7 +13,7 @@ The order of a turn is the safety argument (S4, S5 of the library's defects):
 3. Messages leave, and the disk gets the new journal records. What promises durability leaves when
    they are durable (:mod:`tracker_raft.raft.transport.outgoing`).
 
-A follower does step 3 before step 2 as well, and step 3 alone when it only received entries. A
+A follower does part 3 before part 2 as well, and part 3 alone when it only received entries. A
 leader counts itself towards a majority as soon as an acknowledgement arrives. So acknowledgements
 above its own durable index wait, and a node that is alone ticks only when its journal is durable.
 """
@@ -31,7 +31,7 @@ from tracker_raft.machine import Applied, TrackerMachine
 from tracker_raft.protocol import log_view
 from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.wire import Message
-from tracker_raft.raft.dispatch import Dispatcher, turn_needed
+from tracker_raft.raft.dispatch import Dispatcher, step_needed
 from tracker_raft.raft.divergence import CHECK_EVERY, DivergenceCheck, FatalReplicaError
 from tracker_raft.raft.election.driver import ElectionDriver
 from tracker_raft.raft.election.status import Election
@@ -56,7 +56,7 @@ from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.startup.load import LoadedState
 from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.raft.transport.outgoing import Outgoing
-from tracker_raft.raft.wakeups import TurnKind, TurnScheduler
+from tracker_raft.raft.wakeups import StepKind, StepScheduler
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.histogram import Histogram
 from tracker_raft.support.net.budgets import BudgetUse
@@ -72,7 +72,7 @@ class Replica:
     """This node's part in the replicated state machine. ``links.owner`` must be this object.
 
     The parts are built in order, each from those before it. They call back through one small
-    interface each, which this class implements: :class:`~turns.TurnTaker`,
+    interface each, which this class implements: :class:`~wakeups.StepTaker`,
     :class:`~transport.outgoing.DurabilityListener`, :class:`~engine.engine.EngineHost`,
     :class:`~snapshot.manager.SnapshotHost` and :class:`~transport.link.LinkOwner`.
     """
@@ -102,17 +102,17 @@ class Replica:
         self._closed = False
         self.membership = membership_at_start(config, journal, recovered.members)
         timeout = ElectionTimeout(config.timing.election_timeout_s)
-        self._turns = turns = TurnScheduler(scheduler, timeout, self)
-        self.take_requested_turn = turns.do_requested
-        self.kick = turns.kick
-        self._outgoing = Outgoing(config, links, journal, writer, turns, timeout, self)
+        self._steps = steps = StepScheduler(scheduler, timeout, self)
+        self.take_requested_step = steps.do_requested
+        self.kick = steps.kick
+        self._outgoing = Outgoing(config, links, journal, writer, steps, timeout, self)
         self.engine = engine = self._make_engine()
         self._transfer = LeadershipTransfer(engine, links, config.timing.heartbeat_s)
         self._elections = ElectionDriver(
-            config, engine, links, scheduler, timeout, self._transfer, turns.kick
+            config, engine, links, scheduler, timeout, self._transfer, steps.kick
         )
         self._proposals = Proposals(
-            config, engine, links, self, self._transfer, turns, self.boundary
+            config, engine, links, self, self._transfer, steps, self.boundary
         )
         self._divergence = DivergenceCheck(config, engine, links)
         self.snapshots = SnapshotManager(
@@ -127,7 +127,7 @@ class Replica:
         )
         self._dispatcher = self._make_dispatcher()
         self._pipeline = self._make_pipeline()
-        # Two parts of a TurnTaker. Every write passes here several times, so no method is between.
+        # Two parts of a StepTaker. Every write passes here several times, so no method is between.
         self.flush = self._outgoing.flush
         self.move_log = self._pipeline.move
         self.kick()
@@ -164,7 +164,7 @@ class Replica:
             self._elections,
             self._transfer,
             self._applier,
-            self._turns,
+            self._steps,
         )
 
     # -- for the server ----------------------------------------------------------------------------
@@ -187,10 +187,10 @@ class Replica:
         machine's reply and its position, or with ``no_leader`` or ``outcome_unknown``. Raises
         :class:`Busy`, :class:`TooLarge` or :class:`ShuttingDown`, and then does not call it.
         """
-        if self._turns.stopped:
+        if self._steps.stopped:
             raise ShuttingDown("this tracker is stopping; not run")
         self._proposals.queue.add(packed, deadline_s, done, own=own, op=op, since_s=since_s)
-        self._turns.request(TurnKind.LOG)
+        self._steps.request(StepKind.LOG)
 
     def read(
         self,
@@ -259,7 +259,7 @@ class Replica:
         ``done`` is called once, within ``patience_s``. Raises :class:`BadRequest` for a target that
         is no other member, :class:`NoLeader` when this node does not lead.
         """
-        self._transfer.begin(target, self._turns.time() + patience_s, done)
+        self._transfer.begin(target, self._steps.time() + patience_s, done)
         self.kick()
 
     def take_snapshot(self, index: int, done: SnapshotDone) -> None:
@@ -307,16 +307,16 @@ class Replica:
         if self._closed:
             return
         self._closed = True
-        self._turns.stop()
+        self._steps.stop()
         self._elections.close()
         self.snapshots.close()
         stopping = ShuttingDown("this tracker is stopping; not run")
         self._proposals.refuse_all(stopping)
         self._reconfiguration.refuse_all(stopping)
 
-    # -- turns (TurnTaker) -------------------------------------------------------------------------
+    # -- steps (StepTaker) -------------------------------------------------------------------------
 
-    def take_turn(self, now_s: float) -> None:
+    def take_full_step(self, now_s: float) -> None:
         self._elections.adjust_timeout(now_s)
         if self.engine.may_tick:
             self.engine.lead_alone()
@@ -326,10 +326,10 @@ class Replica:
         self._pipeline.move(now_s, full=True)
         self._clock.read_ms(self.machine.time_ms, now_s)
         self.snapshots.consider()
-        self._turns.full_turn_due(self._due_s(now_s), now_s)
+        self._steps.full_step_due(self._due_s(now_s), now_s)
 
     def _due_s(self, now_s: float) -> float:
-        """When the next full turn is due. A leader takes one each heartbeat period."""
+        """When the next full step is due. A leader takes one each heartbeat period."""
         latest_s = now_s + self.config.timing.heartbeat_s
         due_s = self._elections.deadline_s()
         if due_s <= now_s or self.leads:
@@ -348,14 +348,14 @@ class Replica:
 
     def acknowledgement_released(self, node: str, message: Message) -> None:
         self._dispatcher.raft_message(node, message, waited=True)
-        self._turns.request(self._pipeline.turn_kind)
+        self._steps.request(self._pipeline.step_kind)
 
     def log_durable(self) -> None:
         if not self.engine.voters and not self.journal.full:  # a tick waits for this disk alone
             self.kick()
 
     def disk_full(self) -> None:
-        """Promise nothing. Reads go on, and the next turn asks for room again."""
+        """Promise nothing. Reads go on, and the next step asks for room again."""
         self.engine.step_down()
         self._elections.postpone(2 * self.config.timing.election_timeout_s)
 
@@ -393,7 +393,7 @@ class Replica:
 
     def install(self, snapshot: Snapshot, machine: TrackerMachine, leader: str) -> None:
         """Continue from a snapshot that is durable here, unless the log is beyond it already."""
-        self._turns.guarded(self._install, snapshot, machine, leader)
+        self._steps.guarded(self._install, snapshot, machine, leader)
 
     def _install(self, snapshot: Snapshot, machine: TrackerMachine, leader: str) -> None:
         if snapshot.index <= self.engine.raftLastApplied:
@@ -408,44 +408,44 @@ class Replica:
         self.kick()
 
     def fail(self, failure: LocalError) -> None:
-        self._turns.fail(failure)
+        self._steps.fail(failure)
 
     # -- links (LinkOwner) -------------------------------------------------------------------------
 
     def link_up(self, node: str, *, other_run: bool) -> None:
-        self._turns.guarded(self.engine.link_up, node)
+        self._steps.guarded(self.engine.link_up, node)
         self._elections.link_up(node, other_run=other_run)
         self._applier.link_up(node)
         self.kick()
 
     def link_down(self, node: str) -> None:
-        self._turns.guarded(self.engine.link_down, node)
+        self._steps.guarded(self.engine.link_down, node)
         self._outgoing.link_down(node)
         self._proposals.link_lost(node)
-        if not self._turns.stopped:
+        if not self._steps.stopped:
             self._elections.link_down(node)
         self.kick()
 
     def list_shown(self, message: Message, *, asked: bool = False) -> bool:
         attested, is_new = self._applier.read(message), list[Any]()
-        self._turns.guarded(lambda: is_new.append(self._applier.shown(attested, asked=asked)))
+        self._steps.guarded(lambda: is_new.append(self._applier.shown(attested, asked=asked)))
         return is_new == [True]
 
     def link_message(self, node: str, message: Message) -> None:
-        if self._turns.stopped:
+        if self._steps.stopped:
             return
         before = self.engine.leadership
         try:
             self._dispatcher.received(node, message)
         except STOPS as error:
-            self._turns.fail(error)
+            self._steps.fail(error)
             return
         if before != self.engine.leadership or self._transfer.waits:
             self.kick()
         else:
-            self._turns.request(turn_needed(message))
+            self._steps.request(step_needed(message))
 
     def link_read(self, node: str) -> None:
         """Act on what arrived at once; only new operations wait for others to join them."""
         moves = self.engine.may_tick and self.engine.advances
-        self._turns.at_once(TurnKind.LOG if moves else TurnKind.FLUSH)
+        self._steps.at_once(StepKind.LOG if moves else StepKind.FLUSH)

@@ -1,17 +1,21 @@
-"""When the replica works: when something arrived, and when the next deadline is due.
+"""Decides when the replica works.
 
-There are three kinds of work, and each includes the ones before it:
+A replica that worked once for each request would pay a log entry and a sync for every write. One
+that polled on a timer would add latency, and use the CPU while idle. So the replica works in
+*steps*: it wakes when something has arrived or a deadline is due, and handles all that waits.
 
-* a *flush* sends messages and gives new journal records to the disk;
-* a *log* turn also moves the log: propose or forward, commit, apply, answer;
-* a *full* turn also does everything else a node has to do, elections first of all.
+There are three kinds of step, and each includes the ones before it:
 
-Requests of one loop iteration are merged, and the highest of them is done
-(:meth:`TurnScheduler.request`). Work that need not wait for more input is done at once
-(:meth:`TurnScheduler.at_once`): each loop iteration costs a system call and cold caches.
+* A *flush* sends messages and gives new journal records to the disk.
+* A *log step* also proposes or forwards operations, and commits, applies and answers them.
+* A *full step* also does everything else that a node has to do, elections first of all.
 
-The loop's lateness is measured here as well: from the moment when work was requested, or due, to
-the moment when it is done.
+:meth:`StepScheduler.request` merges the requests of one iteration of the event loop, and takes the
+largest step among them. :meth:`StepScheduler.at_once` is for work that need not wait for more
+input, because each further iteration costs a system call and cold caches.
+
+The scheduler also measures how late the loop is, from the moment when a step was requested or due
+to the moment when it is done. The election time-out grows with that delay.
 """
 
 from __future__ import annotations
@@ -25,12 +29,12 @@ from tracker_raft.raft.election.timeout import ElectionTimeout
 from tracker_raft.raft.interfaces import Handle, Scheduler
 
 TIMER_FLOOR_S = 0.001
-"""Deadlines are rounded up by this, so that a turn finds them over, and those of one moment all."""
+"""Deadlines are rounded up by this, so that a step finds them over, and those of one moment all."""
 WAITING_S = 0.01
-"""A log turn is this close while something waits for a leader or for an entry to arrive."""
+"""A log step is this close while something waits for a leader or for an entry to arrive."""
 
 
-class TurnKind(IntEnum):
+class StepKind(IntEnum):
     """How much is to be done."""
 
     NOTHING = 0
@@ -39,25 +43,25 @@ class TurnKind(IntEnum):
     FULL = 3
 
 
-class TurnTaker(Protocol):
+class StepTaker(Protocol):
     """Who does the work: the replica. Nothing is called any more after ``failed``."""
 
     def flush(self) -> None: ...
     def move_log(self, now_s: float) -> None: ...
-    def take_turn(self, now_s: float) -> None: ...
+    def take_full_step(self, now_s: float) -> None: ...
     def failed(self, error: Exception) -> None: ...
 
 
-class TurnScheduler:
+class StepScheduler:
     """Calls ``taker`` for what was requested or is due."""
 
-    def __init__(self, scheduler: Scheduler, timeout: ElectionTimeout, taker: TurnTaker) -> None:
+    def __init__(self, scheduler: Scheduler, timeout: ElectionTimeout, taker: StepTaker) -> None:
         """``timeout`` learns how late the loop is."""
         self.time = scheduler.time
         self._scheduler = scheduler
         self._timeout = timeout
         self._taker = taker
-        self._requested = TurnKind.NOTHING
+        self._requested = StepKind.NOTHING
         self._requested_s = 0.0
         self._full_due_s = self._log_due_s = math.inf
         self._timer: Handle | None = None
@@ -67,53 +71,53 @@ class TurnScheduler:
 
     # -- requested ------------------------------------------------------------------------------
 
-    def request(self, kind: TurnKind) -> None:
+    def request(self, kind: StepKind) -> None:
         """Do this soon, together with whatever else arrives in this loop iteration."""
         if kind > self._requested and not self.stopped:
-            if self._requested is TurnKind.NOTHING:
+            if self._requested is StepKind.NOTHING:
                 self._requested_s = self._scheduler.time()
                 self._scheduler.call_soon(self.guarded, self._do_requested)
             self._requested = kind
 
     def kick(self) -> None:
-        """Take a full turn soon."""
-        self.request(TurnKind.FULL)
+        """Take a full step soon."""
+        self.request(StepKind.FULL)
 
-    def at_once(self, kind: TurnKind) -> None:
+    def at_once(self, kind: StepKind) -> None:
         """Do this now, unless as much is to be done soon."""
         if kind > self._requested:
-            self._requested = TurnKind.NOTHING
+            self._requested = StepKind.NOTHING
             self.guarded(self._do, kind, self._scheduler.time())
 
     def do_requested(self) -> None:
         """Do now what was requested to be done soon."""
-        if self._requested is not TurnKind.NOTHING:
+        if self._requested is not StepKind.NOTHING:
             self.guarded(self._do_requested)
 
     def _do_requested(self) -> None:
-        kind, self._requested = self._requested, TurnKind.NOTHING
-        if kind is TurnKind.NOTHING:
+        kind, self._requested = self._requested, StepKind.NOTHING
+        if kind is StepKind.NOTHING:
             return  # it was done at once meanwhile
         requested_s, now_s = self._requested_s, self._scheduler.time()
         self._do(kind, now_s, requested_s)
-        if kind is not TurnKind.FLUSH:
+        if kind is not StepKind.FLUSH:
             now_s = self._scheduler.time()
             self._timeout.observe(now_s - requested_s, now_s)
 
-    def _do(self, kind: TurnKind, now_s: float, requested_s: float = math.inf) -> None:
+    def _do(self, kind: StepKind, now_s: float, requested_s: float = math.inf) -> None:
         match kind:
-            case TurnKind.FLUSH:
+            case StepKind.FLUSH:
                 self._taker.flush()
-            case TurnKind.LOG:
+            case StepKind.LOG:
                 self._taker.move_log(now_s)
-            case TurnKind.FULL:
+            case StepKind.FULL:
                 overdue_s = self._timer_s if self._timer is not None else now_s
                 self._timeout.late_s = max(now_s - min(overdue_s, requested_s), 0.0)
-                self._taker.take_turn(now_s)
+                self._taker.take_full_step(now_s)
 
     def guarded(self, work: Callable[..., None], *args: Any) -> None:
         """Run a step of consensus. An error in it leaves the engine or the state machine in an
-        unknown state, which is on the list of kind may end a tracker
+        unknown state. That is one of the few reasons to end a tracker
         (:mod:`tracker_raft.support.boundary`): the node stops. Serving clients within a step does
         not raise into it."""
         if self.stopped:
@@ -131,13 +135,13 @@ class TurnScheduler:
 
     # -- due -------------------------------------------------------------------------------------
 
-    def full_turn_due(self, due_s: float, now_s: float) -> None:
-        """The next full turn is due then at the latest."""
+    def full_step_due(self, due_s: float, now_s: float) -> None:
+        """The next full step is due then at the latest."""
         self._full_due_s = max(due_s, now_s)
         self._set_timer(now_s)
 
-    def log_turn_due(self, due_s: float, now_s: float) -> None:
-        """The next log turn is due then at the latest; a full turn is one."""
+    def log_step_due(self, due_s: float, now_s: float) -> None:
+        """The next log step is due then at the latest; a full step is one."""
         self._log_due_s = max(due_s, now_s)
         self._set_timer(now_s)
 
@@ -156,13 +160,13 @@ class TurnScheduler:
         self._timer = None
         now_s = self._scheduler.time()
         if now_s >= self._full_due_s:
-            due = TurnKind.FULL
+            due = StepKind.FULL
         elif now_s >= self._log_due_s:
-            due = TurnKind.LOG
+            due = StepKind.LOG
         else:
             self._set_timer(now_s)
             return
-        if self._requested is TurnKind.NOTHING:
+        if self._requested is StepKind.NOTHING:
             self._requested, self._requested_s = due, self._timer_s
             self.guarded(self._do_requested)
         else:

@@ -77,9 +77,9 @@ class AssignmentBoard:
     def _changed(self) -> None:
         if len(self.polls) and not self._scheduled:
             self._scheduled = True
-            self._boundary.guard("assignments", self._loop.call_soon, self._turn)
+            self._boundary.guard("assignments", self._loop.call_soon, self._look_guarded)
 
-    def _turn(self) -> None:
+    def _look_guarded(self) -> None:
         self._scheduled = False
         self._boundary.guard("assignments", self._look)
 

@@ -9,7 +9,7 @@ Rules
 * A renewed certificate says what the log knows of its key, not what the old one said. The request
   proves who owns the key. So a connection without a certificate may renew one: it may have ended,
   or its authority was replaced.
-* Signing takes up to a millisecond. It is work of the connection, in its turn.
+* Signing takes up to a millisecond. It is work of the connection, in its time slice.
 * The authorities' private keys are sent to new trackers only.
 """
 
@@ -51,7 +51,7 @@ class CertificateClient(Hashable, Protocol):
     actor: Actor | None
 
     def do(self, job: Callable[[], None]) -> None:
-        """Run ``job`` now, or at the next turn of this connection."""
+        """Run ``job`` now, or in the next time slice of this connection."""
 
     def clear_hosts(self) -> Sequence[str]:
         """Addresses of other clients that connect without TLS, as far as they fit."""

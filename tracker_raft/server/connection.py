@@ -3,7 +3,7 @@
 :mod:`tracker_raft.server.requests` runs the requests. Under overload, refusing must be cheap
 and must not delay other clients:
 
-* A turn of the event loop spends 2 to 10 ms on requests. Further ones wait in fair order
+* A round spends 2 to 10 ms on requests. Further ones wait in fair order
   (:mod:`tracker_raft.server.time_slices`), and their connections are not read in the meantime.
 * While the limit of writes in progress is reached (:mod:`tracker_raft.raft.proposals.admission`),
   writes are refused by their name, before their fields are decoded.
@@ -31,7 +31,7 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.envelope import check_hello, ids_of, number_of, request_of
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
 from tracker_raft.server.buffers import LINGER_S, UNREAD_BYTES, Buffers
-from tracker_raft.server.time_slices import Share, TurnBudget
+from tracker_raft.server.time_slices import RoundBudget, Share
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.admission import Place
 from tracker_raft.support.output.rare_log import RareLog
@@ -45,7 +45,7 @@ HELLO_BYTES_MAX = 4096
 """Limit of the first frame."""
 LONG_BYTES = 64 * 1024
 """A reply of this size is sent at once. If the client does not read it, its next requests wait.
-Requests of this size are received in turns."""
+Requests of this size are received over several rounds."""
 OPENING_MAX = 16
 """Request sessions that a connection may be opening at the same time; further requests wait."""
 HOSTS_SHOWN = 16
@@ -63,7 +63,7 @@ class ServerInterface(Protocol):
 
     loop: asyncio.AbstractEventLoop
     limits: WireLimits
-    turns: TurnBudget
+    rounds: RoundBudget
     buffers: Buffers
     connections: set[ClientConnection]
     boundary: Boundary
@@ -117,7 +117,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     """One client connection. Replies may be sent in another order than the requests."""
 
     # With more than 30 attributes and no slots, each object has a hash table of its own. That is in
-    # no cache when hundreds of clients take turns.
+    # no cache when hundreds of clients alternate.
     __slots__ = (
         "_at_hand",
         "_blocked",
@@ -132,9 +132,9 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_most",
         "_out",
         "_paused",
+        "_rounds",
         "_sent_members",
         "_transport",
-        "_turns",
         "_wants_members",
         "actor",
         "certificate_ends_s",
@@ -162,7 +162,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         """``place``: its place at the port; None: without admission control."""
         self.server = server
         self.place = place
-        self._turns = server.turns
+        self._rounds = server.rounds
         self.principal: Principal | None = None
         """The owner of its certificate; None: it has none."""
         self.certificate_ends_s = math.inf
@@ -196,7 +196,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._at_hand: Iterator[wire.Message] | None = None
         """Requests received and not handled yet. Reading is paused until they are."""
         self._jobs: deque[Callable[[], None]] = deque()
-        """Work to do at its next turn, before further requests."""
+        """Work to do in its next time slice, before further requests."""
         self._out: list[bytes] = []
         self._paused = self._blocked = False  # blocked: the client does not read its replies
         self._incoming = 0  # bytes charged to it
@@ -224,7 +224,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self.actor = Actor(str(role), name, key, self.host)
         elif self.place is not None:
             self.owner = self.place.source
-        self.share = self._turns.share_of(self.owner)
+        self.share = self._rounds.share_of(self.owner)
         self.used_s = self.share.now_s
         self.server.connections.add(self)
         if self.place is not None:
@@ -252,20 +252,20 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._at_hand = None
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        return self._turns.view  # shared: data is copied before the next read
+        return self._rounds.view  # shared: data is copied before the next read
 
     def buffer_updated(self, nbytes: int) -> None:
         if self._transport is None or self._transport.is_closing():
             return
         self.read_s = self.server.loop.time()
-        data = self._turns.view[:nbytes]
+        data = self._rounds.view[:nbytes]
         try:
             message = self._decoder.whole(data)
             if message is None:
                 self._at_hand = self._decoder.feed(data)
-            elif self._may_go() and (not self.greeted or self._turns.may_handle(self)):
+            elif self._may_go() and (not self.greeted or self._rounds.may_handle(self)):
                 self._take(message)
-                self._turns.used(self, self.server.loop.time() - self.read_s)
+                self._rounds.used(self, self.server.loop.time() - self.read_s)
                 return
             else:
                 self._at_hand = iter((message,))
@@ -275,16 +275,16 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.handle()
 
     def handle(self) -> None:
-        """Handle received requests, as far as the turn and the limit of requests allow."""
+        """Handle received requests, as far as the round and the limit of requests allow."""
         begun_s = self.server.loop.time()
-        while self._jobs and not self._blocked and self._turns.may_handle(self):
+        while self._jobs and not self._blocked and self._rounds.may_handle(self):
             self._jobs.popleft()()
             begun_s = self._count(begun_s)
         if self._at_hand is None or self._transport is None or self._transport.is_closing():
             return
         taken = False
         try:
-            while self._may_go() and self._turns.may_handle(self):
+            while self._may_go() and self._rounds.may_handle(self):
                 message = next(self._at_hand, None)
                 if message is None:
                     self._at_hand = None
@@ -310,7 +310,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.server.buffers.received(self, self._incoming, half=half, begun=taken)
         if half and self._incoming >= LONG_BYTES:
             self._read(False)
-            self._turns.receive_later(self)
+            self._rounds.receive_later(self)
 
     def receive(self) -> None:
         """Receive more of a long request."""
@@ -323,21 +323,21 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._blocked = False
         self.server.buffers.sent(self, 0)
         if self._at_hand is not None or self._jobs:
-            self._turns.handle_later(self)
+            self._rounds.handle_later(self)
 
     def unsent_bytes(self) -> int:
         return 0 if self._transport is None else self._transport.get_write_buffer_size()
 
     def _count(self, begun_s: float) -> float:
         now_s = self.server.loop.time()
-        self._turns.used(self, now_s - begun_s)
+        self._rounds.used(self, now_s - begun_s)
         return now_s
 
     def do(self, job: Callable[[], None]) -> None:
-        """Run ``job`` now, or at the next turn of this connection."""
-        if self._jobs or not self._turns.may_handle(self):
+        """Run ``job`` now, or in the next time slice of this connection."""
+        if self._jobs or not self._rounds.may_handle(self):
             self._jobs.append(job)
-            self._turns.handle_later(self)
+            self._rounds.handle_later(self)
         else:
             begun_s = self.server.loop.time()
             job()
@@ -426,7 +426,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def _give(self, number: int, reply: Reply, at: Position) -> None:
         self.in_flight -= 1
         if self._paused and self.in_flight == self._most // 2:
-            self._turns.handle_later(self)
+            self._rounds.handle_later(self)
         index = self.server.members_index()
         if isinstance(reply, bytes) and index == self._sent_members and not WIRE_DEBUG:
             parts = _DONE, wire.pack(number), _OK, reply, _AT, wire.pack(at)
@@ -475,13 +475,13 @@ class ClientConnection(asyncio.BufferedProtocol):
             number = wire.decode_body(body)["id"]
             frame = wire.encode({"id": number, **error.to_wire()}, limit)
         if not self._out:
-            self._turns.flush_later(self)
+            self._rounds.flush_later(self)
         self._out.append(frame)
         if len(frame) >= LONG_BYTES:
             self.flush()
 
     def flush(self) -> None:
-        """Write all replies of this turn at once; close a client that does not read them."""
+        """Write all replies of this round at once; close a client that does not read them."""
         try:
             self._flush()
         except Exception as error:  # noqa: BLE001 the boundary
@@ -535,7 +535,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._decoder.clear()  # this object may stay until the next garbage collection
         self._jobs.clear()
         self._out.clear()
-        self._turns.left(self.share)
+        self._rounds.left(self.share)
         self.server.boundary.guard("lost", self.server.lost, self)
         self.place = None  # they refer to each other: no cycle is left to the collector
 

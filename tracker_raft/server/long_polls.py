@@ -1,4 +1,4 @@
-"""Ends long polls: at their deadline or earlier, a few in each turn of the event loop.
+"""Ends long polls: at their deadline or earlier, a few in each iteration of the event loop.
 
 Thousands of them may end at the same moment, by chance or because somebody wants it. Answering them
 together would delay heartbeats and all other clients.
@@ -15,8 +15,8 @@ from tracker_raft.support.boundary import Boundary
 
 TICK_MS: Final = 10
 """Deadlines are rounded down to a multiple of this. All of one tick share a timer."""
-ANSWERS_PER_TURN: Final = 200
-TURN_S: Final = 0.001
+ANSWERS_PER_ITERATION: Final = 200
+ITERATION_S: Final = 0.001
 
 
 class LongPoll(Hashable, Protocol):
@@ -56,21 +56,21 @@ class LongPolls(Generic[Poll]):
         poll.tick = None
 
     def due(self, polls: Iterable[Poll]) -> None:
-        """End these from the next :meth:`take_turn` on."""
+        """End these from the next :meth:`end_some` on."""
         self._due.extend(polls)
 
     def _over(self, tick: int) -> None:
         self.due(self._by_tick.pop(tick))
-        self.take_turn()
+        self.end_some()
 
     def _next(self) -> None:
         self._scheduled = False
-        self.take_turn()
+        self.end_some()
 
-    def take_turn(self) -> None:
-        """End as many as a turn allows, and the others in the next ones."""
-        until_s = self._loop.time() + TURN_S
-        for _ in range(min(ANSWERS_PER_TURN, len(self._due))):
+    def end_some(self) -> None:
+        """End as many as an iteration allows, and the others in the next ones."""
+        until_s = self._loop.time() + ITERATION_S
+        for _ in range(min(ANSWERS_PER_ITERATION, len(self._due))):
             poll = self._due.popleft()
             if poll.tick is not None:
                 self._boundary.guard("long poll", self._end, poll)

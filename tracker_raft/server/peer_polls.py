@@ -83,9 +83,9 @@ class PeerPolls:
         return list(self._waiting.get(peer, ()))
 
     def due(self, peers: Iterable[str]) -> None:
-        """End the requests of these peers, a few in each turn of the event loop."""
+        """End the requests of these peers, a few in each iteration of the event loop."""
         self._polls.due([poll for peer in peers for poll in self._waiting.get(peer, ())])
-        self._polls.take_turn()
+        self._polls.end_some()
 
     def settle(self, poll: PeerPoll, reply: Reply) -> None:
         """Answer a request, unless it was answered."""

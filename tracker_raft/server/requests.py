@@ -3,7 +3,7 @@
 Every tracker answers every request. Writes and linearizable reads go through the replica, which
 forwards them to the leader. ``docs/internals/protocol.md`` specifies the protocol.
 
-Limits under overload: :mod:`tracker_raft.server.connection` (requests per turn of the event loop),
+Limits under overload: :mod:`tracker_raft.server.connection` (requests per round),
 :mod:`tracker_raft.raft.proposals.admission` (writes in progress).
 """
 
@@ -61,7 +61,7 @@ from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
 from tracker_raft.server.renewals import Renewals
-from tracker_raft.server.time_slices import TurnBudget
+from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import WriteQueues
 from tracker_raft.support.boundary import Boundary
@@ -73,8 +73,8 @@ log = logging.getLogger(__name__)
 DEADLINE_DEFAULT_S = 10.0
 DEADLINE_DEFAULT_MS = round(DEADLINE_DEFAULT_S * 1000)
 SHORT_PAGE = 200
-"""Names in a page of a listing while clients wait for their turn. A page of 1,000 takes longer than
-a turn."""
+"""Names in a page of a listing while clients wait for a time slice. A page of 1,000 takes longer
+than a round."""
 
 AdminCallback = Callable[[Operation, float, ReplyCallback, ClientConnection], None]
 """Runs an administrative operation by a deadline."""
@@ -124,7 +124,7 @@ class Requests:
         limits: WireLimits,
         replica: Replica,
         admin: AdminCallback,
-        turns: TurnBudget,
+        rounds: RoundBudget,
         boundary: Boundary,
         signer: Callable[[], TicketSigner | None],
     ) -> None:
@@ -133,7 +133,7 @@ class Requests:
         self._limits = limits
         self._replica = replica
         self._admin = admin
-        self._turns = turns
+        self._rounds = rounds
         self._boundary = boundary
         self._stopping: ShuttingDown | None = None
         self._sessions = SessionShares(MachineLimits().sessions_max)
@@ -379,7 +379,7 @@ class Requests:
             request.answer(reply, at)
             connection.opening -= 1
             if connection.opening == OPENING_MAX - 1:  # its requests may have been waiting
-                self._turns.handle_later(connection)
+                self._rounds.handle_later(connection)
 
         logged = operation.to_wire()
         if connection.actor is not None:
@@ -431,17 +431,17 @@ class Requests:
         query = partial(self._query, operation, connection.actor if connection else None, answer)
         answered = query
         if level is not Level.LOCAL:
-            answered = partial(self._query_in_turn, query, connection)
+            answered = partial(self._query_in_slice, query, connection)
         owner = connection.owner if connection is not None else ""
         self._replica.read(level, seen, deadline_s, answered, owner=owner, holder=connection)
 
-    def _query_in_turn(
+    def _query_in_slice(
         self,
         query: Callable[[P2PError | None], None],
         connection: ClientConnection,
         error: P2PError | None,
     ) -> None:
-        """Answer a read in the turn of its connection. Many reads may become ready at once, and
+        """Answer a read in a time slice of its connection. Many reads may become ready at once, and
         answering them together would delay consensus."""
         connection.do(partial(query, error))
 
@@ -459,17 +459,17 @@ class Requests:
         machine = self._replica.machine
         at = (machine.applied, 0)
         try:
-            if isinstance(operation, commands.List) and self._turns.crowded:
+            if isinstance(operation, commands.List) and self._rounds.crowded:
                 operation = replace(operation, limit=min(operation.limit, SHORT_PAGE))
             found = machine.query(operation, actor, self._replica.time_ms())
             if len(found.get("files", ())) >= SHORT_PAGE:
-                self._turns.note_long()
+                self._rounds.note_long()
             if isinstance(operation, commands.Peers):
                 found |= self._ticket(operation, actor)
             answer({"ok": found}, at)
         except P2PError as refusal:
             answer(refusal.to_wire(), at)
-        except Exception as failure:  # noqa: BLE001 the boundary: the replica's turn calls this
+        except Exception as failure:  # noqa: BLE001 the boundary: the replica's step calls this
             answer(self._boundary.met(operation.op, failure).to_wire(), NOWHERE)
 
     # -- others ----------------------------------------------------------------------------------
@@ -535,7 +535,7 @@ class Requests:
         wanted = commands.AwaitAssignments.from_wire(request.message)
         deadline_s, connection = self._deadline_s(request), request.connection
         go_on = partial(self._wait_for_assignments, request, wanted, deadline_s)
-        go_on = partial(self._query_in_turn, go_on, connection)
+        go_on = partial(self._query_in_slice, go_on, connection)
         # Nothing older than the agent knows already, from whichever tracker.
         level, owner = Level.LINEARIZABLE, connection.owner
         self._replica.read(level, 0, deadline_s, go_on, owner=owner, holder=connection)
@@ -557,7 +557,7 @@ class Requests:
                 self._assignments.wait(wanted, deadline_s, connection, answer, connection.owner)
         except P2PError as refusal:
             request.answer(refusal.to_wire(), NOWHERE)
-        except Exception as failure:  # noqa: BLE001 the boundary: the replica's turn calls this
+        except Exception as failure:  # noqa: BLE001 the boundary: the replica's step calls this
             request.answer(self._boundary.met(wanted.op, failure).to_wire(), NOWHERE)
 
     @contextmanager

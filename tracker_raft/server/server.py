@@ -26,7 +26,7 @@ from tracker_raft.raft.replica import Replica
 from tracker_raft.server.buffers import Buffers
 from tracker_raft.server.connection import MEMBERS_FEATURE, ClientConnection
 from tracker_raft.server.requests import AdminCallback, ClientRequest, Requests
-from tracker_raft.server.time_slices import TurnBudget
+from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.acceptor import CLEAR_REFUSAL, Acceptor
 from tracker_raft.support.net.admission import Admission, AdmissionLimits, is_local
@@ -35,10 +35,10 @@ from tracker_raft.support.output.rare_log import RareLog
 
 RENEW_PERIOD_S = 1.0
 FEATURES: tuple[str, ...] = (MEMBERS_FEATURE, wide_tags.FEATURE)
-NOTIFIED_PER_TURN = 200
-"""Connections notified of new members per turn of the event loop."""
-CHECKED_PER_TURN = 1000
-"""Connections whose certificate is looked up per turn of the event loop."""
+NOTIFIED_PER_ITERATION = 200
+"""Connections notified of new members per iteration of the event loop."""
+CHECKED_PER_ITERATION = 1000
+"""Connections whose certificate is looked up per iteration of the event loop."""
 LOCAL_PLACES = 16
 """Connections reserved for clients on this machine, so that its operator can always connect."""
 
@@ -79,14 +79,14 @@ class Server:
         self.loop = asyncio.get_running_loop()
         self.seldom = RareLog(self.loop.time)
         self.connections: set[ClientConnection] = set()
-        self.turns = TurnBudget(self.loop, boundary, replica.take_requested_turn)
+        self.rounds = RoundBudget(self.loop, boundary, replica.take_requested_step)
         self.buffers = Buffers(self.loop, config.limits)
         self.requests = Requests(
             self.loop,
             limits=config.limits,
             replica=replica,
             admin=admin,
-            turns=self.turns,
+            rounds=self.rounds,
             boundary=boundary,
             signer=self._signer,
         )
@@ -277,7 +277,7 @@ class Server:
         self._notified_members = index
         for number, connection in enumerate(list(self.connections), 1):
             self.boundary.guard("members", connection.notify_members)
-            if number % NOTIFIED_PER_TURN == 0:
+            if number % NOTIFIED_PER_ITERATION == 0:
                 await asyncio.sleep(0)
 
     async def _close_invalid(self) -> None:
@@ -293,7 +293,7 @@ class Server:
                     self.requests.end_watches(connection, error)
                 if connection.idle_since_s() is not None:
                     connection.give_up(error)
-            if number % CHECKED_PER_TURN == 0:
+            if number % CHECKED_PER_ITERATION == 0:
                 await asyncio.sleep(0)
 
     async def _run_every_second(self) -> None:

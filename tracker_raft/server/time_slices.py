@@ -1,18 +1,29 @@
 """Shares the time of a tracker's event loop among its clients.
 
-Requests that arrive are handled at once, for up to :data:`TURN_S` of CPU time in each iteration of
-the loop. A connection that has more to do than :data:`SLICE_S` waits for its turn, and so does its
-whole source. The same holds for a source with many connections that each send several requests at
-once, and for all that arrives in the same turn after a long listing. The loop serves waiting
-connections last, after all messages that arrived, for about :data:`SHORT_TURN_S`. Replies and the
-work of consensus go before those who already waited in the turn before. So each message of another
-client or tracker waits for one short turn at most, and clients cannot delay heartbeats.
+One thread serves all clients and also runs consensus. If it handled requests in the order of their
+arrival, a client that sends thousands at once would delay everybody else. It would delay the
+heartbeats too, and so cause an election. This module bounds that delay.
 
-Waiting connections are served by start-time fair queueing on two levels: among the sources of the
-connections, then among the connections of a source. The one that used least time goes first. After
-an idle period a connection is ahead by one turn at most. A new connection is not, or reconnecting
-for each burst would give an advantage. A source with a thousand connections gets as much time as a
-source with one.
+Terms
+-----
+* A *source* is the key of a client, or its address if it has no certificate.
+* A *round* is the time for requests in one iteration of the loop: up to :data:`ROUND_S` of CPU.
+* A *time slice* is the part of a round that one connection may use in a row: :data:`SLICE_S`.
+
+Mechanism
+---------
+Requests are handled as they arrive, while the round lasts. A connection that has used up its time
+slice waits for the next one, and so does its whole source. The same holds for a source with many
+connections that each send several requests at once, and for all that arrives in the same round
+after a long listing. The loop serves waiting connections last, after all messages that arrived, for
+about :data:`SHORT_ROUND_S`. Replies and the work of consensus go before the connections that
+already waited in the round before. So a message of another client or tracker waits for one short
+round at most.
+
+Waiting connections are served by start-time fair queueing on two levels: among the sources, then
+among the connections of a source. The one that used least time goes first. After an idle period a
+connection is ahead by one round at most. A new connection is not, or reconnecting for each burst
+would give an advantage. A source with a thousand connections gets as much time as one with one.
 
 Time is measured by the wall clock while no connection waits, and otherwise as CPU time, which costs
 a system call.
@@ -34,28 +45,28 @@ if TYPE_CHECKING:
 
 RECEIVE_BYTES = 64 * 1024
 RECEIVING_MAX = 4
-"""Connections that receive more of a long request in one turn. Memory for 64 KiB takes 0.1 ms."""
-TURN_S = 0.01
-"""CPU time of a turn, a quarter of the heartbeat period. With wall-clock time, a process on a
-shared processor could end its turn without having handled anything."""
-SHORT_TURN_S = 0.001
-"""The part of a turn for waiting connections, unless most sources wait with few requests on each
+"""Connections that receive more of a long request in one round. Memory for 64 KiB takes 0.1 ms."""
+ROUND_S = 0.01
+"""CPU time of a round, a quarter of the heartbeat period. With wall-clock time, a process on a
+shared processor could end its round without having handled anything."""
+SHORT_ROUND_S = 0.001
+"""The part of a round for waiting connections, unless most sources wait with few requests on each
 connection. A write of another client waits for it at each message between the trackers. For a crowd
-longer turns have less overhead, and nobody is ahead of it, unless its requests take longer than
+longer rounds have less overhead, and nobody is ahead of it, unless its requests take longer than
 :data:`SLICE_S`."""
-SHARED_TURN_S = 0.0005
+SHARED_ROUND_S = 0.0005
 """The same while several sources use the tracker. Half as long costs a flood up to 45 % more CPU
 per request."""
 SHARED_FOR_S = 0.05
 """They do if requests of two sources were handled within this time."""
 FREE_SHARE = 0.25
-"""The first part of a turn, in which CPU time is not measured."""
+"""The first part of a round, in which CPU time is not measured."""
 LOOK_EVERY = 8
 """Requests between two checks of the clock."""
 LOOK_S = 0.0005
 """After a request that took longer, the clock is checked at once."""
 
-CREDIT_S = TURN_S
+CREDIT_S = ROUND_S
 """The largest advantage after an idle period."""
 SLICE_S = 0.0005
 """Time for a waiting connection before the next one is served."""
@@ -74,8 +85,8 @@ class Share:
         "further_s",
         "now_s",
         "queued",
+        "round_number",
         "source",
-        "turn",
         "used_s",
         "waiting",
     )
@@ -90,14 +101,14 @@ class Share:
         self.floods = 0
         """Above 0: its connections had more requests than fit into a slice, lately. A single
         request on each of many connections does not count."""
-        self.turn = 0
+        self.round_number = 0
         self.further_s = 0.0
-        """Time used in that turn for all but the first request of each connection."""
+        """Time used in that round for all but the first request of each connection."""
         self.waiting: list[tuple[float, int, ScheduledConnection]] = []
 
 
 class ScheduledConnection(Protocol):
-    """A connection that takes turns."""
+    """A connection that gets time slices."""
 
     share: Share
     used_s: float
@@ -105,7 +116,7 @@ class ScheduledConnection(Protocol):
     queued: bool
 
     def handle(self) -> None:
-        """Handle received requests, as far as :meth:`TurnBudget.may_handle` allows."""
+        """Handle received requests, as far as :meth:`RoundBudget.may_handle` allows."""
 
     def flush(self) -> None: ...
 
@@ -113,8 +124,8 @@ class ScheduledConnection(Protocol):
         """Go on reading from the socket."""
 
 
-class TurnBudget:
-    """Shared by the connections of one tracker: the time of a turn, a receive buffer, and the time
+class RoundBudget:
+    """Shared by the connections of one tracker: the time of a round, a receive buffer, and the time
     at which replies are sent."""
 
     def __init__(
@@ -130,7 +141,7 @@ class TurnBudget:
         self.view = memoryview(self.buffer)
         self._loop = loop
         self._ends_s: float | None = None
-        """The CPU time at which the turn ends; None: not determined yet."""
+        """The CPU time at which the round ends; None: not determined yet."""
         self._not_before_s = 0.0
         """The time until which CPU time is not measured."""
         self._left = 0
@@ -138,8 +149,8 @@ class TurnBudget:
         self._asked = False
         self._had_long = False
         """See :meth:`note_long`."""
-        self._turn = 0
-        """Number of the current turn."""
+        self._round_number = 0
+        """Number of the current round."""
         self._answered: list[ScheduledConnection] = []
         self._receiving: deque[ScheduledConnection] = deque()
         self._now_s = 0.0
@@ -151,7 +162,7 @@ class TurnBudget:
         self._flooding = 0
         """Sources that flood."""
         self._left_over = 0
-        """Sources whose requests did not fit into the last turn."""
+        """Sources whose requests did not fit into the last round."""
         self._first_new = 0
         """They have lower numbers in :attr:`_waiting` than this."""
         self._serving: ScheduledConnection | None = None
@@ -186,20 +197,20 @@ class TurnBudget:
     @property
     def crowded(self) -> bool:
         """Whether a request should take as little time as possible: some source has more than fits
-        into a turn, or this turn had a long request."""
+        into a round, or this round had a long request."""
         return self._had_long or self._left_over > 0 or self._flooding > 0
 
     def note_long(self) -> None:
-        """The request that is being handled takes longer than a turn. Whatever else has arrived
+        """The request that is being handled takes longer than a round. Whatever else has arrived
         waits, and then those who used least time go first."""
         self._had_long = True
         if not self._asked:
             self._ask()
 
-    # -- one turn --------------------------------------------------------------------------------
+    # -- one round --------------------------------------------------------------------------------
 
     def may_handle(self, connection: ScheduledConnection) -> bool:
-        """Whether another request fits into this turn. If not, the connection is called again
+        """Whether another request fits into this round. If not, the connection is called again
         later."""
         serving, share = connection is self._serving, connection.share
         if serving or not (share.floods or self._had_long):  # else it waits with the others
@@ -227,14 +238,14 @@ class TurnBudget:
         return True
 
     def _is_over(self) -> bool:
-        """Reading the CPU time is a system call, and most turns are short. So the first part of a
-        turn is measured by the wall clock, which CPU time cannot exceed."""
+        """Reading the CPU time is a system call, and most rounds are short. So the first part of a
+        round is measured by the wall clock, which CPU time cannot exceed."""
         now_s = self._loop.time()
         if now_s < self._not_before_s:
             return False
         used_s = time.thread_time()
         if self._ends_s is None:
-            self._ends_s = used_s + TURN_S * (1 - FREE_SHARE)
+            self._ends_s = used_s + ROUND_S * (1 - FREE_SHARE)
         self._not_before_s = now_s + self._ends_s - used_s
         return used_s >= self._ends_s
 
@@ -274,8 +285,8 @@ class TurnBudget:
         self._latest = share
 
     def _used_further(self, share: Share, took_s: float) -> None:
-        if share.turn != self._turn:
-            share.turn, share.further_s = self._turn, 0.0
+        if share.round_number != self._round_number:
+            share.round_number, share.further_s = self._round_number, 0.0
         share.further_s += took_s
         if share.further_s >= SLICE_S:
             self._set_floods(share, CALM_AFTER)
@@ -283,7 +294,7 @@ class TurnBudget:
     # -- waiting connections ---------------------------------------------------------------------
 
     def handle_later(self, connection: ScheduledConnection) -> None:
-        """Call :meth:`~ScheduledConnection.handle` at the connection's next turn."""
+        """Call :meth:`~ScheduledConnection.handle` in the connection's next time slice."""
         if connection.queued:
             return
         connection.queued = True
@@ -305,34 +316,34 @@ class TurnBudget:
             heappush(self._waiting, (tag_s, next(_numbers), share))
 
     def _ask(self) -> None:
-        """Begin a turn."""
+        """Begin a round."""
         self._asked = True
         self._over, self._left = False, 0
-        self._not_before_s = self._loop.time() + TURN_S * FREE_SHARE
+        self._not_before_s = self._loop.time() + ROUND_S * FREE_SHARE
         self._ends_s = None
         # The loop calls due timers after everything that arrived.
         self._loop.call_at(self._loop.time(), self._next)
 
     def _next(self) -> None:
-        """Serve those that wait, then leave the rest of the turn to what arrives next."""
+        """Serve those that wait, then leave the rest of the round to what arrives next."""
         self._asked = self._over = self._had_long = False
         self._left = 0
-        self._turn += 1
+        self._round_number += 1
         self._handled = None
         if self._waiting:
             self._ask()
             begun_s = time.thread_time()
             self._serve_waiting(begun_s)
             self._over, self._left = False, 0
-            self._ends_s = begun_s + TURN_S
+            self._ends_s = begun_s + ROUND_S
         self._left_over, self._first_new = len(self._waiting), next(_numbers)
 
     def _serve_waiting(self, begun_s: float) -> None:
-        """Serve them for their part of a turn, at least one request."""
+        """Serve them for their part of a round, at least one request."""
         crowd = 2 * (self._left_over - self._flooding) > len(self._shares)
         shared = self._loop.time() < self._changed_s + SHARED_FOR_S
-        short_s = SHARED_TURN_S if shared else SHORT_TURN_S
-        self._ends_s = begun_s + (TURN_S if crowd else short_s)
+        short_s = SHARED_ROUND_S if shared else SHORT_ROUND_S
+        self._ends_s = begun_s + (ROUND_S if crowd else short_s)
         short_ends_s = begun_s + short_s
         self._not_before_s = 0.0
         self._left = 1
@@ -387,7 +398,7 @@ class TurnBudget:
     # -- long requests ---------------------------------------------------------------------------
 
     def receive_later(self, connection: ScheduledConnection) -> None:
-        """Call :meth:`~ScheduledConnection.receive` in the next turn, or later if many wait."""
+        """Call :meth:`~ScheduledConnection.receive` in the next round, or later if many wait."""
         if not self._receiving:
             self._loop.call_soon(self._receive)
         self._receiving.append(connection)
@@ -401,7 +412,7 @@ class TurnBudget:
     # -- replies ---------------------------------------------------------------------------------
 
     def flush_later(self, connection: ScheduledConnection) -> None:
-        """Call :meth:`~ScheduledConnection.flush` at the end of this turn."""
+        """Call :meth:`~ScheduledConnection.flush` at the end of this round."""
         if not self._answered:
             self._loop.call_soon(self._flush)
         self._answered.append(connection)

@@ -14,12 +14,14 @@ Rules
 * If a watch ends without changes while no leader is known, the reply is ``no_leader``: this tracker
   may be partitioned, and the client should try another one.
 
-How it works ------------ The state machine calls :meth:`Watches.changed` after an entry with
-changes. In the next turn of the event loop each new change is examined once. Matching watches are
-found by the prefixes of its name, for all lengths in use, so a change without a matching watch
-costs about 1 µs, however many wait. Watches of the same names by the same principal are a group,
-and match together. Examining stops after :data:`TURN_S` and goes on in the next turn. Replies are
-sent a few per turn (:mod:`~tracker_raft.server.long_polls`), each in the turn of its connection, so
+How it works
+------------
+The state machine calls :meth:`Watches.changed` after an entry with changes. In the next iteration
+of the event loop each new change is examined once. Matching watches are found by the prefixes of
+its name, for all lengths in use, so a change without a matching watch costs about 1 µs, however
+many wait. Watches of the same names by the same principal are a group, and match together.
+Examining stops after :data:`ITERATION_S` and goes on in the next iteration. Replies are sent a few
+per iteration (:mod:`~tracker_raft.server.long_polls`), each in a time slice of its connection, so
 that heartbeats and other clients are not delayed. Equal requests share one packed reply.
 
 What to re-check when you change it: every watch in a group must have examined all changes before
@@ -50,13 +52,13 @@ from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.budgets import Reservation, Reservations
 from tracker_raft.support.structs import dataclass
 
-TURN_S: Final = 0.001
-"""Time for examining changes in one turn."""
+ITERATION_S: Final = 0.001
+"""Time for examining changes in one iteration."""
 PACKED_MAX: Final = 16
 """Packed replies shared by equal requests, until the next entry is applied."""
 
-InTurn = Callable[[Any, Callable[[], None]], None]
-"""Runs a job in the turn of a connection."""
+InSlice = Callable[[Any, Callable[[], None]], None]
+"""Runs a job in a time slice of a connection."""
 
 
 class ChangeSource(Protocol):
@@ -103,7 +105,7 @@ class Watches:
         source: ChangeSource,
         limits: WireLimits,
         boundary: Boundary,
-        in_turn: InTurn = lambda owner, job: job(),
+        in_slice: InSlice = lambda owner, job: job(),
     ) -> None:
         self.seen: Place = (0, 0)
         """All changes before this position were examined for the waiting watches."""
@@ -111,7 +113,7 @@ class Watches:
         self._source = source
         self._limits = limits
         self._boundary = boundary
-        self._in_turn = in_turn
+        self._in_slice = in_slice
         self._groups: dict[str, dict[Hashable, _Group]] = {}
         """By prefix and principal, until a change matches."""
         self._lengths: dict[int, int] = {}
@@ -199,22 +201,22 @@ class Watches:
         self._boundary.guard("watch", self.changed)
 
     def changed(self) -> None:
-        """There are new changes: examine them in the next turn of the event loop."""
+        """There are new changes: examine them in the next iteration of the event loop."""
         if len(self) and not self._scheduled:
             self._scheduled = True
-            self._loop.call_soon(self._turn)
+            self._loop.call_soon(self._examine_and_answer)
 
-    def _turn(self) -> None:
+    def _examine_and_answer(self) -> None:
         self._scheduled = self._behind = False
         self._boundary.guard("watch", self._look)
         if self._behind:
             self.changed()
-        self._polls.take_turn()
+        self._polls.end_some()
 
     def _look(self) -> None:
-        """Find the watches that match new changes, as far as a turn allows."""
+        """Find the watches that match new changes, as far as an iteration allows."""
         changes = self._source.machine.changes
-        until_s = self._loop.time() + TURN_S
+        until_s = self._loop.time() + ITERATION_S
         if self.seen < changes.horizon:  # a snapshot was installed, and older changes are missing
             self._reach(changes.horizon)
             for prefix, groups in list(self._groups.items()):
@@ -253,7 +255,7 @@ class Watches:
     # -- answers ----------------------------------------------------------------------------------
 
     def _end(self, waiting: _Waiting) -> None:
-        self._in_turn(waiting.owner, partial(self._settle, waiting))
+        self._in_slice(waiting.owner, partial(self._settle, waiting))
 
     def _settle(self, waiting: _Waiting) -> None:
         """Send the reply, with or without changes, unless it was sent."""
@@ -267,7 +269,7 @@ class Watches:
             reply = self._reply(waiting)
         except P2PError as error:
             reply = error.to_wire()
-        except Exception as error:  # noqa: BLE001 the boundary: others wait in the same turn
+        except Exception as error:  # noqa: BLE001 the boundary: others wait in the same iteration
             reply = self._boundary.met("watch", error).to_wire()
         self._boundary.guard("watch", waiting.answer, reply, self._applied)
 

@@ -114,7 +114,7 @@ class Turns:
             if not jobs and not loops:
                 return
             for loop in loops:
-                loop.turn()
+                loop.run_once()
             for job in jobs:
                 job.run()
         require(False, Promise.SOUND, f"{loops or jobs} never pause")

@@ -40,7 +40,7 @@ RECONNECT_PAUSE_S = 0.002
 
 class ElectionDriver:
     """The elections of one node. The replica calls :meth:`step` and :meth:`ticked` in its full
-    turns."""
+    steps."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class ElectionDriver:
         transfer: LeadershipTransfer,
         kick: Callable[[], None],
     ) -> None:
-        """``kick()`` asks for a full turn."""
+        """``kick()`` asks for a full step."""
         self._engine = engine
         self._nodes = engine.nodes
         self._links = links
@@ -91,7 +91,7 @@ class ElectionDriver:
             reply_s=self._timeout.reply_s(now_s),
         )
 
-    # -- a turn of the replica ---------------------------------------------------------------------
+    # -- a step of the replica ---------------------------------------------------------------------
 
     def deadline_s(self) -> float:
         return self._elections.deadline_s(self._state())

@@ -34,7 +34,7 @@ class NodeState:
     log: LastLog
     linked: tuple[str, ...]
     late_s: float = 0.0
-    """How late this turn began: for so long the node itself did nothing."""
+    """How late this step began: for so long the node itself did nothing."""
     catching_up: bool = False
     """Committed entries are still to be applied: it could win, but not lead until it has applied
     them."""

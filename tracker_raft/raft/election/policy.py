@@ -25,7 +25,7 @@ Theory
   candidate has a better log, or an equal one and a lower id. So two candidates do not split the
   votes. A node that is asked by a candidate with a worse log campaigns itself.
 * **A paused node waits once more.** A machine that stops for a moment stops all its nodes alike,
-  and the silence then is nobody's death. A node whose own turn came late waits for one more
+  and the silence then is nobody's death. A node whose own step came late waits for one more
   heartbeat, twice in a row at most.
 
 A second attempt follows after 1 to 2 time-outs; the factor differs from node to node. Each further
@@ -63,7 +63,7 @@ from tracker_raft.support.backoff import backoff_s
 HELD_TIMEOUTS = 2.0
 """A request is held for at most so many time-outs; its candidate asks again by then."""
 LATE_TIMEOUTS = 1 / 8
-"""A turn that begins more than so many time-outs late does not trust its clock."""
+"""A step that begins more than so many time-outs late does not trust its clock."""
 LOOK_AGAIN_TIMEOUTS = 1 / 3
 """More than one heartbeat period."""
 LOOKS = 2

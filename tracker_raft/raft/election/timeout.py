@@ -83,7 +83,7 @@ class ElectionTimeout:
         self.heartbeat_s = timeout_s / HEARTBEATS
         """Between two heartbeats of an idle leader."""
         self.late_s = 0.0
-        """How late the current turn began."""
+        """How late the current step began."""
         self._late = Typical()
         self._syncs = Typical()
         self._last_sync_s = 0.0

@@ -1,6 +1,6 @@
 """The leader transfers its leadership to another member (Raft thesis, 3.10).
 
-The steps of one attempt, taken in full turns of the replica:
+The stages of one attempt, which advances in full steps of the replica:
 
 1. *Pause*: no operation is proposed any more. New ones wait and are forwarded afterwards.
 2. *Catch up*: wait until the whole log is committed and the target has it. Then tell the target to
@@ -72,7 +72,7 @@ class LeadershipTransfer:
         self._waiting.append(done)
 
     def step(self, now_s: float) -> None:
-        """Continue the attempt, in every full turn."""
+        """Continue the attempt, in every full step."""
         if not self._waiting:
             return
         engine = self._engine

@@ -88,7 +88,7 @@ class AdmissionControl:
         returning = self.under_way + self._refused_per_s
         return min(max(returning / self.rate_per_s, RETRY_MIN_S), RETRY_MAX_S)
 
-    def turn(self, now_s: float) -> None:
+    def pass_time(self, now_s: float) -> None:
         """Time passed; a window may end here."""
         if self._begun_s is None:
             self._begun_s = now_s

@@ -40,7 +40,7 @@ from tracker_raft.raft.interfaces import Links, MachineHost
 from tracker_raft.raft.proposals.pending import At, Position, Reply, opened
 from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.read_index import ReadBarrier, Waiter
-from tracker_raft.raft.wakeups import TurnKind, TurnScheduler
+from tracker_raft.raft.wakeups import StepKind, StepScheduler
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION
 
@@ -148,7 +148,7 @@ class Forwarding:
         barrier: ReadBarrier,
         links: Links,
         host: MachineHost,
-        turns: TurnScheduler,
+        steps: StepScheduler,
         boundary: Boundary,
         *,
         limits: WireLimits,
@@ -162,17 +162,17 @@ class Forwarding:
         self._barrier = barrier
         self._links = links
         self._host = host
-        self._turns = turns
+        self._steps = steps
         self._boundary = boundary
         self._limits = limits
-        self._now = turns.time
+        self._now = steps.time
         self._ask_from_s = 0.0
         self._leaderless_max_s = leaderless_s
         self._leaderless_from_s: float | None = None
         self._led_term = -1
         self._silence_max_s = silence_s
         self._leads = False
-        """As of the last turn."""
+        """As of the last step."""
         self._links_lost = Counter[str]()
         """How many links to each node broke so far."""
         self._handlers: dict[str, Callable[[str, Message], None]] = {
@@ -343,7 +343,7 @@ class Forwarding:
             self._links.send(node, answer)
         except TooLarge as error:
             self._links.drop(node, str(error))
-        self._turns.request(TurnKind.FLUSH)
+        self._steps.request(StepKind.FLUSH)
 
     def _on_forwarded(self, node: str, message: Message) -> None:
         replies = [
@@ -386,7 +386,7 @@ class Forwarding:
                 return
             answer = {"type": "read_at", "number": number, "index": index}
             self._boundary.guard("read", self._links.send, node, answer)
-            self._turns.request(TurnKind.FLUSH)
+            self._steps.request(StepKind.FLUSH)
 
         if self._engine.role is Role.LEADER:
             deadline_s = self._now() + self._limits.request_deadline_max_s

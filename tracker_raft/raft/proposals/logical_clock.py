@@ -24,7 +24,7 @@ class LogicalClock:
         self._read_s = monotonic_s
 
     def stamp_ms(self, monotonic_s: float) -> int:
-        """The time now. Call it in every full turn, so that an idle leader's time advances."""
+        """The time now. Call it in every full step, so that an idle leader's time advances."""
         step_s = min(max(monotonic_s - self._read_s, 0.0), STEP_MAX_S)
         self._read_s = monotonic_s
         self._time_ms += step_s * 1000
@@ -41,7 +41,7 @@ class ReadingClock:
         self._since_s = 0.0
 
     def read_ms(self, machine_time_ms: int, monotonic_s: float) -> int:
-        """The time now. Call it in every full turn, so that it notices new stamps."""
+        """The time now. Call it in every full step, so that it notices new stamps."""
         if machine_time_ms != self._stamp_ms:
             self._stamp_ms, self._since_s = machine_time_ms, monotonic_s
         return machine_time_ms + int(max(monotonic_s - self._since_s, 0.0) * 1000)

@@ -103,7 +103,7 @@ class PendingOperation:
         done, self._done, self.packed = self._done, _ignore, b""
         try:
             done(reply, at)
-        except Exception as error:  # noqa: BLE001 the boundary: the replica's turn goes on
+        except Exception as error:  # noqa: BLE001 the boundary: the replica's step goes on
             self._boundary.met("answer", error)
 
     def settle(

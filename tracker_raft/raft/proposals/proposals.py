@@ -1,7 +1,7 @@
 """The operations and reads of one replica, from their arrival to their answers.
 
 The facade of this package. A leader proposes what waits, a follower forwards it to the leader;
-:meth:`Proposals.hand_on` decides which, in each turn.
+:meth:`Proposals.hand_on` decides which, in each step.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from tracker_raft.raft.proposals.forwarding import Forwarding
 from tracker_raft.raft.proposals.proposer import Proposer
 from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.read_index import Reads
-from tracker_raft.raft.wakeups import WAITING_S, TurnKind, TurnScheduler
+from tracker_raft.raft.wakeups import WAITING_S, StepKind, StepScheduler
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.histogram import Histogram
 
@@ -37,7 +37,7 @@ class Proposals:
         links: Links,
         host: MachineHost,
         transfer: LeadershipTransfer,
-        turns: TurnScheduler,
+        steps: StepScheduler,
         boundary: Boundary,
     ) -> None:
         timing = config.timing
@@ -46,31 +46,31 @@ class Proposals:
             operation_bytes_max=timing.entry_bytes_max // 2,
             boundary=boundary,
         )
-        self.reads = Reads(config, engine, partial(turns.request, TurnKind.LOG), boundary)
+        self.reads = Reads(config, engine, partial(steps.request, StepKind.LOG), boundary)
         self.forwarding = Forwarding(
-            *(engine, self.queue, self.reads.barrier, links, host, turns, boundary),
+            *(engine, self.queue, self.reads.barrier, links, host, steps, boundary),
             limits=config.limits,
             leaderless_s=2 * timing.election_timeout_s,
             silence_s=2 * timing.heartbeat_s,
         )
-        self.answer_reads = self.reads.wake  # bound here: one call less in each turn
+        self.answer_reads = self.reads.wake  # bound here: one call less in each step
         self._proposer = Proposer(
-            engine, self.queue, host, links, timing.together_bytes, turns.time
+            engine, self.queue, host, links, timing.together_bytes, steps.time
         )
         self._barrier = self.reads.barrier
         self._engine = engine
         self._transfer = transfer
-        self._turns = turns
+        self._steps = steps
         self._together_bytes = timing.together_bytes
         self._round_after_s = 4 * timing.heartbeat_s
         self._leading = False
         """The no-op of this leader's own term is applied, and logical time continues from there."""
 
-    # -- in each turn ------------------------------------------------------------------------------
+    # -- in each step ------------------------------------------------------------------------------
 
     def expire(self, now_s: float) -> None:
-        """A turn begins: answer whatever is over its deadline."""
-        self._proposer.turn_s = now_s
+        """A step begins: answer whatever is over its deadline."""
+        self._proposer.step_s = now_s
         self.queue.expire(now_s)
         self._barrier.expire(now_s)
 
@@ -110,12 +110,12 @@ class Proposals:
             self._proposer.begin(now_s)
             at = engine.raftCurrentTerm, engine.raftLastApplied
             log.info("leads term %d from entry %d on", *at)
-            self._turns.kick()
+            self._steps.kick()
         elif self._leading and full:
             self._proposer.pass_time(now_s)
 
     def due_s(self, due_s: float, now_s: float) -> float:
-        """When the next log turn is due, ``due_s`` at the latest."""
+        """When the next log step is due, ``due_s`` at the latest."""
         if (deadline_s := self.queue.next_deadline_s()) is not None:
             due_s = min(due_s, deadline_s)
         if self.queue.waiting or len(self.reads):

@@ -65,8 +65,8 @@ class Proposer:
         self._under_way: dict[int, tuple[float, Batch]] = {}
         """By number, the entries that are not settled yet, with the time when they were proposed.
         Of this term."""
-        self.turn_s = 0.0
-        """When the present turn began."""
+        self.step_s = 0.0
+        """When the present step began."""
         self.commits = Histogram()
         """Durations from proposing an entry to applying it."""
         self.gathered_s = 0.0
@@ -79,7 +79,7 @@ class Proposer:
         self._under_way.clear()
 
     def pass_time(self, now_s: float) -> None:
-        """A turn passed. At most a second of it counts, so call this in every full turn."""
+        """A step passed. At most a second of it counts, so call this in every full step."""
         self._clock.stamp_ms(now_s)
 
     def gathers(self, now_s: float) -> bool:
@@ -128,10 +128,10 @@ class Proposer:
             (proposed_s, batch), now_s = entry, self._time()
             self.commits.observe(now_s - proposed_s)
             if now_s - batch[0].since_s >= SLOW_S and reason == FAIL_REASON.SUCCESS:
-                # It was committed when the turn began that applies it.
-                committed_s = max(self.turn_s, proposed_s)
-                steps = ("queue", proposed_s), ("commit", committed_s), ("apply", now_s)
-                self._queue.write_log.slow(batch, now_s, "as the leader", steps)
+                # It was committed when the step began that applies it.
+                committed_s = max(self.step_s, proposed_s)
+                stages = ("queue", proposed_s), ("commit", committed_s), ("apply", now_s)
+                self._queue.write_log.slow(batch, now_s, "as the leader", stages)
         if reason == FAIL_REASON.SUCCESS and result is not None:
             index, applied = result
             replies = [packed(outcome) for outcome in applied.outcomes]

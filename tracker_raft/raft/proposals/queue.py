@@ -250,7 +250,7 @@ class ProposalQueue:
 
     def expire(self, now_s: float) -> None:
         """Answer every operation whose deadline is over, by what is known of it."""
-        self.admission.turn(now_s)
+        self.admission.pass_time(now_s)
         due, early = self._due, self._due_early
         while due and (due[0].answered or due[0].deadline_s <= now_s):
             self._expire(due.popleft(), now_s)

@@ -6,8 +6,8 @@ Theory (Raft thesis, 6.4). A leader that has applied the no-op of its own term n
 index, then asks all members to confirm its term. Once a majority has, itself included, no newer
 leader can have acknowledged anything before the question was sent. So the noted index covers every
 operation acknowledged before the read arrived. The read then waits until that index is applied on
-the tracker that answers. All reads of one turn share a round. A follower asks the leader for the
-index, with one question for all reads of a turn.
+the tracker that answers. All reads of one step share a round. A follower asks the leader for the
+index, with one question for all reads of a step.
 """
 
 from __future__ import annotations
@@ -269,7 +269,7 @@ class _Asked:
             assert self.claim is not None
             self.reads.places.release(self.claim)
             self.claim = self.waiter = None  # they refer to this: no cycle is left to the collector
-            # This usually runs within a turn of the replica.
+            # This usually runs within a step of the replica.
             self.reads.boundary.guard("read", done, error)
 
     def give_up(self, error: P2PError) -> None:
@@ -301,7 +301,7 @@ class Reads:
         kick: Callable[[], None],
         boundary: Boundary | None = None,
     ) -> None:
-        """``kick()`` asks for a turn that moves the log."""
+        """``kick()`` asks for a step that moves the log."""
         self.boundary = boundary or Boundary()
         self.barrier = ReadBarrier(len(config.members))
         self.places = Reservations("reads wait", config.limits.reads_max)

@@ -90,7 +90,7 @@ class ConfigurationApplier:
                 self._show(node)
 
     def step(self) -> None:
-        """In every turn that applied something: note what was committed. Raises
+        """In every step that applied something: note what was committed. Raises
         :class:`Removed`."""
         engine = self._engine
         if self.membership.committed(engine.raftCommitIndex, engine.raftLastApplied):

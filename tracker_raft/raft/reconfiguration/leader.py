@@ -125,7 +125,7 @@ class Reconfiguration:
         learner is logged. Raises a refusal, and then nothing was done."""
         configuration = self._completed(self._membership.in_force)
         member = configuration.member(node)
-        self._require_turn()
+        self._require_allowed()
         if member is not None and storage_id in (member.storage_id, fingerprint(member.storage_id)):
             done(self._reply(node, member.incarnation), None)
             return
@@ -152,7 +152,7 @@ class Reconfiguration:
         leader is to be asked.
         """
         configuration = self._membership.in_force
-        self._require_turn()
+        self._require_allowed()
         member = configuration.member(node)
         if member is None:
             known = [number for was, number, _ in configuration.retired if was == node]
@@ -182,7 +182,7 @@ class Reconfiguration:
 
     # -- may it be -------------------------------------------------------------------------------
 
-    def _require_turn(self) -> None:
+    def _require_allowed(self) -> None:
         """Raise whatever forbids a change now."""
         if self._engine.role is not Role.LEADER:
             raise NoLeader("this tracker does not lead; nothing was done")
@@ -249,7 +249,7 @@ class Reconfiguration:
         log.info("entry %d: %s; voters are %s", index, text, ", ".join(new.voters))
 
     def step(self, now_s: float) -> None:
-        """In every full turn, on leaders and followers."""
+        """In every full step, on leaders and followers."""
         for waiting in [one for one in self._waiting if one.deadline_s <= now_s]:
             self._give_up(waiting, "was not committed in time")
         configuration = self._membership.in_force

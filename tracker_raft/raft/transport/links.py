@@ -108,7 +108,7 @@ class TcpLinks:
         self._unsent: list[TrackerLink] = []
         """Links with queued messages, until :meth:`flush`."""
         self._connected: tuple[str, ...] = ()
-        """Ids of the linked nodes in order; read in every turn."""
+        """Ids of the linked nodes in order; read in every step."""
         self._boots: dict[str, str] = {}
         self._probed: set[str] = set()
         """Nodes that are being probed."""

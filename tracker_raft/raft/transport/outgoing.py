@@ -26,7 +26,7 @@ from tracker_raft.raft.log.directory import DiskWriter
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.transport.append_epochs import AppendEpochs
 from tracker_raft.raft.transport.durability_gate import DurabilityGate
-from tracker_raft.raft.wakeups import TurnScheduler
+from tracker_raft.raft.wakeups import StepScheduler
 
 log = logging.getLogger(__name__)
 
@@ -61,7 +61,7 @@ class Outgoing:
         links: Links,
         journal: SegmentJournal,
         writer: DiskWriter,
-        turns: TurnScheduler,
+        steps: StepScheduler,
         timeout: ElectionTimeout,
         listener: DurabilityListener,
     ) -> None:
@@ -71,7 +71,7 @@ class Outgoing:
         self._links = links
         self._journal = journal
         self._writer = writer
-        self._turns = turns
+        self._steps = steps
         self._timeout = timeout
         self._listener = listener
         self._backlog_bytes_max = config.limits.link_buffer_bytes_soft
@@ -111,7 +111,7 @@ class Outgoing:
             self._became_durable()
         if journal.writing and not self._writer_busy:
             self._writer_busy = True
-            self._timeout.sync_begun(self._turns.time())
+            self._timeout.sync_begun(self._steps.time())
         if journal.full != self._reported_full:
             self._report_room()
         if journal.full:
@@ -130,7 +130,7 @@ class Outgoing:
         """Send an acknowledgement unless it repeats the last one too soon."""
         new = message["term"], message["next_node_idx"], message["flight"]
         last, sent_s = self._acknowledged.get(node, (None, 0.0))
-        now_s = self._turns.time()
+        now_s = self._steps.time()
         if (new != last or now_s >= sent_s + self._repeat_s) and self._links.send(node, message):
             self._acknowledged[node] = new, now_s
 
@@ -144,15 +144,15 @@ class Outgoing:
 
     def _written(self, failure: LocalError | None) -> None:
         """The writer finished a batch, or the journal failed."""
-        self._turns.guarded(self._go_on, failure)
+        self._steps.guarded(self._go_on, failure)
 
     def _go_on(self, failure: LocalError | None) -> None:
         self._writer_busy = False
-        self._timeout.sync_ended(self._turns.time())
+        self._timeout.sync_ended(self._steps.time())
         if failure is not None:
             raise failure
         self._became_durable()
-        if not self._journal.full:  # else the next turn asks for room again
+        if not self._journal.full:  # else the next step asks for room again
             self.flush()
 
     def _report_room(self) -> None:

@@ -28,39 +28,39 @@ def test_a_token_wakes_its_waiters_and_children():
 
 
 def test_a_step_says_when_it_runs_next_and_can_be_woken(runner):
-    turns = []
-    loop = Scope(runner).every("step", lambda now_s: turns.append(now_s) or 10.0)
+    calls = []
+    loop = Scope(runner).every("step", lambda now_s: calls.append(now_s) or 10.0)
     runner.advance(12)
     loop.wake(1)
     runner.advance(12)
-    assert turns == [0, 10, 13, 23]
+    assert calls == [0, 10, 13, 23]
 
 
-def test_a_wake_during_a_turn_is_not_lost(runner):
-    turns = []
+def test_a_wake_during_a_step_is_not_lost(runner):
+    calls = []
 
     def step(now_s):
-        turns.append(now_s)
-        if len(turns) == 1:
+        calls.append(now_s)
+        if len(calls) == 1:
             loop.wake()
 
     loop = Scope(runner).every("step", step)
     runner.advance(100)
-    assert turns == [0, 0]
+    assert calls == [0, 0]
 
 
 @pytest.mark.parametrize("error", [NotFound("refused"), KeyError("a defect")])
 def test_no_error_ends_a_loop(runner, error):
-    turns = []
+    calls = []
 
     def step(now_s):
-        turns.append(now_s)
+        calls.append(now_s)
         raise error
 
     scope = Scope(runner)
     scope.every("step", step)
     runner.advance(RETRY_S)
-    assert turns == [0, RETRY_S] and scope.lost() == []
+    assert calls == [0, RETRY_S] and scope.lost() == []
 
 
 def test_closing_wakes_and_joins_every_thread():

@@ -60,10 +60,10 @@ def test_a_new_version_wakes_those_who_should_have_it(world: World) -> None:
     """Broken: a release reaches the hosts half a minute late, or wakes all of them for nothing."""
     world.wait("a")
     world.wait("b")
-    world.loop.turn()
+    world.loop.iterate()
     assert world.told() == []
     world.driver.ok(publish("m", "two", replace=True))
-    world.loop.turn()
+    world.loop.iterate()
     assert world.told() == [("a", [("m", 2)])]
 
 
@@ -80,7 +80,7 @@ def test_who_asks_while_agents_are_chosen_waits_a_moment(world: World) -> None:
     world.driver.ok({"op": "place", "name": "m", "copies": 2})
     world.wait("b", revision="")
     assert world.told() == []
-    world.loop.turn()
+    world.loop.iterate()
     assert world.told() == [("b", [("m", 1)])]
 
 
@@ -91,7 +91,7 @@ def test_whose_time_ends_while_agents_are_chosen_waits_a_moment(world: World) ->
     world.driver.ok({"op": "place", "name": "m", "copies": 2})
     world.loop.reach(30.0)
     assert world.told() == []
-    world.loop.turn()
+    world.loop.iterate()
     assert world.told() == [("b", [("m", 1)])]
 
 
@@ -115,7 +115,7 @@ def test_a_state_from_a_snapshot_goes_on_waking(world: World) -> None:
     world.driver.ok({"op": "place", "name": "m", "on": "host=b"})
     before, world.machine = world.machine, world.driver.machine
     world.machine.take_over_from(before)
-    world.loop.turn()
+    world.loop.iterate()
     assert ("b", [("m", 1)]) in world.told()
 
 
@@ -128,4 +128,4 @@ def test_a_stopping_tracker_sends_them_away(world: World) -> None:
     with pytest.raises(ShuttingDown):
         world.wait("a")
     world.driver.ok(publish("m", "two", replace=True))
-    assert world.loop.turn() == 0
+    assert world.loop.iterate() == 0

@@ -24,7 +24,7 @@ from tracker_raft.protocol.signatures import SIGNER_BYTES, Signature
 from tracker_raft.server.connection import OPENING_MAX
 from tracker_raft.server.requests import SHORT_PAGE
 from tracker_raft.server.server import Server
-from tracker_raft.server.time_slices import TurnBudget
+from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST, OLDEST, SIGNED_SINCE, WIDE_LABELS_SINCE
 
@@ -83,7 +83,7 @@ class Asked:
             machine=machine,
             submit=self._submit,
             read=lambda level, seen, deadline_s, done, **more: done(None),
-            take_requested_turn=lambda: None,
+            take_requested_step=lambda: None,
             time_ms=lambda: 0,
         )
         self.server = asyncio.run(self._make())
@@ -324,7 +324,7 @@ def test_a_connection_opens_a_few_request_sessions_at_a_time() -> None:
     asked.replica.submit = lambda packed, deadline_s, sink, **options: sinks.append(sink)
     message = {"id": 1, "op": "open_session"}
     goes_on: list[object] = []
-    asked.server.turns.handle_later = goes_on.append  # type: ignore[assignment]
+    asked.server.rounds.handle_later = goes_on.append  # type: ignore[assignment]
     for _ in range(OPENING_MAX):
         asked.request(message)
     assert asked.connection.opening == OPENING_MAX
@@ -339,12 +339,12 @@ def test_a_connection_opens_a_few_request_sessions_at_a_time() -> None:
 def test_a_page_of_a_listing_is_short_while_clients_wait(
     monkeypatch: pytest.MonkeyPatch, waiting: bool, names: int
 ) -> None:
-    """Broken: each listing takes longer than a turn, and everybody waits; or a quiet tracker needs
+    """Broken: each listing takes longer than a round, and everybody waits; or a quiet tracker needs
     five requests for what is one."""
     asked = Asked(ROWS_SINCE)
-    monkeypatch.setattr(TurnBudget, "crowded", waiting)
+    monkeypatch.setattr(RoundBudget, "crowded", waiting)
     long: list[object] = []
-    asked.server.turns.note_long = lambda: long.append(1)  # type: ignore[method-assign]
+    asked.server.rounds.note_long = lambda: long.append(1)  # type: ignore[method-assign]
     asked.connection.do = lambda job: job()
     asked.replica.read = lambda level, seen, deadline_s, done, **more: done(None)
     asked.replica.machine.query = lambda operation, *more: {"files": [b""] * operation.limit}

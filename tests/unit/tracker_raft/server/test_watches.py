@@ -19,7 +19,7 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import WatchChanges
 from tracker_raft.raft.proposals.pending import Reply, opened
-from tracker_raft.server.long_polls import ANSWERS_PER_TURN, TURN_S
+from tracker_raft.server.long_polls import ANSWERS_PER_ITERATION, ITERATION_S
 from tracker_raft.server.watches import Watches
 from tracker_raft.support.boundary import Boundary
 
@@ -35,7 +35,7 @@ class Timer:
 
 
 class Loop:
-    """An event loop whose time and turns are the test's."""
+    """An event loop whose time and iterations are the test's."""
 
     def __init__(self) -> None:
         self.now_s = 0.0
@@ -52,7 +52,7 @@ class Loop:
         self.timers.append(Timer(when, lambda: callback(*args)))
         return self.timers[-1]
 
-    def turn(self) -> int:
+    def iterate(self) -> int:
         """How many callbacks there were."""
         soon, self.soon = self.soon, []
         for callback in soon:
@@ -124,15 +124,15 @@ def test_who_waits_is_told_when_it_is_applied_and_nobody_else(world: World) -> N
     """Broken: a watcher hears of a change late or never, or is woken for what it did not ask."""
     world.watch("a/")
     world.watch("b/")
-    assert world.loop.turn() == 0
+    assert world.loop.iterate() == 0
 
     world.publish("a/1")
-    assert world.loop.turn() == 1
+    assert world.loop.iterate() == 1
 
     assert [reply["ok"]["next"] for _, reply, _ in world.answers] == [(world.here, 0)]
     assert world.names() == [["a/1"]]
     assert len(world.watches) == 1
-    world.loop.turn()
+    world.loop.iterate()
     assert world.names() == []
 
 
@@ -151,11 +151,11 @@ def test_a_place_this_tracker_has_not_come_to_is_waited_for(world: World) -> Non
     world.watch(index=world.here + 2)
 
     world.publish("a", "b")
-    world.loop.turn()
+    world.loop.iterate()
     assert world.names() == []
 
     world.publish("c")
-    world.loop.turn()
+    world.loop.iterate()
     assert world.names() == [["c"]]
 
 
@@ -177,18 +177,18 @@ def test_who_waits_is_not_compacted_by_changes_it_was_passed_over(world: World) 
     world.watch("quiet")
     for _ in range(5):
         world.publish("busy", "busy", "busy")
-        world.loop.turn()
+        world.loop.iterate()
     assert world.names() == []
 
     world.publish("quiet")
-    world.loop.turn()
+    world.loop.iterate()
 
     assert world.names() == [["quiet"]]
 
     world.watch("quiet")
     for _ in range(5):
         world.publish("busy", "busy", "busy")
-        world.loop.turn()
+        world.loop.iterate()
     world.loop.reach(5)
     assert [reply["ok"]["next"] for _, reply, _ in world.answers] == [(world.here, 0)]
     assert world.names() == [[]]
@@ -203,7 +203,7 @@ def test_without_a_change_the_answer_is_empty_and_goes_on(world: World) -> None:
     world.loop.reach(0.29)
     assert world.names() == []
     world.publish("b")
-    world.loop.turn()
+    world.loop.iterate()
     world.loop.reach(0.31)
 
     assert world.names() == [[]]
@@ -224,42 +224,42 @@ def test_ten_thousand_are_answered_a_few_at_a_time() -> None:
     """Broken: one publish holds the loop until all watchers are answered, and the tracker misses
     its heartbeats."""
     world = World(watches_per_connection_max=10**6)
-    for _ in range(ANSWERS_PER_TURN * 2 + 1):
+    for _ in range(ANSWERS_PER_ITERATION * 2 + 1):
         world.watch()
     world.publish("a")
 
-    turns = []
-    while world.loop.turn():
-        turns.append(len(world.names()))
+    iterations = []
+    while world.loop.iterate():
+        iterations.append(len(world.names()))
 
-    assert turns == [ANSWERS_PER_TURN, ANSWERS_PER_TURN, 1]
+    assert iterations == [ANSWERS_PER_ITERATION, ANSWERS_PER_ITERATION, 1]
     assert len(world.watches) == 0
 
 
 def test_who_is_to_be_answered_when_its_time_is_over_is_told_all_the_same() -> None:
     """Broken: on a busy tracker a change is skipped, and the watcher goes on behind it."""
     world = World(watches_per_connection_max=10**6)
-    for _ in range(ANSWERS_PER_TURN + 1):
+    for _ in range(ANSWERS_PER_ITERATION + 1):
         world.watch()
     world.publish("a")
-    world.loop.turn()
+    world.loop.iterate()
 
     world.loop.reach(5)
 
-    assert world.names() == [["a"]] * (ANSWERS_PER_TURN + 1)
+    assert world.names() == [["a"]] * (ANSWERS_PER_ITERATION + 1)
 
 
 def test_many_whose_time_is_over_together_are_answered_a_few_at_a_time() -> None:
     """Broken: ten thousand watches that end in the same moment hold the loop, and the tracker
     misses its heartbeats."""
     world = World(watches_per_connection_max=10**6)
-    for _ in range(ANSWERS_PER_TURN + 1):
+    for _ in range(ANSWERS_PER_ITERATION + 1):
         world.watch()
 
     world.loop.reach(5)
 
-    assert world.names() == [[]] * ANSWERS_PER_TURN
-    world.loop.turn()
+    assert world.names() == [[]] * ANSWERS_PER_ITERATION
+    world.loop.iterate()
     assert world.names() == [[]]
     assert len(world.watches) == 0
 
@@ -283,7 +283,7 @@ def test_a_change_costs_nothing_for_those_it_does_not_concern(prefix: str, ahead
         gc.disable()  # its callbacks and finalizers would be counted
         sys.settrace(trace)
         try:
-            world.loop.turn()
+            world.loop.iterate()
         finally:
             sys.settrace(before)
             gc.enable()
@@ -293,7 +293,7 @@ def test_a_change_costs_nothing_for_those_it_does_not_concern(prefix: str, ahead
     assert lines_run(500) == lines_run(2) > 0
 
 
-def test_many_changes_are_examined_in_several_turns(world: World) -> None:
+def test_many_changes_are_examined_in_several_iterations(world: World) -> None:
     """Broken: a long entry, and watches of many names, keep the loop from its heartbeats; or what
     is examined later is told to the wrong ones, twice, or to nobody."""
     names = [f"a/{number}" for number in range(4)]
@@ -304,16 +304,16 @@ def test_many_changes_are_examined_in_several_turns(world: World) -> None:
     now = world.loop.time
 
     def passing() -> float:
-        world.loop.now_s += TURN_S / 2
+        world.loop.now_s += ITERATION_S / 2
         return now()
 
     world.loop.time = passing  # type: ignore[method-assign]
     world.publish(*names)
-    world.loop.turn()
-    assert world.watches.seen < (world.here, 0), "the last changes are left for the next turn"
+    world.loop.iterate()
+    assert world.watches.seen < (world.here, 0), "the last changes are left for the next iteration"
     world.publish("b")
     while world.loop.soon:
-        world.loop.turn()
+        world.loop.iterate()
     told = {owner: [c["file"]["name"] for c in reply["ok"]["changes"]]
             for owner, reply, _ in world.answers}  # fmt: skip
     assert told == {
@@ -344,7 +344,7 @@ def test_there_are_only_so_many() -> None:
     world.watch(owner=6)
     world.answers.clear()
     world.publish("a")
-    world.loop.turn()
+    world.loop.iterate()
     assert [owner for owner, _, _ in world.answers] == [1, 2, 4, 5, 6]
 
 
@@ -356,7 +356,7 @@ def test_a_machine_from_a_snapshot_tells_those_who_wait(world: World) -> None:
     other.publish("a")
     other.machine.take_over_from(world.machine)
     world.driver.machine, world.driver.index = other.machine, other.driver.index
-    world.loop.turn()
+    world.loop.iterate()
     assert world.names() == [["a"]]
 
     world.watch("z", owner="far")
@@ -364,7 +364,7 @@ def test_a_machine_from_a_snapshot_tells_those_who_wait(world: World) -> None:
     restored = TrackerMachine.restore(other.machine.snapshot(), LIMITS)
     restored.take_over_from(world.machine)
     world.driver.machine = restored
-    world.loop.turn()
+    world.loop.iterate()
     assert [reply["error"] for _, reply, _ in world.answers] == ["compacted"]
 
 
@@ -387,15 +387,15 @@ def test_those_who_ask_the_same_get_the_same_bytes(world: World) -> None:
         world.watch("a/", owner=owner)
     world.watch("", owner=3)
     world.publish("a/1")
-    world.loop.turn()
+    world.loop.iterate()
     assert len(world.packed) == 4
     assert len({id(reply) for reply in world.packed}) == 2
     world.watch("a/", index=1)
     world.publish("a/2")
-    assert world.names() == [["a/1"]] * 5  # an answer of a later turn is read anew
+    assert world.names() == [["a/1"]] * 5  # an answer of a later iteration is read anew
 
 
-def test_a_turn_of_answers_is_over_in_time(world: World) -> None:
+def test_an_iteration_of_answers_is_over_in_time(world: World) -> None:
     """Broken: answers to many watches keep the loop from its heartbeats."""
     for owner in range(5):
         world.watch("", owner=owner)
@@ -403,14 +403,14 @@ def test_a_turn_of_answers_is_over_in_time(world: World) -> None:
     now = world.loop.time
 
     def passing() -> float:
-        world.loop.now_s += TURN_S / 2
+        world.loop.now_s += ITERATION_S / 2
         return now()
 
     world.loop.time = passing  # type: ignore[method-assign]
-    world.loop.turn()
+    world.loop.iterate()
     assert 0 < len(world.answers) < 5
     while world.loop.soon:
-        world.loop.turn()
+        world.loop.iterate()
     assert sorted(str(owner) for owner, _, _ in world.answers) == list("01234")
 
 
@@ -447,10 +447,10 @@ def test_changes_of_hidden_names_wake_nobody() -> None:
     for actor in (ann, bob):
         world.watch(owner=actor.name, actor=actor)
     world.driver.raw(session, 3, 3, publish("team/a", "a"))
-    world.loop.turn()
+    world.loop.iterate()
     assert world.names() == [["team/a"]]
     world.driver.raw(session, 4, 4, publish("b", "b"))
-    world.loop.turn()
+    world.loop.iterate()
     assert world.names() == [["b"]]
     for actor in (ann, bob):
         world.watch(index=first, actor=actor)

@@ -152,7 +152,7 @@ def test_a_new_commit_index_alone_is_told_a_moment_later(member: Member) -> None
     engine.send_what_is_new(asked_s)
     assert engine.deadline() == asked_s + COMMIT_TOLD_S
     engine.send_what_is_new(asked_s + COMMIT_TOLD_S / 2)
-    assert engine.deadline() == asked_s + COMMIT_TOLD_S, "it is put off by each turn"
+    assert engine.deadline() == asked_s + COMMIT_TOLD_S, "it is put off by each step"
     engine.doTick(0)
     assert engine.raftCommitIndex == 2
 

@@ -21,7 +21,7 @@ def window(pace: AdmissionControl, now_s: float, *, logged: int, refused: int = 
         pace.answered(logged=True)
     for _ in range(refused):
         pace.refusal(pace.limit)
-    pace.turn(now_s + WINDOW_S)
+    pace.pass_time(now_s + WINDOW_S)
     return now_s + WINDOW_S
 
 
@@ -29,7 +29,7 @@ def settled(
     per_window: int, *, refused: int = 1, windows: int = 12
 ) -> tuple[AdmissionControl, float]:
     pace, now_s = AdmissionControl(20_000), 0.0
-    pace.turn(now_s)
+    pace.pass_time(now_s)
     for _ in range(windows):
         now_s = window(pace, now_s, logged=per_window, refused=refused)
     return pace, now_s
@@ -70,22 +70,22 @@ def test_a_time_without_a_leader_is_one_slow_window() -> None:
     for _ in range(10):
         now_s += WINDOW_S
         pace.refusal(pace.limit)
-        pace.turn(now_s)
+        pace.pass_time(now_s)
     assert pace.rate_per_s == before and pace.retry_after_s() < 2 * QUEUE_S
     for _ in range(500):
         pace.answered(logged=True)
-    pace.turn(now_s + WINDOW_S)
+    pace.pass_time(now_s + WINDOW_S)
     assert before / 2 <= pace.rate_per_s < before
 
 
 def test_only_what_the_log_answered_counts_for_the_rate() -> None:
     """Broken: a tracker without a leader takes its own refusals for work done."""
     pace = AdmissionControl(20_000)
-    pace.turn(0.0)
+    pace.pass_time(0.0)
     for _ in range(5_000):
         pace.taken()
         pace.answered(logged=False)
-    pace.turn(WINDOW_S)
+    pace.pass_time(WINDOW_S)
     assert (pace.limit, pace.under_way) == (LEAST, 0)
 
 

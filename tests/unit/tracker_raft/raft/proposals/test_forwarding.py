@@ -78,14 +78,14 @@ class Office:
         self.barrier = ReadBarrier(3)
         self.links = Lines()
         host: Any = SimpleNamespace(machine=self)  # which has a version
-        turns: Any = SimpleNamespace(time=lambda: self.now_s, request=lambda kind: None)
+        steps: Any = SimpleNamespace(time=lambda: self.now_s, request=lambda kind: None)
         self.forwarding = Forwarding(
             self.member.engine,
             self.queue,
             self.barrier,
             self.links,
             host,
-            turns,
+            steps,
             Boundary(),
             limits=WireLimits(),
             leaderless_s=LEADERLESS_S,

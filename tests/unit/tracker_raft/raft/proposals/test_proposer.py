@@ -58,7 +58,7 @@ class Desk:
             packed = pack_operation(1, 1, 1, {"op": "leave", "peer": "p", "content": b""})
             self.queue.add(packed, 60.0, lambda reply, at: None, own=True)
 
-    def turn(self, now_s: float) -> None:
+    def step(self, now_s: float) -> None:
         self.now_s = now_s
         if len(self.queue.waiting) and not self.proposer.gathers(now_s):
             self.proposer.propose(now_s)
@@ -76,43 +76,43 @@ def desk() -> Desk:
 def test_a_lone_operation_leaves_at_once(desk: Desk) -> None:
     """Broken: whoever writes alone waits for company that does not come."""
     desk.write()
-    desk.turn(1.0)
+    desk.step(1.0)
     assert desk.sizes == [1]
     assert not desk.proposer.gathers(1.0 + GATHER_S)
 
 
 def test_what_comes_while_an_entry_is_under_way_is_one_entry(desk: Desk) -> None:
-    """Broken: every turn of a busy leader is an entry of its own, which costs all trackers a
+    """Broken: every step of a busy leader is an entry of its own, which costs all trackers a
     seventh of what they can do."""
     desk.write()
-    desk.turn(1.0)
+    desk.step(1.0)
     for step in range(5):
         desk.write(3)
-        desk.turn(1.0 + step * GATHER_S / 10)
+        desk.step(1.0 + step * GATHER_S / 10)
     assert desk.sizes == [1]
     desk.log.commit()
-    desk.turn(1.0 + GATHER_S / 2)
+    desk.step(1.0 + GATHER_S / 2)
     assert desk.sizes == [1, 15]
 
 
 def test_a_slow_link_is_not_waited_for(desk: Desk) -> None:
     """Broken: across long links there is one entry in a round trip, and every operation waits."""
     desk.write()
-    desk.turn(1.0)
+    desk.step(1.0)
     desk.write()
-    desk.turn(1.0 + GATHER_S / 2)
+    desk.step(1.0 + GATHER_S / 2)
     assert desk.sizes == [1]
     assert desk.proposer.gathered_s == pytest.approx(1.0 + GATHER_S)
-    desk.turn(desk.proposer.gathered_s)
+    desk.step(desk.proposer.gathered_s)
     assert desk.sizes == [1, 1]
 
 
 def test_many_operations_do_not_wait(desk: Desk) -> None:
     """Broken: entries grow beyond what one sync and one message take well."""
     desk.write()
-    desk.turn(1.0)
+    desk.step(1.0)
     desk.write(GATHER_MAX)
-    desk.turn(1.0)
+    desk.step(1.0)
     assert desk.sizes == [1, GATHER_MAX]
 
 
@@ -120,7 +120,7 @@ def test_what_waited_long_is_several_entries(desk: Desk) -> None:
     """Broken: under overload a second's operations are one entry; while it is applied no tracker
     hears another, and they elect a leader."""
     desk.write(5_000)
-    desk.turn(1.0)
+    desk.step(1.0)
     assert sum(desk.sizes) == 5_000
     assert len(desk.sizes) > 2
     assert max(map(len, desk.log.entries)) < 70_000
@@ -134,8 +134,8 @@ def test_a_slow_write_is_logged_with_its_parts(
     packed = pack_operation(52, 3, 1, {"op": "leave", "peer": "p", "content": b""})
     for since_s in (1.0, 9.9):
         desk.queue.add(packed, 60.0, lambda reply, at: None, since_s=since_s)
-        desk.turn(since_s + 0.25)
-        desk.now_s = desk.proposer.turn_s = since_s + 0.3
+        desk.step(since_s + 0.25)
+        desk.now_s = desk.proposer.step_s = since_s + 0.3
         desk.now_s += 0.5 if since_s == 1.0 else 0.0
         desk.log.commit()
     assert caplog.messages == [
@@ -151,9 +151,9 @@ def test_a_write_that_comes_after_its_deadline_is_no_failure_of_the_log_lines(
     packed = pack_operation(52, 3, 1, {"op": "leave", "peer": "p", "content": b""})
     for deadline_s in (5.0, 60.0):
         desk.queue.add(packed, deadline_s, lambda reply, at: None, since_s=1.0)
-    desk.turn(1.0)
+    desk.step(1.0)
     desk.queue.expire(9.0)
-    desk.now_s = desk.proposer.turn_s = 9.0
+    desk.now_s = desk.proposer.step_s = 9.0
     desk.log.commit()
     assert caplog.messages == [
         "request 52/3: leave took 8.000 s, as the leader: queue 0.000, commit 8.000, apply 0.000"

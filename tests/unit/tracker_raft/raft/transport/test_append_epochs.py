@@ -72,9 +72,9 @@ class Post(Line):
         self.journal: Any = SimpleNamespace(
             position=0, durable=0, flush=lambda *_: False, writing=False, full=False
         )
-        turns: Any = SimpleNamespace(time=lambda: self.now_s)
+        steps: Any = SimpleNamespace(time=lambda: self.now_s)
         unused: Any = None
-        self.outgoing = Outgoing(CONFIG, self.links, self.journal, unused, turns, unused, unused)
+        self.outgoing = Outgoing(CONFIG, self.links, self.journal, unused, steps, unused, unused)
         self.epochs = self.outgoing.epochs
 
     def send(self, node: str, message: Message) -> bool:

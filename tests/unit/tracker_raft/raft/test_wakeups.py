@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from tracker_raft.raft.dispatch import turn_needed
+from tracker_raft.raft.dispatch import step_needed
 from tracker_raft.raft.election.timeout import ElectionTimeout
-from tracker_raft.raft.wakeups import TIMER_FLOOR_S, TurnKind, TurnScheduler
+from tracker_raft.raft.wakeups import TIMER_FLOOR_S, StepKind, StepScheduler
 
 
 class Call:
@@ -49,7 +49,7 @@ class Clock:
         return call
 
     def round(self) -> None:
-        """What is asked for now is called, not what it asks for in turn."""
+        """What is asked for now is called, not what it asks for itself."""
         for _ in range(len(self.soon)):
             call = self.soon.popleft()
             call.callback(*call.args)
@@ -73,7 +73,7 @@ class Story:
         self.timeout = ElectionTimeout(0.2)
         self.then: Callable[[], None] = lambda: None
         """Done by whatever is done."""
-        self.turns = TurnScheduler(self.clock, self.timeout, self)
+        self.steps = StepScheduler(self.clock, self.timeout, self)
 
     def flush(self) -> None:
         self.note("flush")
@@ -81,7 +81,7 @@ class Story:
     def move_log(self, now_s: float) -> None:
         self.note("log")
 
-    def take_turn(self, now_s: float) -> None:
+    def take_full_step(self, now_s: float) -> None:
         self.note("full")
 
     def failed(self, error: Exception) -> None:
@@ -102,30 +102,30 @@ def story() -> Story:
 
 def test_what_is_asked_for_in_one_round_is_done_once_and_the_highest(story: Story) -> None:
     """Broken: group commit is gone, or an election waits because operations came first."""
-    story.turns.request(TurnKind.FLUSH)
-    story.turns.request(TurnKind.LOG)
-    story.turns.request(TurnKind.LOG)
+    story.steps.request(StepKind.FLUSH)
+    story.steps.request(StepKind.LOG)
+    story.steps.request(StepKind.LOG)
     assert story.done == [], "more may arrive in this round"
     story.clock.round()
     assert story.done == ["log"]
-    story.turns.request(TurnKind.LOG)
-    story.turns.kick()
-    story.turns.request(TurnKind.FLUSH)
-    story.turns.request(TurnKind.NOTHING)
+    story.steps.request(StepKind.LOG)
+    story.steps.kick()
+    story.steps.request(StepKind.FLUSH)
+    story.steps.request(StepKind.NOTHING)
     story.clock.round()
     assert story.done == ["log", "full"]
     assert len(story.clock.soon) == 0
 
 
 def test_what_is_asked_for_by_what_is_done_comes_in_the_next_round(story: Story) -> None:
-    """Broken: a turn that asks for more starves the sockets, or what it asks for is lost."""
+    """Broken: a step that asks for more starves the sockets, or what it asks for is lost."""
 
     def ask_again() -> None:
         story.then = lambda: None
-        story.turns.request(TurnKind.LOG)
+        story.steps.request(StepKind.LOG)
 
     story.then = ask_again
-    story.turns.kick()
+    story.steps.kick()
     story.clock.round()
     assert story.done == ["full"]
     story.clock.round()
@@ -134,14 +134,14 @@ def test_what_is_asked_for_by_what_is_done_comes_in_the_next_round(story: Story)
 
 def test_what_is_done_at_once_is_not_done_again(story: Story) -> None:
     """Broken: an acknowledgement waits a round of the loop, or its flush is done twice."""
-    story.turns.at_once(TurnKind.FLUSH)
+    story.steps.at_once(StepKind.FLUSH)
     assert story.done == ["flush"]
-    story.turns.request(TurnKind.FLUSH)
-    story.turns.at_once(TurnKind.LOG)
+    story.steps.request(StepKind.FLUSH)
+    story.steps.at_once(StepKind.LOG)
     assert story.done == ["flush", "log"]
     story.clock.round()
     assert story.done == ["flush", "log"], "work flushes as well"
-    story.turns.request(TurnKind.FLUSH)
+    story.steps.request(StepKind.FLUSH)
     story.clock.round()
     assert story.done == ["flush", "log", "flush"]
 
@@ -151,19 +151,19 @@ def test_what_is_to_wait_for_others_is_not_done_before_them(
     story: Story, asked: str, at_once: str
 ) -> None:
     """Broken: with many clients each acknowledgement makes an entry of its own of what waits."""
-    story.turns.request(TurnKind[asked])
-    story.turns.at_once(TurnKind[at_once])
+    story.steps.request(StepKind[asked])
+    story.steps.at_once(StepKind[at_once])
     assert story.done == []
     story.clock.round()
     assert story.done == [asked.lower()]
 
 
 def test_what_was_asked_for_can_be_done_early_and_is_not_done_again(story: Story) -> None:
-    """Broken: consensus waits for a turn of the clients, or does the same work twice."""
-    story.turns.do_requested()
+    """Broken: consensus waits for a round of the clients, or does the same work twice."""
+    story.steps.do_requested()
     assert story.done == []
-    story.turns.request(TurnKind.LOG)
-    story.turns.do_requested()
+    story.steps.request(StepKind.LOG)
+    story.steps.do_requested()
     assert story.done == ["log"]
     story.clock.round()
     assert story.done == ["log"]
@@ -176,11 +176,11 @@ def test_a_step_that_fails_is_the_last(story: Story) -> None:
         raise ValueError("a defect")
 
     story.then = fails
-    story.turns.at_once(TurnKind.LOG)
+    story.steps.at_once(StepKind.LOG)
     assert [str(error) for error in story.errors] == ["a defect"]
-    story.turns.kick()
-    story.turns.at_once(TurnKind.FLUSH)
-    story.turns.fail(ValueError("another one"))
+    story.steps.kick()
+    story.steps.at_once(StepKind.FLUSH)
+    story.steps.fail(ValueError("another one"))
     story.clock.round()
     assert (story.done, len(story.errors)) == (["log"], 1)
 
@@ -191,30 +191,30 @@ def test_a_step_that_fails_is_the_last(story: Story) -> None:
 def test_what_is_due_comes_by_itself_and_not_before(story: Story) -> None:
     """Broken: a leader that nobody asks anything gives no sign of life, and is replaced."""
     now_s = story.clock.now_s
-    story.turns.full_turn_due(now_s + 1.0, now_s)
-    story.turns.log_turn_due(now_s + 0.3, now_s)
+    story.steps.full_step_due(now_s + 1.0, now_s)
+    story.steps.log_step_due(now_s + 0.3, now_s)
     story.clock.until(now_s + 0.3)
     assert story.done == []
     story.clock.until(now_s + 0.3 + TIMER_FLOOR_S)
     assert story.done == ["log"]
 
 
-def test_what_is_due_at_one_moment_is_one_turn(story: Story) -> None:
+def test_what_is_due_at_one_moment_is_one_step(story: Story) -> None:
     """Broken: an idle node wakes up twice for each sign of life."""
     now_s = story.clock.now_s
-    story.turns.full_turn_due(now_s + 1.0, now_s)
-    story.turns.log_turn_due(now_s + 1.0005, now_s)
-    story.turns.log_turn_due(now_s + 0.9995, now_s)
+    story.steps.full_step_due(now_s + 1.0, now_s)
+    story.steps.log_step_due(now_s + 1.0005, now_s)
+    story.steps.log_step_due(now_s + 0.9995, now_s)
     story.clock.until(now_s + 1.01)
     assert story.done == ["full"]
 
 
-def test_a_deadline_that_moved_on_costs_no_turn_and_no_new_timer(story: Story) -> None:
-    """Broken: each write sets a timer and takes one back, or makes a turn a moment later."""
+def test_a_deadline_that_moved_on_costs_no_step_and_no_new_timer(story: Story) -> None:
+    """Broken: each write sets a timer and takes one back, or makes a step a moment later."""
     now_s = story.clock.now_s
-    story.turns.full_turn_due(now_s + 1.0, now_s)
+    story.steps.full_step_due(now_s + 1.0, now_s)
     for number in range(1, 100):
-        story.turns.log_turn_due(now_s + 0.01 * number, now_s)
+        story.steps.log_step_due(now_s + 0.01 * number, now_s)
     assert story.clock.timers == 2
     story.clock.until(now_s + 0.9)
     assert (story.done, story.clock.timers) == ([], 3), "it was set again once"
@@ -225,9 +225,9 @@ def test_a_deadline_that_moved_on_costs_no_turn_and_no_new_timer(story: Story) -
 def test_what_is_due_while_something_is_asked_for_is_done_with_it(story: Story) -> None:
     """Broken: a busy node never looks at its elections, because there is always work before."""
     now_s = story.clock.now_s
-    story.turns.full_turn_due(now_s + 0.1, now_s)
+    story.steps.full_step_due(now_s + 0.1, now_s)
     story.clock.now_s = now_s + 0.2
-    story.turns.request(TurnKind.FLUSH)
+    story.steps.request(StepKind.FLUSH)
     story.clock.until(now_s + 0.2)
     assert story.done == []
     story.clock.round()
@@ -237,9 +237,9 @@ def test_what_is_due_while_something_is_asked_for_is_done_with_it(story: Story) 
 def test_a_stopped_replica_does_nothing_that_is_due(story: Story) -> None:
     """Broken: a closed node is called by its timer."""
     now_s = story.clock.now_s
-    story.turns.full_turn_due(now_s + 0.1, now_s)
-    story.turns.kick()
-    story.turns.stop()
+    story.steps.full_step_due(now_s + 0.1, now_s)
+    story.steps.kick()
+    story.steps.stop()
     story.clock.round()
     story.clock.until(now_s + 1.0)
     assert story.done == []
@@ -248,15 +248,15 @@ def test_a_stopped_replica_does_nothing_that_is_due(story: Story) -> None:
 def test_a_loop_that_comes_round_late_is_noticed(story: Story) -> None:
     """Broken: a node that stood still takes the others for dead."""
     now_s = story.clock.now_s
-    story.turns.full_turn_due(now_s + 0.1, now_s)
+    story.steps.full_step_due(now_s + 0.1, now_s)
     story.clock.until(now_s + 0.1 + TIMER_FLOOR_S)
     assert story.timeout.late_s < 0.01
-    story.turns.full_turn_due(now_s + 0.2, now_s + 0.1)
+    story.steps.full_step_due(now_s + 0.2, now_s + 0.1)
     story.clock.now_s = now_s + 0.9
     story.clock.until(now_s + 0.9)
     assert story.timeout.late_s > 0.6
     for _ in range(12):
-        story.turns.request(TurnKind.LOG)
+        story.steps.request(StepKind.LOG)
         story.clock.now_s += 0.3
         story.clock.round()
     assert story.timeout.lateness_s(story.clock.now_s) > 0.2
@@ -264,7 +264,7 @@ def test_a_loop_that_comes_round_late_is_noticed(story: Story) -> None:
 
 def test_nothing_is_due_for_ever_and_that_is_no_timer_for_now(story: Story) -> None:
     """Broken: a node that waits to be made a member spins."""
-    story.turns.full_turn_due(math.inf, story.clock.now_s)
+    story.steps.full_step_due(math.inf, story.clock.now_s)
     story.clock.until(story.clock.now_s + 1000.0)
     assert story.done == []
 
@@ -275,19 +275,19 @@ def test_nothing_is_due_for_ever_and_that_is_no_timer_for_now(story: Story) -> N
 @pytest.mark.parametrize(
     ("message", "ask"),
     [
-        ({"type": "append_entries"}, TurnKind.NOTHING),
-        ({"type": "next_node_idx", "reset": False}, TurnKind.NOTHING),
-        ({"type": "next_node_idx", "reset": True}, TurnKind.FULL),
-        ({"type": "probe"}, TurnKind.NOTHING),
-        ({"type": "forward"}, TurnKind.LOG),
-        ({"type": "answered"}, TurnKind.LOG),
-        ({"type": "read_at"}, TurnKind.LOG),
-        ({"type": "request_vote"}, TurnKind.FULL),
-        ({"type": "members"}, TurnKind.FULL),
-        ({"type": ["append_entries"]}, TurnKind.FULL),
-        ({}, TurnKind.FULL),
+        ({"type": "append_entries"}, StepKind.NOTHING),
+        ({"type": "next_node_idx", "reset": False}, StepKind.NOTHING),
+        ({"type": "next_node_idx", "reset": True}, StepKind.FULL),
+        ({"type": "probe"}, StepKind.NOTHING),
+        ({"type": "forward"}, StepKind.LOG),
+        ({"type": "answered"}, StepKind.LOG),
+        ({"type": "read_at"}, StepKind.LOG),
+        ({"type": "request_vote"}, StepKind.FULL),
+        ({"type": "members"}, StepKind.FULL),
+        ({"type": ["append_entries"]}, StepKind.FULL),
+        ({}, StepKind.FULL),
     ],
 )
-def test_a_message_asks_for_what_it_needs(message: dict[str, Any], ask: TurnKind) -> None:
-    """Broken: each sign of life makes a turn, or a vote waits for the next deadline."""
-    assert turn_needed(message) is ask
+def test_a_message_asks_for_what_it_needs(message: dict[str, Any], ask: StepKind) -> None:
+    """Broken: each sign of life makes a step, or a vote waits for the next deadline."""
+    assert step_needed(message) is ask
