@@ -1,7 +1,20 @@
-"""What a tree of files is, as numbers and hashes. Pure.
+"""Describes a file or a tree by hashes, so that its bytes can come from any peer. Pure.
 
-* :mod:`manifest`: paths, sizes and piece hashes. The hash of a manifest is the content id.
-* :mod:`pieces`: numbers the pieces of a content.
-* :mod:`ranges`: sets of such numbers.
-* :mod:`file_filter`: selects files of a tree.
+A receiver needs to trust only the content id. That id verifies the manifest, and the manifest
+verifies each piece. :meth:`peer.files.store.Store.put` makes the check when a piece arrives.
+
+Terms
+-----
+* A *content* is one file, or one tree of files.
+* A *piece* is a part of one file, and the unit that peers send and verify.
+* The *manifest* lists the paths and sizes of a content, and the SHA-256 of each piece.
+* The *content id* is the SHA-256 of the encoded manifest.
+
+Modules, in reading order
+-------------------------
+1. :mod:`.manifest` defines, encodes and validates manifests.
+2. :mod:`.pieces` numbers the pieces of a content, and finds their positions in its files.
+3. :mod:`.ranges` stores sets of such numbers.
+4. :mod:`.tree` shows the paths of a manifest as directories and links.
+5. :mod:`.file_filter` selects the files of a tree that ``--include`` names.
 """

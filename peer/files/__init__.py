@@ -1,16 +1,40 @@
-"""Files on this machine, shared or being written by a download.
+"""Reads the files that a peer shares, and writes those that it fetches.
 
-* Choosing what to share: :mod:`listing` walks a path, :mod:`selection` and :mod:`ignore_file` leave
-  entries out, :mod:`mistakes` warns, :mod:`changes` compares with the path later.
-* Sharing: :mod:`scan` creates a manifest from a path, :mod:`hash_cache` stores its hashes,
-  :mod:`shareable` refuses what cannot be shared, :mod:`shared_files` and :mod:`open_files` read
-  pieces.
-* Fetching: :mod:`destination` checks the final place, :mod:`final_name` moves
-  the content there, :mod:`merging` a part of it, :mod:`partial` holds the content until it is
-  complete, :mod:`store` writes verified pieces into it, :mod:`resume` finds existing pieces,
-  :mod:`local_copy` an existing content, :mod:`equal_pieces` those that need not travel twice.
-  :mod:`touches` tells which files :mod:`verification` hashes again.
-  :mod:`writeback` shortens the last sync. :mod:`deletions` reports what an update deletes.
-* Both: :mod:`holes` of sparse files, :mod:`mounts`, :mod:`removal` of trees. :mod:`failpoints` are
-  for tests.
+Other peers may send wrong bytes, and a fetch may be killed at any moment. So a piece is verified in
+:meth:`.store.Store.put`, which writes it only if its SHA-256 matches the manifest. A content gets
+its final name only in :meth:`.store.Store.finish`, when it is complete.
+
+Terms
+-----
+* A *scan* walks a path and hashes its files, which gives a manifest (:mod:`peer.content`).
+* The *destination* is the path at which a fetched content is to appear.
+* The *partial* is the hidden file or directory beside it that holds the pieces until then.
+* A :class:`.store.Store` takes the pieces of one fetch. It is not the store of a host, which keeps
+  whole contents and is in :mod:`peer.store`.
+
+Modules, in reading order
+-------------------------
+These modules fetch:
+
+1. :mod:`.store` verifies and writes pieces into the :mod:`.partial`, after :mod:`.destination` has
+   checked the place. :mod:`.writeback` sends them to the disk early, to shorten the last sync.
+2. :mod:`.resume` finds pieces that are on disk already, and :mod:`.local_copy` a whole content.
+   :mod:`.equal_pieces` finds those that need not travel twice.
+3. :mod:`.touches` tells which files something else may have changed, and :mod:`.verification`
+   hashes those again.
+4. :mod:`.final_name` moves the content to its destination, and :mod:`.merging` moves a selected
+   part of it. :mod:`.deletions` reports what an update deletes.
+
+These modules share:
+
+1. :mod:`.listing` walks a path, and :mod:`.selection` and :mod:`.ignore_file` leave entries out.
+   :mod:`.shareable` refuses what cannot be shared, and :mod:`.mistakes` warns of what is rarely
+   meant.
+2. :mod:`.scan` makes the manifest, and :mod:`.hash_cache` keeps the hashes for the next scan.
+   :mod:`.changes` finds out later whether the path still matches.
+3. :mod:`.shared_files` reads pieces for other peers.
+
+Both use :mod:`.open_files` to cache descriptors, :mod:`.holes` for sparse files, :mod:`.mounts` for
+the properties of a file system, and :mod:`.removal` to delete trees. :mod:`.failpoints` lets tests
+kill the process at a chosen stage.
 """

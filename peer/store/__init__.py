@@ -1,4 +1,8 @@
-"""The content-addressed store of a host: whole contents, equal files once.
+"""Keeps whole contents on a host within a limit of space, and stores equal files once.
+
+The programs of a host get their files from here, so that a version crosses the network once. A disk
+can damage what it holds, so :meth:`.checked_file.PublishedFile.read` verifies a stored piece again
+when it reads one. :mod:`peer.files` verifies the pieces that arrive.
 
 ::
 
@@ -9,17 +13,31 @@
     with store.hold(content) as scanned:                    # not evicted while the block runs
         ...
 
-The modules, in the order to read them:
+Terms
+-----
+* The *key* of a file is a hash of its size, its executable bit and its piece hashes. Files with the
+  same key are stored once.
+* A content is *incoming* while some of its files are missing. To *adopt* it is to move it among the
+  stored contents.
+* To *evict* a content is to remove it for its space. A *hold* prevents that while a program reads
+  it.
+* A *base* is a version that this machine has pushed, kept so that the next push can send deltas.
 
-* :mod:`files`: which files are equal. :mod:`eviction`: which contents go. Both are pure.
-* :mod:`disk` is the one way to the disk. :mod:`layout`: what is on it, and the locks.
-  :mod:`under_way` lists the calls that wait for it.
-* :mod:`inventory` reads one content, :mod:`catalog` remembers all, :mod:`pieces` finds their parts.
-* :mod:`changes` locks and removes, :mod:`room` evicts, :mod:`integrity` verifies and syncs,
-  :mod:`arrivals` adds. :mod:`bases` keeps what this machine has pushed.
-* :mod:`store` joins them in :class:`ContentStore`. :mod:`copying` creates a content elsewhere.
-* :mod:`checked_file` hashes what is read or copied.
-* :mod:`verification` finds what the disk has damaged; :mod:`upkeep` does so in the background.
+Modules, in reading order
+-------------------------
+1. :mod:`.layout` describes what is on disk and how it is locked. :mod:`.store` has
+   :class:`.store.ContentStore`, which joins the modules below.
+2. :mod:`.files` computes the keys, and :mod:`.eviction` decides which contents go. Both are pure.
+3. :mod:`.disk` is the one way to the disk, and :mod:`.under_way` lists the calls that wait for it.
+4. :mod:`.inventory` reads what is stored, :mod:`.catalog` keeps that in memory, and :mod:`.pieces`
+   finds the parts that a fetch can reuse.
+5. :mod:`.arrivals` adds contents, :mod:`.room` makes space for them, and :mod:`.changes` removes
+   them under the lock. :mod:`.bases` keeps the bases.
+6. :mod:`.checked_file` hashes what is read, and :mod:`.copying` creates a content elsewhere.
+7. :mod:`.integrity` decides which contents are sound, and syncs them. :mod:`.verification` hashes
+   stored files again, :mod:`.upkeep` does so in the background, and :mod:`.file_times` marks their
+   modification times.
+8. :mod:`.local` gives programs stable paths to stored versions, without a tracker or the agent.
 """
 
 from peer.store.catalog import Snapshot as Snapshot

@@ -1,14 +1,29 @@
-"""The client of a tracker cluster: plain threads on blocking sockets.
+"""Lets a program call a cluster of trackers as if it were one server that does not fail.
 
-In the order to read it:
+A tracker may die before it answers, and the caller cannot know whether its write ran. So
+:meth:`.transport.requester.Requester.call` repeats the request at other trackers, under a number by
+which the cluster runs it only once. The client uses blocking sockets, and does not depend on the
+code of trackers.
 
-* :mod:`tracker_client`: the class; :mod:`results`: what its methods return
-* :mod:`calls`: the operations as methods, by subject
-* :mod:`rollout_wait`: when a wait for a rollout ends
-* :mod:`transport`: connections, failover, and running each write once
-* :mod:`trust`: who signed a name, and the client's own certificate
+Terms
+-----
+* An *endpoint* is the address at which a tracker serves clients.
+* A *call* is one operation with a *deadline*. It makes *attempts* until a tracker answers it.
+* A *request session* numbers the writes of one client, so that the cluster recognises a retry.
 
-Nothing here depends on the code of trackers.
+Modules, in reading order
+-------------------------
+1. :mod:`.tracker_client` has the class that programs use, and :mod:`.results` what it returns.
+2. :mod:`.calls` has its methods, grouped by subject.
+3. :mod:`.transport` brings a call to a live tracker.
+4. :mod:`.trust` signs writes, verifies who signed a name, and renews the client's certificate.
+
+The other modules judge replies and arguments for those methods and for commands:
+
+* :mod:`.rollout_wait` decides when a wait for a rollout ends, and :mod:`.old_failures` which
+  failures predate that wait. :mod:`.undo` decides to which version a rollout can go back.
+* :mod:`.shortfalls` finds versions that have too few copies.
+* :mod:`.colon_names` recognises ``NAME:TAG`` where ``NAME@TAG`` is meant.
 """
 
 from typing import TYPE_CHECKING

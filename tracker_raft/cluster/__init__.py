@@ -1,15 +1,29 @@
-"""Clusters of tracker processes on this machine, with fault injection.
+"""Runs a cluster of tracker processes on this machine, and injects faults into it.
 
-In the order to read it:
+``p2p-cluster up``, tests and benchmarks use this package. It manages trackers from outside, through
+processes, files and the client. The tracker itself is :mod:`tracker_raft.node`.
 
-* :mod:`local`: :class:`Cluster`, its methods and its faults
-* :mod:`launch`: starts the nodes of a cluster, and undoes a failed start; :mod:`growth`: adds and
-  removes nodes; :mod:`supervise`: when to restart a node. Pure
-* :mod:`identities`: certificates for the nodes of a cluster with identity
-* :mod:`process`: starts, finds and signals processes; :mod:`state`: files on disk; :mod:`ports`
-* :mod:`command_process`: any other command that ends with this process
-* :mod:`single_trackers`: finds the trackers that ``node`` runs on this machine
-* :mod:`status`: asks the nodes for their status, and summarises it
+Terms
+-----
+* A *node* is one tracker of the cluster, with its own process, ports and data directory.
+* A *fault* is something done to a node on purpose, such as a kill. Its *target* is the id of a
+  node, ``leader`` or ``follower``.
+
+Modules, in reading order
+-------------------------
+1. :mod:`.local` has :class:`.local.Cluster`, with its methods and faults. :mod:`.targets` finds the
+   node that a target means.
+2. :mod:`.launch` starts the nodes, and undoes a failed start. :mod:`.growth` adds and removes
+   nodes, and :mod:`.supervise` decides when to restart one.
+3. :mod:`.process` starts, finds and signals the processes. :mod:`.ports` decides where they listen,
+   :mod:`.state` keeps the cluster's files, and :mod:`.identities` makes its certificates.
+4. :mod:`.status` asks the nodes for their status, and summarises it.
+
+Three helpers stand beside them:
+
+* :mod:`.single_trackers` finds the trackers that ``p2p-cluster node`` runs on this machine.
+* :mod:`.command_process` runs any other command in a process that ends with its starter.
+* :mod:`.temporary` makes a temporary directory that a forked child does not remove.
 """
 
 from typing import TYPE_CHECKING

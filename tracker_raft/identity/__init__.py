@@ -1,22 +1,29 @@
-"""Who connects: keys, certificates, and what each role may do. No network here.
+"""Establishes who is at the other end of a connection, and what they may do.
 
-A *principal* is a key with a certificate: a tracker, or a person or machine that uses the cluster.
-Its id is the hash of its public key, never an address. Two certificate authorities exist in each
-cluster, one for trackers and one for clients, so a client's certificate can never pass as that of
-a tracker.
+An address proves nothing, so a cluster with identity gives a certificate to each tracker, person
+and machine. This package makes, stores and checks keys and certificates. It opens no connection.
 
-Read in this order:
+Terms
+-----
+* A *principal* is a key with a certificate. Its id is the hash of its public key.
+* Its *role* is reader, publisher, operator or tracker, and decides which operations it may run.
+* An *authority* issues certificates. A cluster has one for trackers and one for clients, so a
+  client's certificate can never pass as that of a tracker. A *rollover* replaces both.
+* *Credentials* are the key and the certificates of one principal, in a directory.
+* A *join line* holds the addresses of the trackers, and a secret that earns a certificate.
+* A *ticket* proves to a peer that another peer may have the pieces of a content.
 
-* :mod:`~tracker_raft.identity.principal`: roles, names, and how a certificate states them. Pure.
-* :mod:`~tracker_raft.identity.rights`: which role may run which operation. Pure.
-* :mod:`~tracker_raft.identity.join_line`: the line that lets another machine join. Pure.
-* :mod:`~tracker_raft.identity.signer_trust`: whose signatures a host accepts. Pure.
-* :mod:`~tracker_raft.identity.credentials`: the key and certificates in a directory, and the TLS
-  contexts made from them.
-* :mod:`~tracker_raft.identity.renewal`: when to renew a certificate.
-* :mod:`~tracker_raft.identity.tickets`: what lets a peer have the pieces of a content.
-* :mod:`~tracker_raft.identity.signing`: signs publications, and verifies those of others.
-* :mod:`~tracker_raft.identity.authority`: one authority, and the certificates that it issues. It
-  imports all of ``cryptography``, which takes up to 76 ms; clients that only connect never need it.
-* :mod:`~tracker_raft.identity.issuer`: both authorities; makes those of a new cluster.
+Modules, in reading order
+-------------------------
+1. :mod:`.principal` defines how a certificate states a name and a role. :mod:`.rights` says which
+   role may run which operation, and :mod:`.protection` what a tracker demands of those who connect.
+2. :mod:`.credentials` loads credentials, and makes TLS contexts from them. :mod:`.locking` guards
+   their replacement, and :mod:`.mounted` handles those that the process cannot change.
+   :mod:`.own_clusters` finds the credentials for the clusters that this user has started.
+3. :mod:`.join_line` encodes join lines, and :mod:`.renewal` decides when to renew a certificate.
+4. :mod:`.authority` is one authority, :mod:`.issuer` holds both, and :mod:`.rollover` replaces
+   them. The first imports all of ``cryptography``, which takes up to 76 ms, so clients that only
+   connect never load it.
+5. :mod:`.signing` signs publications and verifies them, and :mod:`.signer_trust` says whose
+   signatures a host accepts. :mod:`.tickets` issues and checks tickets.
 """

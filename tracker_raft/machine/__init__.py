@@ -1,15 +1,36 @@
-"""The replicated state machine: log entries in, replies out. Pure, total, deterministic.
+"""Holds the replicated state, and decides what each operation does to it. Pure.
 
-In the order to read it:
+Every tracker applies the same committed log entries in the same order, so all reach the same state.
+Therefore nothing here uses a clock, randomness, sockets or files, and a refusal is a reply.
 
-* :mod:`tracker_machine`: the rules, apply and query; :mod:`applied`: the result of an entry
-* :mod:`operations`: the operations in the log; :mod:`handlers` run writes and reads on the
-  :mod:`tables`
-* the tables by subject: :mod:`names`, :mod:`swarm`, :mod:`placement`, :mod:`access`, :mod:`pushes`,
-  :mod:`sessions` (each write runs once) and :mod:`settings`; :mod:`part`: what they have in common
-* :mod:`snapshot`: snapshots and the state hash
+* A committed write takes effect in :meth:`.tracker_machine.TrackerMachine.apply`.
+* A rollout halts in ``placement/rollouts/``. :func:`.placement.rollouts.transitions.reported`
+  records the failure of a host. Then :meth:`.placement.rollouts.rollout.Rollout.is_halted` is true
+  if the rollout has a limit, and no other host may switch to that version.
 
-Nothing here uses a clock, randomness, sockets or files.
+Terms
+-----
+* A *table* holds the state of one subject. A *handler* runs one operation on the tables.
+* *Logical time* is the time that the leader has written into the newest entry.
+* A *lease* is a claim that ends at a logical time unless its owner renews it.
+* A *swarm* is the set of peers that serve one content.
+* A *placement* tells hosts to keep a name. A *rollout* brings them to a new version of it.
+* A *snapshot* is the whole state as bytes. The *state hash* lets replicas compare their states.
+
+Modules, in reading order
+-------------------------
+1. :mod:`.tracker_machine` applies entries and answers reads. :mod:`.operations` decodes the
+   operations of an entry, and :mod:`.applied` is the result.
+2. :mod:`.sessions` makes each write run once. It keeps replies (:mod:`.kept_reply`) for retries.
+3. :mod:`.handlers` runs the operations on the :mod:`.tables`. :mod:`.part` is their interface.
+4. :mod:`.names` stores names, versions and tags, and :mod:`.swarm` stores who serves them.
+5. :mod:`.pushes` stages a version until it has its copies, and :mod:`.placement` decides which
+   hosts keep it and when they switch to it.
+6. :mod:`.access` stores keys, rights and the audit trail, and :mod:`.settings` the settings of the
+   cluster.
+7. :mod:`.snapshot` writes and loads snapshots, and computes the state hash.
+
+:mod:`.wide_dict` is a dict for millions of keys that never pauses long to resize.
 """
 
 from tracker_raft.machine.applied import Applied, Outcome

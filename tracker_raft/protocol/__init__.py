@@ -1,16 +1,51 @@
-"""The messages between clients and trackers, and the entries of the log. Pure.
+"""Defines what clients and trackers say to each other, and what the log holds. Pure.
 
-In the order to read it:
+Clients and trackers share this package, so neither needs the code of the other. It declares, checks
+and encodes messages. :mod:`tracker_raft.machine` decides what they do.
 
-* :mod:`operation`: how an operation is declared; :mod:`roles`; :mod:`fields`: checks of fields
-* :mod:`commands`: all operations by name, from the modules that it imports; decodes a request
-* :mod:`records`: the records in replies; :mod:`wide_tags`: tags that older releases cannot read
-* :mod:`plain_words`: what error messages call each operation
-* :mod:`revocation`: tells a revoked certificate from other refusals
-* :mod:`envelope`: the fields beside an operation in a client's frame
-* :mod:`entries`: one log entry with many operations; :mod:`changes`: one change, as a watch
-  reports it
-* :mod:`log_view`: entries as text; :mod:`backup_format`: the header of a backup
+Terms
+-----
+* An *operation* is one kind of request, declared as a dataclass. A *write* goes through the Raft
+  log, the state machine answers a *read*, and the server answers a *control* operation itself. Only
+  trackers log *internal* operations.
+* A *frame* is one message on a connection. An *entry* is one item of the log, and holds a batch of
+  operations.
+* A *name*, such as ``models/a``, has numbered *versions*, and a *tag* points to one of them. Each
+  version refers to a *content*, which is a file or a tree that its hash identifies.
+
+Modules, in reading order
+-------------------------
+1. :mod:`.operation` shows how an operation is declared, and :mod:`.files` is the first example.
+   :mod:`.roles` lists the roles that an operation can require, and :mod:`.fields` checks its
+   fields.
+2. :mod:`.commands` collects all operations by name, and decodes a request.
+3. :mod:`.wire` encodes frames, :mod:`.envelope` has the fields beside the operation, and
+   :mod:`.entries` encodes entries.
+4. :mod:`.records` has the files and peers in replies, and :mod:`.changes` what a watch reports.
+
+The other operations are grouped by subject. Read them when you need them:
+
+* Names: :mod:`.batches` publishes many at once, :mod:`.retention` tags and expires versions,
+  :mod:`.origins` binds a name to a URL, and :mod:`.staging` has the steps of a push.
+* Hosts: :mod:`.swarm` says which peer serves what, :mod:`.agents` which hosts exist,
+  :mod:`.placements` what they should have, and :mod:`.copies` what they hold. :mod:`.turns` and
+  :mod:`.rollouts` let them switch to a new version a few at a time.
+* Rights: :mod:`.access` admits keys, and :mod:`.namespaces`, :mod:`.role_requests` and
+  :mod:`.quotas` say what each may do. :mod:`.audit` reads what they did, and :mod:`.rollover`
+  replaces the certificate authorities.
+* Signed names: :mod:`.signatures` defines what a publisher signs, :mod:`.publishers` lists who may
+  publish, and :mod:`.write_queue` orders the writers of one name.
+* The cluster: :mod:`.sessions` lets each write run once, :mod:`.trackers` has status and
+  membership, and :mod:`.backups` records a backup.
+
+The rest are formats and phrases that both sides must agree on:
+
+* :mod:`.hashed_files` and :mod:`.placed_repos` derive the names of files that are bound by hash,
+  and of repositories of the Hugging Face Hub. :mod:`.wide_tags` handles the tags that older
+  releases cannot read.
+* :mod:`.plain_words` names each operation for error messages. :mod:`.revocation` recognises the
+  refusal of a revoked certificate, and :mod:`.failure_phrases` the reasons why an agent failed.
+* :mod:`.log_view` shows entries to people, and :mod:`.backup_format` defines the file of a backup.
 
 ``docs/internals/protocol.md`` specifies the protocol for authors of other clients.
 """

@@ -11,29 +11,37 @@
         assert shop.orders() == ["tea"]
 
 The fixture ``tracker_cluster`` comes with the package. ``docs/chaos-tests.md`` shows how to use it.
-The map, in the order to read it:
 
-=======================  =========================================================================
-:mod:`.nemeses`          the faults, each a context manager: ``kill``, ``isolate``, ``slow_disk``...
-:mod:`.cluster`          :class:`ChaosCluster`, whose network, disks and clocks can be disturbed
-:mod:`.agents`           real agents beside it; :mod:`.agent_nemeses` has their faults
-:mod:`.plugin`           the fixtures and options for pytest. The only module that imports it
-:mod:`.schedule`         which fault comes when, by a seed. Pure
-:mod:`.chaos`            :class:`Chaos`: a schedule that runs beside a test
-:mod:`.linearizability`  record what clients did, and check that one order explains all of it
-:mod:`.workload`         clients that keep the trackers busy; each is a :mod:`.recorded_client`
-:mod:`.transfers`        peers that share and fetch meanwhile
-:mod:`.releases`         a publisher that pushes to the agents meanwhile, and jobs on their hosts
-:mod:`.footprint`        measures the trackers, and finds what they leave behind
-:mod:`.evidence`         what a run has left, and which promises it proves kept. Pure
-:mod:`.replay`           the log run again, to compare every answer. Pure
-:mod:`.resources`        what trackers take of the machine, and whether it grows. Pure
-:mod:`.campaign`         a run of ``p2p-cluster chaos``; :mod:`.report`, :mod:`.command`
-:mod:`.network`          the cuts and delays; :mod:`.proxy` is the process that carries them out
-:mod:`.namespaces`       the cuts as lost packets, between machines of their own. Needs root
-:mod:`.node`             a tracker whose disk and clock obey :mod:`.switches`; :mod:`.tracker`
-:mod:`.directories`      temporary directories, and the leftovers of killed runs
-=======================  =========================================================================
+Terms
+-----
+* A *nemesis* is a context manager that injects one fault, and heals it at its end.
+* A *schedule* says which fault comes when. The same seed gives the same schedule.
+* A *history* records the calls of clients and their answers. It is *linearizable* if one order of
+  the calls, which respects real time, explains all answers.
+* A *campaign* is one run of ``p2p-cluster chaos``, and its *evidence* is what that run has
+  recorded.
+
+Modules, in reading order
+-------------------------
+1. :mod:`.nemeses` has the faults, such as ``kill``, ``isolate`` and ``slow_disk``. They act on the
+   :class:`.cluster.ChaosCluster` of :mod:`.cluster`. :mod:`.agents` runs real agents beside it, and
+   :mod:`.agent_nemeses` has their faults.
+2. :mod:`.plugin` has the fixtures and options. It is the only module that imports pytest.
+3. :mod:`.schedule` draws a schedule, and :mod:`.chaos` runs it beside a test.
+4. :mod:`.linearizability` records a history and checks it.
+5. :mod:`.command` starts a :mod:`.campaign`. Meanwhile :mod:`.workload` keeps the trackers busy
+   with clients of :mod:`.recorded_client`, :mod:`.transfers` shares and fetches files, and
+   :mod:`.releases` pushes to the agents. :mod:`.footprint` measures the trackers.
+6. :mod:`.evidence` judges the run. :mod:`.replay` checks each answer against the log,
+   :mod:`.resources` looks for growth, and :mod:`.report` writes the result as HTML.
+
+These modules carry out the faults:
+
+* :mod:`.network` cuts and delays links, as :mod:`.conditions` describes them. :mod:`.proxy` carries
+  the connections, and :mod:`.sender_names` tells it which tracker opened one under TLS.
+  :mod:`.namespaces` drops real packets instead, which needs root.
+* :mod:`.node` and :mod:`.tracker` start a tracker whose disk and clock obey :mod:`.switches`.
+* :mod:`.directories` makes temporary directories, and finds the leftovers of killed runs.
 
 Nothing else in ``tracker_raft`` imports this package.
 """

@@ -4,6 +4,7 @@ Each agent asks the Hub itself what a revision has, with the caller's token. Onl
 other agents, and the Hub's hashes decide about them (``docs/huggingface.md``).
 
 * :mod:`mirror`: the port and its parts; :mod:`api`: answers requests. Read these first.
+* :mod:`options`: what the owner of the agent chooses about the mirror.
 * :mod:`routes`, :mod:`queries`: decode requests; :mod:`listing`: repositories and files. Pure.
 * :mod:`replies`: the forms of responses; :mod:`xet`: for clients that remember Xet hashes.
 * :mod:`upstream`: asks the Hub; :mod:`answers`: keeps what it said, for when it is down;

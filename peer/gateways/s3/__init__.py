@@ -3,6 +3,7 @@
 * :mod:`gateway`: the port, and the response to each call; read it first. :mod:`options`: its
   settings.
 * :mod:`calls` decodes requests, and :mod:`documents` encodes listings and errors.
+* :mod:`overrides` applies the ``response-*`` parameters of a request.
 * :mod:`bucket`: the cluster's names as keys. :mod:`listing` makes pages of them.
 * :mod:`manifests`: gets the manifests for a listing of several names.
 * :mod:`holds`: keeps a load on one version while its tag moves.

@@ -2,13 +2,16 @@
 
 In the order to read it:
 
-* :mod:`site`: which path shows what, and to whom
+* :mod:`monitor`: watches one tracker from the inside; :mod:`source`: the parts that it shows
+* :mod:`site`: which path shows what, and to whom; :mod:`page_links`: secret links to the live page;
+  :mod:`https`: the certificate of the port
+* :mod:`metrics`: the table behind ``/metrics``
 * :mod:`health`: ``/livez`` and ``/readyz``. Pure
 * :mod:`stats`: ``/stats``, one document with all that the live page needs; :mod:`fleet_stats`:
   the part of it that readers and publishers get
 * :mod:`members`: what trackers report to each other once a second. Pure
 * :mod:`swarms`: which swarms are busy, and who lacks which version; :mod:`hosts`: the same of hosts
-  that should have it
+  that should have it; :mod:`unseeded`: names that no peer has whole
 * :mod:`events`, :mod:`rollout_events`, :mod:`actions`: what happened lately, and who did what. Pure
 * :mod:`warnings`, :mod:`fleet`: what that means for trackers and for rollouts. Pure
 * :mod:`verdict`: which of it is the headline; :mod:`cures`: what helps a stopped rollout;

@@ -1,4 +1,13 @@
-"""What each operation does to the tables, by subject. Pure.
+"""Runs each operation on the tables. Pure.
+
+:mod:`.dispatch` maps an operation to its handler. The handlers are grouped by subject:
+
+* :mod:`.names` publishes, tags and removes versions, and :mod:`.pushes` stages and commits them.
+* :mod:`.origins` binds names to URLs.
+* :mod:`.swarm` records which peers serve a content.
+* :mod:`.placements` handles agents, their copies and their turns in a rollout.
+* :mod:`.access` handles namespaces, role requests and quotas.
+* :mod:`.cluster` handles sessions, backups, the audit trail, keys and authorities.
 
 Importing this fails if an operation that is logged or read has no handler.
 """

@@ -1,1 +1,11 @@
-"""Names, their versions and tags, and names that are bound to an origin. Pure."""
+"""Stores names with their versions and tags, and names that are bound to an origin. Pure.
+
+* :mod:`.registry` is the table of names. Read it first.
+* :mod:`.record` packs the versions and tags of one name into bytes.
+* :mod:`.name_index` keeps the names sorted, and :mod:`.content_index` finds those of a content.
+* :mod:`.publishing` runs adjacent publishes of an entry together.
+* :mod:`.history` keeps the newest changes for watches.
+* :mod:`.attempts` remembers the pushes that run or did not finish.
+* :mod:`.origins` stores the names that are bound to a URL and not published yet.
+* :mod:`.checks` validates the rows of a snapshot that hold versions.
+"""

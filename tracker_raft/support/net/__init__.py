@@ -2,6 +2,10 @@
 
 * :mod:`tcp`: options for short messages; :mod:`sockets`, :mod:`dialling`: listen and connect
 * :mod:`acceptor`: the accept loop; :mod:`admission`: limits of connections. Pure
+* :mod:`tls`: TLS in the event loop; :mod:`blocking_tls`: TLS on blocking sockets
+* :mod:`handshakes`: which connection begins its handshake next. Pure
+* :mod:`same_machine`: peers on one machine use TLS for their handshake only
+* :mod:`raft_port`: tells a client that it has dialled the port between trackers
 * :mod:`local_users`: which user of this machine opened a connection
 * :mod:`waking`: ends the wait of a socket when a token is set
 * :mod:`cooperative`: sockets under gevent

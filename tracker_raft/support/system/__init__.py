@@ -5,7 +5,7 @@
 * :mod:`arguments`: hides a secret in the command line
 * :mod:`streams`: closed standard streams, and file names that are not UTF-8
 * :mod:`descriptors`: the limit of open files, and a spare descriptor
-* :mod:`few_events`: limits the events of one turn of the event loop
+* :mod:`few_events`: limits the events of one iteration of the event loop
 * :mod:`user_dirs`: the user's directories; :mod:`own_files`: files that only their owner may write
 * :mod:`cancel`: the token that cancels blocking work
 * :mod:`real_time`: clocks that freezegun and time-machine do not change
