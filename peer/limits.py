@@ -51,7 +51,7 @@ class ManifestLimits:
     demand."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Tuning:
     """Internal: the numbers by which a peer requests and serves pieces.
 

@@ -19,17 +19,15 @@ from bench.swarm_sim.scenario import Scenario
 from bench.swarm_sim.tracker import Tracker
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
-from peer.limits import PeerLimits
+from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.trackers import Trackers
 from peer.transfer.announce.trackers import PeerFinder
-from peer.transfer.download.peer_search import ASK_INTERVAL_MIN_S
 from peer.transfer.protocol.messages import EXCHANGED_MAX
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate, NearFirst, PeerSelection
 from peer.transfer.swarm.picker import block_pieces
-from peer.transfer.upload.announcements import ANNOUNCE_INTERVAL_S
 from peer.transfer.upload.first_copies import FirstCopies
 from peer.transfer.upload.seeder import CONNECT_AGAIN_S
 from peer.transfer.upload.slots import Slots
@@ -116,7 +114,7 @@ class Node:
         self.choice = NearFirst(choice)
         trackers = cast(Trackers, world.tracker)  # a finder calls only ``peers``
         self.finder = PeerFinder(trackers, world.content, random_source=self.random)
-        self.ask_interval_s = ASK_INTERVAL_MIN_S
+        self.ask_interval_s = DEFAULT_TUNING.ask_interval_min_s
         self.rechoose_at_s = world.now_s + world.limits.rechoose_s
         self.pipes: dict[Pipe[Node], None] = {}
         world.tracker.looked_up()
@@ -444,7 +442,7 @@ class Node:
         if not self.gained:
             now_s = self.world.now_s
             self.told_s = max(
-                self.told_s + ANNOUNCE_INTERVAL_S, now_s + self.world.scenario.latency_s
+                self.told_s + DEFAULT_TUNING.tell_interval_s, now_s + self.world.scenario.latency_s
             )
             self.world.after(self.told_s - now_s, self._tell_all, None)
         self.gained.append(piece)

@@ -2,6 +2,8 @@
 
 from types import SimpleNamespace
 
+from tuning import tune
+
 from peer.transfer.upload import send_queue
 
 
@@ -12,4 +14,4 @@ def fix_uplink(monkeypatch, *, runs, late_s):
     )
     monkeypatch.setattr(send_queue, "Uplink", lambda: fixed)
     monkeypatch.setattr(send_queue, "SENDING_MIN", runs)
-    monkeypatch.setattr(send_queue, "SENDING_S", late_s)
+    tune(monkeypatch, turn_s=late_s)

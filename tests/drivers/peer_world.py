@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 from fake_client import FakeClient
 from ports import free_port
+from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer.content.pieces import Run
@@ -28,13 +29,9 @@ from peer.limits import PeerLimits
 from peer.progress import Fetched
 from peer.transfer.announce import invited
 from peer.transfer.announce.trackers import PeerFinder
-from peer.transfer.download import connections
 from peer.transfer.download.downloader import Download, NoSource
 from peer.transfer.download.interfaces import TrackerView
 from peer.transfer.protocol import connection as peer_connection
-from peer.transfer.swarm import rates, reach
-from peer.transfer.upload import connection as upload_connection
-from peer.transfer.upload import seeder as seeder_module
 from peer.transfer.upload.announcements import Announcements
 from peer.transfer.upload.connection import UploadConnection
 from peer.transfer.upload.seeder import Seeder
@@ -154,7 +151,7 @@ def send_only_for_readers(monkeypatch: pytest.MonkeyPatch) -> None:
         sent.update(range(run.first, run.end))
         note(announcements, content, run)
 
-    monkeypatch.setattr(connections, "CONNECTIONS_PER_PEER", 1)
+    tune(monkeypatch, connections_per_peer=1)
     monkeypatch.setattr(Download, "prefer", preferred)
     monkeypatch.setattr(Announcements, "sent", noted)
     Gate(holds=lambda upload: wanted <= sent).hold_all(monkeypatch)
@@ -201,11 +198,15 @@ def small_pieces() -> Iterator[None]:
     """A run is a few pieces of :data:`PIECE` bytes, lost peers are dialled again at once, and
     a hello may take long."""
     with pytest.MonkeyPatch.context() as patch:
-        for module in (invited, peer_connection, seeder_module, upload_connection):
+        for module in (invited, peer_connection):
             patch.setattr(module, "HELLO_TIMEOUT_S", LIMIT_S)
-        patch.setattr(rates, "RUN_BYTES_TARGET", 4 * PIECE)
-        patch.setattr(reach, "RETRY_MIN_S", 0.01)
-        patch.setattr(reach, "RETRY_MAX_S", 0.05)
+        tune(
+            patch,
+            hello_timeout_s=LIMIT_S,
+            run_bytes_target=4 * PIECE,
+            retry_min_s=0.01,
+            retry_max_s=0.05,
+        )
         yield
 
 

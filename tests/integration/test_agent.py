@@ -31,6 +31,7 @@ from peer.agent.ownership import listening, owned
 from peer.cli.group import main
 from peer.gateways.host import HostAgent
 from peer.gateways.http import responses
+from peer.limits import DEFAULT_TUNING
 from peer.store import ContentStore
 from peer.store.file_times import STORED_NS
 from peer.support.agent_socket.connection import LocalAgent
@@ -39,7 +40,6 @@ from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.transfer.download.arriving import AHEAD_PIECES
 from peer.transfer.download.downloader import Download
-from peer.transfer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol.agents import parse_labels
@@ -91,7 +91,7 @@ def pass_when_read(gate: Gate, monkeypatch: pytest.MonkeyPatch, *pieces: int) ->
     def preferred(download: Download, first: int, count: int) -> None:
         prefer(download, first, count)
         if awaited.pop(first, False):
-            gate.allow(REQUESTS_IN_FLIGHT_MAX + 2 * AHEAD_PIECES)
+            gate.allow(DEFAULT_TUNING.requests_in_flight_max + 2 * AHEAD_PIECES)
 
     monkeypatch.setattr(Download, "prefer", preferred)
 

@@ -15,6 +15,7 @@ from machine_client import MachineClient
 from origin_world import NAME, quick_world
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
+from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
@@ -22,10 +23,8 @@ from peer.agent.bound import BoundNames
 from peer.files.store import Store
 from peer.gateways.http.bound import BoundFiles
 from peer.reading import lookups, pieces
-from peer.transfer.download import connections
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.downloader import Download
-from peer.transfer.swarm import brain, reach
 from tracker_raft.errors import Forbidden, NoTracker
 
 DATA = random.Random(5).randbytes(3_000_000)
@@ -135,8 +134,7 @@ def test_a_content_that_the_agent_may_not_read_is_refused_at_once(host, monkeypa
 
 
 def test_a_file_on_demand_may_rest_between_reads(host, monkeypatch):
-    monkeypatch.setattr(brain, "IDLE_CLOSE_S", 0.3)
-    monkeypatch.setattr(reach, "RETRY_MAX_S", 3600)
+    tune(monkeypatch, idle_close_s=0.3, retry_max_s=3600)
     with (
         Peer(client=host.trackers, limits=QUICK, agent=False) as peer,
         peer.open("f", on_demand=True) as file,
@@ -148,9 +146,7 @@ def test_a_file_on_demand_may_rest_between_reads(host, monkeypatch):
 
 
 def test_a_read_that_comes_while_the_idle_peer_is_left_dials_it_again(host, monkeypatch):
-    monkeypatch.setattr(brain, "IDLE_CLOSE_S", 0.3)
-    monkeypatch.setattr(reach, "RETRY_MAX_S", 3600)
-    monkeypatch.setattr(connections, "CONNECTIONS_PER_PEER", 1)
+    tune(monkeypatch, idle_close_s=0.3, retry_max_s=3600, connections_per_peer=1)
     leaving, wanted = threading.Event(), threading.Event()
     trade, request = DownloadConnection.transfer, Download.request
 

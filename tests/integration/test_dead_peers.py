@@ -15,11 +15,10 @@ from typing import Any
 import pytest
 from peer_world import PIECE, QUICK, World, world_in
 
-from peer.limits import PeerLimits
+from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.transfer.download import connections
 from peer.transfer.swarm.known_peers import SILENT_TIMES, KnownPeers
 from peer.transfer.swarm.peer_selection import AnsweringFirst, Candidate, UcbSelection
-from peer.transfer.swarm.reach import RETRY_MIN_S
 from tracker_raft.protocol.commands import PeerRecord
 
 LIMITS = PeerLimits()
@@ -43,8 +42,8 @@ def test_silent_ones_wait_longer() -> None:
     known_peers["alive"].answered = True
     for peer in ("dead", "alive"):
         known_peers.broke(known_peers[peer], "gone", 0.0, fruitless=False)
-    assert known_peers["alive"].retry_at_s <= RETRY_MIN_S
-    assert known_peers["dead"].retry_at_s >= RETRY_MIN_S * SILENT_TIMES / 2
+    assert known_peers["alive"].retry_at_s <= DEFAULT_TUNING.retry_min_s
+    assert known_peers["dead"].retry_at_s >= DEFAULT_TUNING.retry_min_s * SILENT_TIMES / 2
     known_peers.learn(PeerRecord("dead", "10.0.0.9:7", True))  # it has moved
     assert not known_peers["dead"].silent
 

@@ -15,7 +15,7 @@ from peer_world import LOOPBACK, QUICK, World, world_in
 from peer.content.manifest import Kind, Manifest, content_id
 from peer.content.pieces import Span
 from peer.files import destination
-from peer.transfer.download.connections import CONNECTIONS_PER_PEER
+from peer.limits import DEFAULT_TUNING
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.errors import BadRequest, LocalError, P2PError
 
@@ -68,7 +68,7 @@ def fetch(world: World, encoded: bytes) -> None:
         world.fetch(content.id)
     finally:
         with_seeder.close()
-        assert 1 <= content.asked <= CONNECTIONS_PER_PEER
+        assert 1 <= content.asked <= DEFAULT_TUNING.connections_per_peer
 
 
 def tree(

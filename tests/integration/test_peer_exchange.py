@@ -17,6 +17,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from peer_world import LOOPBACK, PIECE, QUICK, Gate, World, quota, world_in
 from test_seeder import Asker, refusal
+from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer.content.ranges import Ranges
@@ -24,12 +25,10 @@ from peer.files.open_files import OpenFiles
 from peer.files.scan import scan
 from peer.files.shared_files import SharedFiles
 from peer.limits import PeerLimits
-from peer.transfer.download import peer_search
 from peer.transfer.download.downloader import Download
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.messages import EXCHANGED_MAX, GetManifest, Have
-from peer.transfer.swarm import brain
 from peer.transfer.swarm.known_peers import EXCHANGED_PEERS_MAX, KNOWN_PEERS_MAX, KnownPeers
 from peer.transfer.upload.announcements import Announcements
 from peer.transfer.upload.seeder import Seeder
@@ -42,7 +41,7 @@ ASKS_ONCE = dataclasses.replace(QUICK, ask_interval_s=3600.0)
 @pytest.fixture(autouse=True)
 def trackers_are_asked_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Unless a test gives a short ``ask_interval_s``."""
-    monkeypatch.setattr(peer_search, "ASK_INTERVAL_MIN_S", 3600.0)
+    tune(monkeypatch, ask_interval_min_s=3600.0)
 
 
 @pytest.fixture
@@ -106,7 +105,7 @@ class Stranger:
 
 def test_two_that_ask_the_same_seeder_trade(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if what the trackers have not told yet is not known, though the seeder could tell."""
-    monkeypatch.setattr(brain, "REQUESTS_IN_FLIGHT_MAX", 2)  # 8 pieces of each wait at the gate
+    tune(monkeypatch, requests_in_flight_max=2)  # 8 pieces of each wait at the gate
     path = world.random_file(64)
     content = world.seed(path, "seeder")
     meeting = Gate().hold(world.seeders["seeder"])
@@ -129,7 +128,7 @@ def test_the_second_connection_to_a_seeder_ends_in_a_crowd(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken if those who came first hold two connections to a seeder that many want."""
-    monkeypatch.setattr(brain, "MANY_PEERS", 2)
+    tune(monkeypatch, many_peers=2)
     content = world.seed(world.random_file(256), "seeder")
     seeder = world.seeders["seeder"]
     meeting = Gate().hold(seeder)

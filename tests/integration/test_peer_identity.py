@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 from peer_world import QUICK, no_source, small_pieces
 from ports import free_port
 from test_invited import InvitingClient
+from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
@@ -28,7 +29,6 @@ from peer.transfer.protocol.connection import PeerConnection
 from peer.transfer.protocol.messages import Hello, encode_request
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload import bans
-from peer.transfer.upload import connection as upload
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden
@@ -197,7 +197,7 @@ def test_half_a_handshake_holds_nobody_up(
     ends: tuple[PeerTls, PeerTls], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a stranger that stops in the middle of a handshake keeps a peer from closing."""
-    monkeypatch.setattr(upload, "HELLO_TIMEOUT_S", 3600.0)
+    tune(monkeypatch, hello_timeout_s=3600.0)
     seeder = Seeder("a", {}, Address("127.0.0.1", 0), tls=ends[1])
     with socket.create_connection((seeder.address.host, seeder.address.port)) as stranger:
         stranger.sendall(b"\x16\x03\x01\x02\x00\x01")  # TLS begins so

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from peer_world import PIECE, QUICK, World, world_in
+from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer.limits import PEER_PROTOCOL_VERSION
@@ -21,7 +22,7 @@ from peer.transfer.protocol.connection import Lost, PeerConnection
 from peer.transfer.protocol.messages import Answered, GetManifest, GetPieces, Have, Hello
 from peer.transfer.upload import connection as upload
 from peer.transfer.upload import seeder as seeder_module
-from peer.transfer.upload import send_queue, slots, uplink
+from peer.transfer.upload import uplink
 from peer.transfer.upload.seeder import CONNECT_AGAIN_S, Seeder
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, Damaged, LimitReached, LocalError, NotFound
@@ -276,9 +277,10 @@ def test_silence_is_not_borne_for_ever(
     world: World, monkeypatch: pytest.MonkeyPatch, greet: bool
 ) -> None:
     """Broken if silent connections hold threads until the process ends."""
-    monkeypatch.setattr(upload, "HELLO_TIMEOUT_S", 3600.0 if greet else 0.1)
     limits = dataclasses.replace(QUICK, idle_timeout_s=0.1 if greet else 3600.0)
     world.seed(world.random_file(1), limits=limits)
+    # The seeder's admission has read its limit by now, so only the connection gets this one.
+    tune(monkeypatch, hello_timeout_s=3600.0 if greet else 0.1)
     asker = Asker(world.seeders["seeder"].address, greet=greet)
     with asker, pytest.raises(Lost, match="closed"):
         asker.link.receive_frame(100)
@@ -303,8 +305,8 @@ def test_who_reads_nothing_takes_nothing_from_other_addresses(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: without certificates, one machine with many connections keeps a seeder to itself."""
-    for module, name in ((slots, "SLOT_IDLE_S"), (slots, "SLOT_TURN_S"), (send_queue, "SENDING_S")):
-        monkeypatch.setattr(module, name, 3600.0)  # otherwise the others only wait for a while
+    # With the usual times, the others only wait for a while.
+    tune(monkeypatch, slot_idle_s=3600.0, slot_turn_s=3600.0, turn_s=3600.0)
     path = world.directory / "large"
     with path.open("wb") as file:
         file.truncate(64 * 1024 * 1024)

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from certified_client import CertifiedPeers
 from peer_world import Gate, no_source, small_pieces
+from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Download, Progress
@@ -221,7 +222,7 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
     with the trackers."""
     # Each ticket may let all requests in flight pass, and pieces must be left after the last.
     monkeypatch.setattr("peer.transfer.swarm.widening.PEER_CONNECTIONS_MAX", 2)
-    monkeypatch.setattr("peer.transfer.swarm.rates.RUN_BYTES_TARGET", 1)  # a piece for each request
+    tune(monkeypatch, run_bytes_target=1)  # a piece for each request
     (tmp_path / "f").write_bytes(os.urandom(96 * MIB))
     started, left = list[Download](), list[float]()
     with (

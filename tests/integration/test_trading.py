@@ -21,6 +21,7 @@ from patient import patient_client
 from peer_world import LOOPBACK, PIECE, QUICK, Gate, World, quota, world_in
 from test_seeder import Asker, refusal
 from test_transfer_bad_peers import manifest_alone, scanned_id
+from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer.content.manifest import content_id
@@ -28,7 +29,7 @@ from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
 from peer.files.scan import scan
 from peer.files.store import Store
-from peer.limits import PEER_PROTOCOL_VERSION
+from peer.limits import DEFAULT_TUNING, PEER_PROTOCOL_VERSION
 from peer.support import throttle
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.download import downloader, partial_service
@@ -38,13 +39,12 @@ from peer.transfer.protocol import messages
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import Lost
 from peer.transfer.protocol.messages import Answered, Cancel, GetPieces, Have, Hello, Pass
-from peer.transfer.swarm import brain
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.upload import connection as upload
 from peer.transfer.upload import seeder as seeder_module
 from peer.transfer.upload.bans import BAN_S, BREACHES_MAX, SOURCES_MAX, WINDOW_S, Bans
 from peer.transfer.upload.seeder import Seeder
-from peer.transfer.upload.slots import SLOT_IDLE_S, Slots
+from peer.transfer.upload.slots import Slots
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol import wire
 
@@ -366,7 +366,7 @@ def flood(world: World, content: bytes, peer: str = "asker") -> None:
 
 def test_nothing_is_held_against_a_name(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if whoever says a name can have its owner turned away, on this machine for ever."""
-    monkeypatch.setattr(upload, "REQUESTS_QUEUED_MAX", 8)
+    tune(monkeypatch, requests_queued_max=8)
     path = world.random_file(20)
     content = world.seed(path)
     for _ in range(BREACHES_MAX + 1):
@@ -381,7 +381,7 @@ def test_an_address_that_goes_on_breaking_the_protocol_is_not_served_for_a_while
     """Broken if one host keeps threads of another busy with nonsense for ever."""
     assert seeder_module.is_local("127.0.0.1")
     monkeypatch.setattr(seeder_module, "is_local", lambda source: False)
-    monkeypatch.setattr(upload, "REQUESTS_QUEUED_MAX", 8)
+    tune(monkeypatch, requests_queued_max=8)
     path = world.random_file(20)
     content = world.seed(path)
     for number in range(BREACHES_MAX):
@@ -435,7 +435,7 @@ def test_no_slot_is_busy_with_a_time_and_the_connection_goes_on(world: World) ->
         one.payload(one.ask(GetPieces(content, 0, 1))["bytes"])
         error = refusal(two, GetPieces(content, 0, 1))
         assert isinstance(error, Busy)
-        assert error.retry_after_s and error.retry_after_s <= SLOT_IDLE_S
+        assert error.retry_after_s and error.retry_after_s <= DEFAULT_TUNING.slot_idle_s
         assert two.ask(Have(content))["complete"] is True
     assert world.fetch(content).path.read_bytes() == path.read_bytes()
 
@@ -579,7 +579,7 @@ def test_a_turn_is_not_waited_for_after_its_connection_has_ended(
     """Broken: a download gives back its second connection while that waits in the queue of a
     seeder, and requests nothing over the first one."""
     fix_uplink(monkeypatch, runs=1, late_s=3600.0)
-    monkeypatch.setattr(brain, "IDLE_CLOSE_S", 3600.0)
+    tune(monkeypatch, idle_close_s=3600.0)
     monkeypatch.setattr(Channel, "stays_here", False)
     monkeypatch.setattr(Swarm, "in_crowd", True)
     content = world.seed(world.random_file(1))

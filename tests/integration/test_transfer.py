@@ -17,6 +17,7 @@ from types import SimpleNamespace
 
 import pytest
 from peer_world import PIECE, QUICK, Gate, World, no_source, world_in
+from tuning import tune
 from waiting import wait_until
 
 from peer.content.manifest import Manifest
@@ -31,7 +32,6 @@ from peer.transfer.download import downloader
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.protocol.messages import Greeting
-from peer.transfer.swarm import stealing
 from tracker_raft.errors import LocalError
 
 
@@ -139,7 +139,7 @@ def test_two_and_three_seeders_share_the_work(
 ) -> None:
     """Broken if further seeders are of no use."""
     # On a busy machine a seeder may pause; its pieces would be requested from another one as well.
-    monkeypatch.setattr(stealing, "STEAL_AFTER_S", 60.0)
+    tune(monkeypatch, steal_after_s=60.0)
     path = world.random_file(400)
     hooks: list[Hooked] = []
 

@@ -19,12 +19,12 @@ from waiting import LIMIT_S
 from peer.content.manifest import content_id
 from peer.files.scan import SourceFile, scan
 from peer.files.shared_files import SharedFiles
+from peer.limits import DEFAULT_TUNING
 from peer.progress import Fetched
 from peer.transfer.download import downloader
 from peer.transfer.download.downloader import NoSource
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.messages import GetManifest, GetPieces, Have, Hello
-from peer.transfer.swarm.brain import REQUESTS_IN_FLIGHT_MAX
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
@@ -280,7 +280,7 @@ def test_a_peer_that_refuses_is_left_alone(world: World) -> None:
     fetched = world.fetch(content)
     check(fetched, path)
     assert not fetched.banned
-    assert len(asked) <= REQUESTS_IN_FLIGHT_MAX
+    assert len(asked) <= DEFAULT_TUNING.requests_in_flight_max
 
 
 def test_a_busy_peer_is_asked_again(world: World) -> None:

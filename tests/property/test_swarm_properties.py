@@ -14,10 +14,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
+from tuning import tune
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
-from peer.transfer.swarm import brain, picker, rates, stealing
+from peer.limits import DEFAULT_TUNING
+from peer.transfer.swarm import picker
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import (
     Disconnect,
@@ -38,13 +40,16 @@ peers = st.sampled_from(PEERS)
 def small_numbers() -> Iterator[None]:
     """So that contents of a few dozen pieces and three peers meet every bound."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(rates, "RUN_BYTES_TARGET", 4 * PIECE)
+        tune(patch, run_bytes_target=4 * PIECE)
         patch.setattr(picker, "RUN_BYTES_MAX", 6 * PIECE)
         patch.setattr(picker, "RUN_PIECES_MAX", 5)
-        patch.setattr(brain, "REQUESTS_IN_FLIGHT_MAX", 3)
-        patch.setattr(brain, "REQUESTS_IN_FLIGHT_CROWD", 2)
-        patch.setattr(brain, "MANY_PEERS", 3)
-        patch.setattr(stealing, "ENDGAME_BYTES_MAX", 2 * PIECE)
+        tune(
+            patch,
+            requests_in_flight_max=3,
+            requests_in_flight_crowd=2,
+            many_peers=3,
+            endgame_bytes_max=2 * PIECE,
+        )
         yield
 
 
@@ -112,7 +117,10 @@ class SwarmModel(RuleBasedStateMachine):
             useful = peer in self.asked and self.free() & self.has[peer]
             everything = set(range(self.pieces.count))
             partial = sum(self.has[one] != everything for one in self.asked if self.asked[one])
-            few = len(self.asked) < brain.MANY_PEERS or partial < brain.MANY_PEERS - 1
+            few = (
+                len(self.asked) < DEFAULT_TUNING.many_peers
+                or partial < DEFAULT_TUNING.many_peers - 1
+            )
             spared = not few and peer in self.asked and self.has[peer] == everything
             room = len(self.asked.get(peer, ())) < (1 if spared else 2)
             assert not (useful and room), "there was room, and nothing asked"
@@ -124,9 +132,13 @@ class SwarmModel(RuleBasedStateMachine):
         assert wanted and wanted <= self.has[peer]
         assert run.count <= picker.RUN_PIECES_MAX
         size = self.pieces.bytes_of(run.first, run.count)
-        assert size <= rates.RUN_BYTES_TARGET or run.count == 1
-        crowd = len(self.asked) >= brain.MANY_PEERS
-        bound = brain.REQUESTS_IN_FLIGHT_CROWD if crowd else brain.REQUESTS_IN_FLIGHT_MAX
+        assert size <= DEFAULT_TUNING.run_bytes_target or run.count == 1
+        crowd = len(self.asked) >= DEFAULT_TUNING.many_peers
+        bound = (
+            DEFAULT_TUNING.requests_in_flight_crowd
+            if crowd
+            else DEFAULT_TUNING.requests_in_flight_max
+        )
         assert len(self.asked[peer]) < bound
         owns = wanted
         if not wanted <= self.free():
@@ -210,7 +222,7 @@ class SwarmModel(RuleBasedStateMachine):
         self.swarm.connected("honest")
         for _ in range(20 * self.pieces.count + 20):
             decision = self.swarm.next("honest", self.now_s)
-            self.now_s += stealing.STEAL_AFTER_S
+            self.now_s += DEFAULT_TUNING.steal_after_s
             if decision == Done():
                 return
             if isinstance(decision, RequestRun):

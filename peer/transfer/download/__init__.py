@@ -1,12 +1,23 @@
-"""Runs a download that :mod:`peer.transfer.swarm` decides.
+"""Downloads one content from other peers, as :mod:`peer.transfer.swarm` decides.
 
-* :mod:`downloader`: one download, :class:`Download`; read it first.
-* :mod:`connections`: its connections. :mod:`connection`: one of them. :mod:`outcome`: how it ended.
-* :mod:`peer_table`: the known peers and whom to dial. :mod:`peer_search`: asks the trackers.
-* :mod:`partial_service`: serves what has arrived. :mod:`inviting`: invites peers behind a router.
-* :mod:`neighbours`: lets one of several fetches on this machine use the network.
-* :mod:`request`: what a caller asks for. :mod:`time_limits`: how its steps share one timeout.
-* :mod:`copies`: fetches equal pieces once.
-* :mod:`latest_version`: the present version of a name.
-* :mod:`task`, :mod:`interfaces`: what the modules need of each other and of other packages.
+This package adds the sockets, threads and files to those pure decisions. A *download* obtains the
+wanted pieces of one content. It *dials* a peer to open a *connection*, whose thread receives the
+pieces and has :meth:`peer.files.store.Store.put` verify and write them. A *neighbour* is another
+fetch of the same content on this machine.
+
+* :mod:`.request` describes what a caller asks for.
+* :mod:`.downloader` runs one download. Read it first.
+* :mod:`.connections` starts and ends the connections, and :mod:`.connection` runs one of them.
+* :mod:`.outcome` says what the end of a connection shows about its peer.
+* :mod:`.peer_table` chooses the peers to dial, and :mod:`.peer_search` asks the trackers for more.
+* :mod:`.inviting` asks peers behind a router to connect to this one.
+* :mod:`.neighbours` lets only one of several neighbours use the network.
+* :mod:`.equal_pieces` requests one of several equal pieces, and copies it.
+* :mod:`.partial_service` serves the pieces that have arrived to other peers.
+* :mod:`.arriving` lets a program read a file while it arrives.
+* :mod:`.latest_version` follows a name from version to version.
+* :mod:`.time_limits` divides one timeout among the steps of a fetch.
+* :mod:`.task` says what a connection needs of its download, and :mod:`.interfaces` what a download
+  needs of the trackers and the seeder.
+* :mod:`.former_arguments` keeps the deprecated arguments of a download working.
 """

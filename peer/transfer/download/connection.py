@@ -193,7 +193,7 @@ class DownloadConnection:
         answer = messages.parse_have(self._ask(have), self._task.pieces_max)
         if not self.stays_here:  # there, a late answer only shows a busy machine
             round_trip_s = min(greeted_s - begun_s, time.monotonic() - greeted_s)
-            self.distance = distance(round_trip_s, self._task.swarm.former)
+            self.distance = distance(round_trip_s, self._task.swarm.tuning)
         if answer.complete:
             return Greeting(None, answer.start, answer.exchanged)
         bitmap = bytearray(answer.bitmap_bytes)

@@ -11,16 +11,15 @@ import threading
 from collections.abc import Callable
 from functools import partial
 
-from peer.limits import PeerLimits
+from peer.limits import PeerLimits, Tuning
 from peer.support.counters import DownloadCounts
-from peer.support.former_limits import Former
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.outcome import Outcome
 from peer.transfer.download.peer_table import Entry, PeerTable
 from peer.transfer.download.task import Task
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import Lost, PeerConnection
-from peer.transfer.swarm import brain, widening
+from peer.transfer.swarm import widening
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX
 from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.config import Address
@@ -28,9 +27,6 @@ from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.support.system import real_time as time
 
 THREADS_MAX = 256
-CONNECTIONS_PER_PEER = 2
-"""Two overlap hashing with receiving; in a crowd one to each peer is enough. More are added where
-they pay (:mod:`peer.transfer.swarm.widening`)."""
 JOIN_S = 0.1
 """For all threads that still connect; they see the end before they do anything else."""
 
@@ -60,7 +56,7 @@ class DownloadConnections:
         """Dial the peers that are wanted and may be tried now."""
         peers = self.peers
         candidates, usable = peers.usable(now_s)
-        usual = _connections_wanted(usable, self._task.swarm.former) if self._task.store else 1
+        usual = _connections_wanted(usable, self._task.swarm.tuning) if self._task.store else 1
         places = peers.free_places(now_s, any_payload=self._ended_counts.received_bytes > 0)
         places = min(places, THREADS_MAX - len(self._threads))
         for entry in peers.choose(candidates, places, now_s):
@@ -93,10 +89,7 @@ class DownloadConnections:
     def _widen(self, entry: Entry, usual: int, peers: int, now_s: float) -> int:
         """The connections that a connected peer is to have now."""
         swarm, store = self._task.swarm, self._task.store
-        is_fixed = (
-            "connections_per_peer" in swarm.former or "requests_in_flight_max" in swarm.former
-        )
-        if store is None or usual == 1 or is_fixed or swarm.in_crowd:
+        if store is None or usual == 1 or not swarm.tuning.adds_connections or swarm.in_crowd:
             self._widenings.pop(entry.peer, None)
             swarm.widened(entry.peer, 0)
             return usual
@@ -139,9 +132,8 @@ class DownloadConnections:
         if link is None:
             self._note_dial(connection, entry.record.address)
         # Requests sent ahead, so that all connections to a peer together keep its limit.
-        former = self._task.swarm.former
-        in_flight_max = former.get("requests_in_flight_max", brain.REQUESTS_IN_FLIGHT_MAX)
-        depth = max(in_flight_max // _connections_wanted(peers, former), 1)
+        tuning = self._task.swarm.tuning
+        depth = max(tuning.requests_in_flight_max // _connections_wanted(peers, tuning), 1)
         thread = threading.Thread(
             target=self._use, args=(entry, connection, depth), name="fetch-source", daemon=True
         )
@@ -336,6 +328,6 @@ def _cores() -> int:
     return os.cpu_count() or 1
 
 
-def _connections_wanted(peers: int, former: Former) -> int:
-    is_crowd = peers >= former.get("many_peers", brain.MANY_PEERS)
-    return 1 if is_crowd else int(former.get("connections_per_peer", CONNECTIONS_PER_PEER))
+def _connections_wanted(peers: int, tuning: Tuning) -> int:
+    is_crowd = peers >= tuning.many_peers
+    return 1 if is_crowd else int(tuning.connections_per_peer)

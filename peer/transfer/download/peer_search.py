@@ -17,8 +17,6 @@ from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.support.backoff import backoff_s
 
-ASK_INTERVAL_MIN_S = 0.1
-"""First pause between two requests for peers; it doubles up to ``PeerLimits.ask_interval_s``."""
 ENOUGH_PEERS = 8
 SKIPS_MAX = 3
 """A download that receives data and knows enough peers skips up to this many requests in a row."""
@@ -73,7 +71,7 @@ class PeerSearch:
         task = self._task
         with task.changed:
             self._idle = None
-        min_s = task.swarm.former.get("ask_interval_min_s", ASK_INTERVAL_MIN_S)
+        min_s = task.swarm.tuning.ask_interval_min_s
         interval_s = backoff_s(self._retries, min_s, self._ask_interval_s)
         if self._turns and (self._can_announce() or self._is_among_others()):
             self._announce_at_s = now_s + interval_s

@@ -52,14 +52,14 @@ class PeerTable(KnownPeers[DownloadConnection]):
     ) -> None:
         """``places_max``: peers to be connected to at a time. ``neighbours``: other fetches of the
         content on this machine; None: use the network at once."""
-        super().__init__(own.peer, own.zone, random_source, swarm.former)
+        super().__init__(own.peer, own.zone, random_source, swarm.tuning)
         self._swarm = swarm
         self._selection = selection
         self._places_max = places_max
         self._neighbours = neighbours
         self.uses_network = neighbours is None
         """False: peers on other machines are not dialled yet."""
-        self.dials = Dials(swarm.former)
+        self.dials = Dials(swarm.tuning)
 
     # -- learning ---------------------------------------------------------------------------------
 

@@ -1,11 +1,20 @@
-"""Decides what a download requests from which peer. Pure: the clock and the random source are
-passed in.
+"""Decides what a download requests from which peer.
 
-* :mod:`brain`: the state of one download; read it first. :mod:`decisions`: what it returns.
-* :mod:`picker`: which pieces are next. :mod:`availability`: how many peers have each piece.
-* :mod:`requests`: what was requested from each peer. :mod:`rates`: how fast it delivers.
-* :mod:`stealing`: takes over pieces from slow peers.
-* :mod:`known_peers`, :mod:`peer_selection`: which peers to connect to.
-* :mod:`widening`: how many connections each of them gets.
-* :mod:`reach`: which addresses may be dialled, and how often.
+The package is pure: its callers pass in the clock and the random source. So the product and the
+simulator run the same rules. :class:`~peer.limits.Tuning` holds most of the numbers in them.
+
+A *run* is a row of consecutive pieces, which one request asks for. A request is *in flight*, or
+*outstanding*, until its answer ends. A piece is *free* if it is wanted and no request covers it. A
+*complete* peer has every piece, and a *partial* peer has some. A download is in a *crowd* if it can
+request from other peers what one peer cannot send now. An idle peer *steals* pieces that another
+peer would deliver late, and in the *endgame* it requests the last pieces a second time.
+
+* :mod:`.brain` holds the state of one download and lists the rules. Read it first.
+* :mod:`.decisions` defines what the brain returns.
+* :mod:`.picker` chooses the next pieces, and :mod:`.availability` counts the peers that have each.
+* :mod:`.requests` records what each peer was asked for, and :mod:`.rates` measures its speed.
+* :mod:`.stealing` decides about stealing and the endgame.
+* :mod:`.known_peers` remembers the peers, and :mod:`.peer_selection` chooses those to connect to.
+* :mod:`.widening` decides how many connections each of them gets.
+* :mod:`.reach` decides which addresses may be dialled, and how often.
 """

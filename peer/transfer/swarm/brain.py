@@ -4,25 +4,27 @@ It knows no socket, thread, clock or file. Its shell (:mod:`peer.transfer.downlo
 calls it under one lock: it reports events with their time, and asks what a connection with room
 should do next.
 
+Names such as ``ahead_s`` are fields of :class:`~peer.limits.Tuning`.
+
 Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_brain.py``,
 ``tests/property/test_swarm_properties.py``):
 
 * **manifest first**: one peer is asked for the manifest. The next one is asked if that fails, or
-  takes longer than :data:`MANIFEST_WAIT_S`.
+  takes longer than ``manifest_wait_s``.
 * **withheld**: pieces without a known hash are not requested, though they are wanted. There are
   some while a content is still being read at its origin (:mod:`peer.transfer.origin`).
 * **once**: no piece is requested while another request for it is outstanding, nor after it is
   verified. The two exceptions below are counted.
 * **stealing**: an idle peer takes over what another one would deliver later by
-  :data:`~peer.transfer.swarm.stealing.STEAL_FACTOR`: the end of its last run first, and never the
-  piece in transit, unless that peer is silent.
+  ``steal_factor``: the end of its last run first, and never the piece in transit, unless that peer
+  is silent.
 * **endgame, the last resort**: if no piece is free and none can be stolen, a piece may be requested
-  from a second peer, up to :data:`~peer.transfer.swarm.stealing.ENDGAME_BYTES_MAX` at any moment.
+  from a second peer, up to ``endgame_bytes_max`` at any moment.
 * **nothing is lost**: pieces that a peer did not deliver, for whatever reason, are free again at
   once, except those that were verified or stolen.
-* **eight in flight**: a peer has at most :data:`REQUESTS_IN_FLIGHT_MAX` requests over all
-  connections, :data:`REQUESTS_IN_FLIGHT_CROWD` in a crowd, and beyond the second no more than it
-  delivers in :data:`AHEAD_S`.
+* **eight in flight**: a peer has at most ``requests_in_flight_max`` requests over all
+  connections, ``requests_in_flight_crowd`` in a crowd, and beyond the second no more than it
+  delivers in ``ahead_s``.
 * **more to a far peer**: outside a crowd, both limits grow with the round trip once the peer's rate
   is known. A rate alone would not do: a first burst makes a near, limited peer look fast.
 * **more over more connections**: outside a crowd, each connection beyond the usual two adds half of
@@ -39,13 +41,12 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_brain.p
 * **one copy from the publisher**: among few peers, a seeder that proposed pieces is not asked for
   those that another fetcher has and delivers at :data:`SPARING_PART` of its rate, unless a reader
   waits.
-* **runs by rate and time**: a run is what the peer delivers in
-  :data:`~peer.transfer.swarm.rates.RUN_S`.
+* **runs by rate and time**: a run is what the peer delivers in ``run_s``.
 * **wrong bytes ban a peer**: it gets no further request in this download, and the reason is kept.
 * **false announcements**: announcing a piece that does not exist is a protocol violation.
 * **a refusal ends a source**: a peer that answers a request with an error gets no further requests,
   but is not reported as banned. A busy peer is asked again at the time that it gave.
-* **idle peers are disconnected** after :data:`IDLE_CLOSE_S` without a piece to give, for a while.
+* **idle peers are disconnected** after ``idle_close_s`` without a piece to give, for a while.
 * **progress**: a connected peer with a free piece and room gets a request.
 * **done**: the download is done when every wanted piece is verified; a content without pieces is
   done from the start.
@@ -62,8 +63,8 @@ from types import MappingProxyType
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
-from peer.limits import RUN_PIECES_MAX
-from peer.support.former_limits import NONE, Former
+from peer.limits import DEFAULT_TUNING, Tuning
+from peer.support.former_limits import Former, resolve
 from peer.transfer.swarm.availability import Availability
 from peer.transfer.swarm.decisions import (
     LOOK_AGAIN_PIECES,
@@ -83,18 +84,9 @@ from peer.transfer.swarm.stealing import StealContext, duplicate, steal
 from tracker_raft.errors import BadRequest
 
 PREFERENCES_MAX = 8
-REQUESTS_IN_FLIGHT_MAX = 8
-"""To one peer, over all connections to it."""
-REQUESTS_IN_FLIGHT_CROWD = 3
-"""The same in a crowd (:attr:`Swarm.in_crowd`): pieces requested now from the only peer that has
-them are available from others a moment later."""
-REQUESTS_IN_FLIGHT_SPARED = 1
-"""The same for a complete peer while ``MANY_PEERS - 1`` partial peers have requests."""
-MANY_PEERS = 4
 SPARING_PART = 0.5
-"""Two such peers deliver as much as the publisher would."""
-AHEAD_S = 0.4
-"""A peer gets another request while it needs less than this time for those it has. Two at least."""
+"""A download prefers a fetcher that delivers at this part of the publisher's rate, because two
+such fetchers together deliver as much as the publisher would."""
 DELIVERING_MAX = 4
 """As many as a seeder sends to at a time (:mod:`peer.transfer.upload.send_queue`)."""
 DELIVERING_S = 0.2
@@ -103,19 +95,21 @@ DELIVERING_PIECES = 1.0
 """It has at least this many usual times of a piece."""
 MUCH_FASTER = 4
 """Nor does one for a peer that is as many times as fast."""
-MANIFEST_WAIT_S = 1.0
-"""After this time the next peer is asked for the manifest as well."""
-IDLE_CLOSE_S = 20.0
-"""A peer that had nothing to give for this long is disconnected."""
 
 
 class Swarm:
     """The state of one download. All chance comes from ``random_source``."""
 
     def __init__(
-        self, random_source: random.Random, *, sequential: bool = False, former: Former = NONE
+        self,
+        random_source: random.Random,
+        *,
+        sequential: bool = False,
+        tuning: Tuning = DEFAULT_TUNING,
+        former: Former | None = None,
     ) -> None:
-        self.former = former
+        self.former = former or {}
+        self.tuning = resolve(former or {}, tuning)
         self._random = random_source
         self._sequential = sequential
         self._pieces: PieceMap | None = None
@@ -294,7 +288,8 @@ class Swarm:
         """``peer`` has sent this piece to nobody, and proposes it for the next request."""
         if start_at is not None and (state := self._peers.get(peer)) is not None:
             if state.go_on_at is None and state.start_at is not None and not state.takes_turns:
-                state.proposals = [*state.proposals, state.start_at][-REQUESTS_IN_FLIGHT_CROWD:]
+                kept = DEFAULT_TUNING.requests_in_flight_crowd
+                state.proposals = [*state.proposals, state.start_at][-kept:]
             state.sends_first_copies = True
             state.start_at, state.go_on_at = start_at, None
 
@@ -376,7 +371,7 @@ class Swarm:
         """Whether there are enough peers to request from others what one cannot send now, or
         another one fetches as well. Not so with a far seeder: it needs many requests ahead."""
         peers = self._peers.values()
-        if len(peers) >= int(self.former.get("many_peers", MANY_PEERS)):
+        if len(peers) >= int(self.tuning.many_peers):
             return True
         is_shared = len(peers) > 1 and any(one.has is not None for one in peers)
         return is_shared and all(one.is_fetcher or one.distance == 1 for one in peers)
@@ -392,9 +387,7 @@ class Swarm:
 
     def _next_for_manifest(self, peer: str, now_s: float) -> Decision:
         newest_s = max(self._manifest_asked.values(), default=None)
-        waiting = newest_s is not None and now_s - newest_s < self.former.get(
-            "manifest_wait_s", MANIFEST_WAIT_S
-        )
+        waiting = newest_s is not None and now_s - newest_s < self.tuning.manifest_wait_s
         has = self._peers[peer].has
         nothing = has is not None and not has  # a peer without a piece has no manifest yet
         if waiting or nothing or peer in self._manifest_asked:
@@ -403,18 +396,13 @@ class Swarm:
         return RequestManifest()
 
     def _has_room(self, state: PeerState, now_s: float, pieces: PieceMap) -> bool:
-        flight_max = self.former.get("requests_in_flight_max", REQUESTS_IN_FLIGHT_MAX)
+        flight_max = self.tuning.requests_in_flight_max
         if self.in_crowd:
-            flight_max = min(
-                flight_max, self.former.get("requests_in_flight_crowd", REQUESTS_IN_FLIGHT_CROWD)
-            )
+            flight_max = min(flight_max, self.tuning.requests_in_flight_crowd)
             if state.outstanding and state.has is None:
                 partial = sum(1 for one in self._peers.values() if one.outstanding and one.has)
-                if partial >= self.former.get("many_peers", MANY_PEERS) - 1:
-                    flight_max = min(
-                        flight_max,
-                        self.former.get("requests_in_flight_spared", REQUESTS_IN_FLIGHT_SPARED),
-                    )
+                if partial >= self.tuning.many_peers - 1:
+                    flight_max = min(flight_max, self.tuning.requests_in_flight_spared)
         if state.takes_turns:  # more than one would choose the next piece too early
             return not state.outstanding and self._may_take_turn(state, now_s)
         rate = state.rate.bytes_s(now_s)
@@ -425,11 +413,12 @@ class Swarm:
             return False
         if len(state.outstanding) < 2 or rate is None:
             return True
-        return state.bytes_ahead(pieces) < times * rate * float(self.former.get("ahead_s", AHEAD_S))
+        return state.bytes_ahead(pieces) < times * rate * float(self.tuning.ahead_s)
 
     def _is_spared(self, asked: PeerState, now_s: float) -> bool:
         """Whether all free pieces can be had from other fetchers that are fast enough."""
-        if asked.is_fetcher or not asked.sends_first_copies or len(self._peers) >= MANY_PEERS:
+        are_many = len(self._peers) >= DEFAULT_TUNING.many_peers
+        if asked.is_fetcher or not asked.sends_first_copies or are_many:
             return False
         rate, left = asked.rate.bytes_s(now_s), self._free
         if rate is None or not left or self._preferred or self._sequential:
@@ -457,8 +446,8 @@ class Swarm:
         rate = state.rate.bytes_s(now_s)
         if rate is not None and state.added:
             rate /= 2 + state.added
-        bytes_max = run_bytes(rate, self.former)
-        pieces_max = self.former.get("run_pieces_max", RUN_PIECES_MAX)
+        bytes_max = run_bytes(rate, self.tuning)
+        pieces_max = self.tuning.run_pieces_max
         asked = PickerPeer(
             state.has, state.go_on_at, state.start_at, bytes_max, pieces_max, self.in_crowd
         )
@@ -479,9 +468,9 @@ class Swarm:
     ) -> OutstandingRequest | None:
         """The two exceptions: take over pieces of another peer, or request them twice."""
         around = StealContext(
-            self._peers, peer, self._verified, pieces, now_s, self.former, self._piece_time.usual_s
+            self._peers, peer, self._verified, pieces, now_s, self.tuning, self._piece_time.usual_s
         )
-        request = steal(around, run_bytes(self._peers[peer].rate.bytes_s(now_s), self.former))
+        request = steal(around, run_bytes(self._peers[peer].rate.bytes_s(now_s), self.tuning))
         if request is not None:
             self.pieces_stolen += request.run.count
         elif not self._free and (request := duplicate(around)) is not None:
@@ -493,7 +482,7 @@ class Swarm:
             return self._look_again()
         if state.idle_since_s is None:
             state.idle_since_s = now_s
-        idle_close_s = self.former.get("idle_close_s", IDLE_CLOSE_S)
+        idle_close_s = self.tuning.idle_close_s
         if now_s - state.idle_since_s >= idle_close_s:
             return Disconnect()
         # Time alone gives this peer work only if it has a piece that another peer is late with.

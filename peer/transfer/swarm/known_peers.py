@@ -27,7 +27,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import field
 from typing import Generic, TypeVar
 
-from peer.support.former_limits import NONE, Former
+from peer.limits import DEFAULT_TUNING, Tuning
 from peer.transfer.swarm import reach
 from peer.transfer.swarm.peer_selection import Candidate
 from peer.transfer.swarm.reach import FRUITLESS_MAX
@@ -89,9 +89,13 @@ class KnownPeers(Generic[Connection]):
     """All peers of one download, by name."""
 
     def __init__(
-        self, own_peer: str, zone: str, random_source: random.Random, former: Former = NONE
+        self,
+        own_peer: str,
+        zone: str,
+        random_source: random.Random,
+        tuning: Tuning = DEFAULT_TUNING,
     ) -> None:
-        self._former = former
+        self._tuning = tuning
         self._own_peer = own_peer
         self._zone = zone
         self._random = random_source
@@ -147,11 +151,9 @@ class KnownPeers(Generic[Connection]):
         known_peer.trouble = trouble
         known_peer.failures += 1
         known_peer.fruitless += fruitless
-        longest_s = reach.back_off_s(known_peer.failures, self._former)
+        longest_s = reach.back_off_s(known_peer.failures, self._tuning)
         if known_peer.silent:
-            longest_s = min(
-                longest_s * SILENT_TIMES, self._former.get("retry_max_s", reach.RETRY_MAX_S)
-            )
+            longest_s = min(longest_s * SILENT_TIMES, self._tuning.retry_max_s)
         # A disconnected peer already has a later time; the broken connection is no fault of its
         # own.
         retry_at_s = now_s + longest_s * self._random.uniform(0.5, 1.0)
@@ -170,7 +172,7 @@ class KnownPeers(Generic[Connection]):
 
     def rest(self, known_peer: KnownPeer[Connection], now_s: float) -> None:
         """The peer had nothing to give; retry much later."""
-        rest_s = self._former.get("retry_max_s", reach.RETRY_MAX_S)
+        rest_s = self._tuning.retry_max_s
         known_peer.retry_at_s = now_s + rest_s * self._random.uniform(1.0, 2.0)
 
     def leave_busy(self, known_peer: KnownPeer[Connection], now_s: float) -> None:

@@ -17,10 +17,10 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from peer.limits import DEFAULT_TUNING
 from tracker_raft.support.structs import dataclass
 
-FAR_PEERS_MIN = 2
-"""Places reserved for peers of other zones."""
+FAR_PEERS_MIN = DEFAULT_TUNING.far_peers_min
 FADE = 0.8
 """Weight of a measurement after one round. Rounds are ``rechoose_s`` apart, so half of it is gone
 after three of them."""
@@ -134,7 +134,9 @@ class NearFirst:
     """Prefers peers of the own zone. ``far_min`` places are reserved for other zones, so that no
     zone is cut off from pieces that only others have."""
 
-    def __init__(self, selection: PeerSelection, far_min: int = FAR_PEERS_MIN) -> None:
+    def __init__(
+        self, selection: PeerSelection, far_min: int = DEFAULT_TUNING.far_peers_min
+    ) -> None:
         self._selection = selection
         self._far_min = far_min
 

@@ -29,8 +29,7 @@ from collections.abc import Iterable, Sequence
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
-from peer.limits import RUN_BYTES_MAX, RUN_PIECES_MAX
-from peer.transfer.swarm import rates
+from peer.limits import DEFAULT_TUNING, RUN_BYTES_MAX, RUN_PIECES_MAX
 from peer.transfer.swarm.availability import Availability
 from tracker_raft.support.structs import dataclass
 
@@ -61,7 +60,7 @@ class PickerPeer:
     """The piece after its last run."""
     start_at: int | None = None
     """Where it proposed to start."""
-    bytes_max: int = rates.RUN_BYTES_TARGET
+    bytes_max: int = DEFAULT_TUNING.run_bytes_target
     """What it delivers in the time of one run."""
     pieces_max: int = RUN_PIECES_MAX
     in_crowd: bool = False
@@ -98,7 +97,7 @@ def pick(
 
 def block_pieces(pieces: PieceMap) -> int:
     """Pieces of one block. A content has many blocks, so that peers can start apart."""
-    whole = min(rates.RUN_BYTES_TARGET // pieces.piece_bytes, RUN_PIECES_MAX)
+    whole = min(DEFAULT_TUNING.run_bytes_target // pieces.piece_bytes, RUN_PIECES_MAX)
     return max(min(whole, pieces.count // BLOCKS_MIN), 1)
 
 

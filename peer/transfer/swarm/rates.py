@@ -10,15 +10,8 @@ from __future__ import annotations
 import math
 from collections import deque
 
-from peer.support.former_limits import NONE, Former
+from peer.limits import DEFAULT_TUNING, Tuning
 
-RUN_S = 0.15
-"""One run should take a peer about this long."""
-RUN_BYTES_FIRST = 512 * 1024
-"""Size of a run while the peer's rate is unknown."""
-RUN_BYTES_TARGET = 2 * 1024 * 1024
-"""Largest run: the cost of a request disappears beside its bytes, and a lost peer returns
-little."""
 MEMORY_S = 1.0
 """After this time with outstanding requests a measurement has a third of its weight."""
 NEAR_S = 0.04
@@ -28,9 +21,9 @@ PIECE_TIMES = 9
 """The usual time of a piece is the median of this many."""
 
 
-def distance(round_trip_s: float, former: Former = NONE) -> int:
+def distance(round_trip_s: float, tuning: Tuning = DEFAULT_TUNING) -> int:
     """How many times the usual requests a peer gets ahead, to fill the longer way to it."""
-    if "requests_in_flight_max" in former:
+    if not tuning.grows_with_distance:
         return 1
     return min(max(math.ceil(round_trip_s / NEAR_S), 1), DISTANCE_MAX)
 
@@ -89,10 +82,9 @@ class PieceTime:
         self.usual_s = sorted(self._latest_s)[len(self._latest_s) // 2]
 
 
-def run_bytes(rate_bytes_s: float | None, former: Former = NONE) -> int:
-    """Size of the next run: :data:`RUN_S` seconds of the peer's rate, within the bounds above."""
-    most: int = former.get("run_bytes_target", RUN_BYTES_TARGET)
-    most = min(most, former.get("run_bytes_max", most))
+def run_bytes(rate_bytes_s: float | None, tuning: Tuning = DEFAULT_TUNING) -> int:
+    """Return the size of the next run: what the peer delivers in ``tuning.run_s``."""
+    most = tuning.run_bytes_target
     if rate_bytes_s is None:
-        return min(int(former.get("run_bytes_first", RUN_BYTES_FIRST)), most)
-    return min(int(rate_bytes_s * former.get("run_s", RUN_S)) + 1, most)
+        return min(int(tuning.run_bytes_first), most)
+    return min(int(rate_bytes_s * tuning.run_s) + 1, most)

@@ -17,7 +17,7 @@ from __future__ import annotations
 import ipaddress
 from collections import OrderedDict
 
-from peer.support.former_limits import NONE, Former
+from peer.limits import DEFAULT_TUNING, Tuning
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.structs import dataclass
 
@@ -26,15 +26,11 @@ FRUITLESS_MAX = 5
 ADDRESSES_MAX = 4096
 DIALS_BURST = 256
 DIALS_PER_S = 32.0
-RETRY_MIN_S = 0.25
-RETRY_MAX_S = 5.0
-"""Exponential back-off before a lost peer is dialled again."""
 
 
-def back_off_s(failures: int, former: Former = NONE) -> float:
+def back_off_s(failures: int, tuning: Tuning = DEFAULT_TUNING) -> float:
     """The longest pause after this many failures in a row; the caller adds jitter."""
-    min_s, max_s = former.get("retry_min_s", RETRY_MIN_S), former.get("retry_max_s", RETRY_MAX_S)
-    return backoff_s(failures - 1, min_s, max_s)
+    return backoff_s(failures - 1, tuning.retry_min_s, tuning.retry_max_s)
 
 
 def not_to_be_dialled(host: str, *, named_locally: bool) -> str:
@@ -76,8 +72,8 @@ class _Place:
 class Dials:
     """The addresses that one download has dialled."""
 
-    def __init__(self, former: Former = NONE) -> None:
-        self._former = former
+    def __init__(self, tuning: Tuning = DEFAULT_TUNING) -> None:
+        self._tuning = tuning
         self._places: OrderedDict[str, _Place] = OrderedDict()
         self._left = float(DIALS_BURST)
         self._at_s: float | None = None
@@ -124,7 +120,7 @@ class Dials:
             return
         place.failures += 1
         place.fruitless += fruitless
-        place.retry_at_s = now_s + back_off_s(place.failures, self._former) / 2
+        place.retry_at_s = now_s + back_off_s(place.failures, self._tuning) / 2
 
     def useless(self, address: str) -> str | None:
         """Why the address was given up, or None."""

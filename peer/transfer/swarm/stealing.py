@@ -1,15 +1,16 @@
 """The two exceptions to "no piece is requested twice": stealing and the endgame. Pure.
 
 Both give work to an idle peer, and both estimate how late the requests of others will be complete.
-A silent peer is expected to stay silent for as long again.
+A silent peer is expected to stay silent for as long again. Names such as ``steal_factor`` are
+fields of :class:`~peer.limits.Tuning`.
 
 * **stealing**: the thief takes over the end of the latest request, if the owner would deliver it
-  :data:`STEAL_FACTOR` times later than the thief, and neither within :data:`STEAL_AFTER_S` nor
-  within :data:`STEAL_AFTER_PIECES` usual times of a piece. The piece in transit stays with its
+  ``steal_factor`` times later than the thief, and neither within ``steal_after_s`` nor
+  within ``steal_after_pieces`` usual times of a piece. The piece in transit stays with its
   owner, unless that is silent.
 * **endgame**: one late piece is requested from a second peer, and from a third if the second is
   silent as well. The first one to deliver wins. Duplicate requests to peers that do send are
-  limited to :data:`ENDGAME_BYTES_MAX`.
+  limited to ``endgame_bytes_max``.
 """
 
 from __future__ import annotations
@@ -18,18 +19,9 @@ from collections.abc import Mapping
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
-from peer.support.former_limits import Former
+from peer.limits import Tuning
 from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
 from tracker_raft.support.structs import dataclass
-
-STEAL_FACTOR = 4.0
-"""A run is stolen if its owner would deliver it this many times later than the thief."""
-STEAL_AFTER_S = 0.25
-"""Nothing that arrives within this time is stolen or requested twice."""
-STEAL_AFTER_PIECES = 2.0
-"""Nor is what arrives within this many usual times of a piece."""
-ENDGAME_BYTES_MAX = 4 * 1024 * 1024
-"""Requested twice at any moment, over all peers; one piece at least."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,15 +33,14 @@ class StealContext:
     verified: Ranges
     pieces: PieceMap
     now_s: float
-    former: Former
+    tuning: Tuning
     piece_s: float = 0.0
     """The time that a peer usually takes for a piece."""
 
     @property
     def after_s(self) -> float:
         """Nothing that arrives within this time is late."""
-        usual_s = max(STEAL_AFTER_S, STEAL_AFTER_PIECES * self.piece_s)
-        return float(self.former.get("steal_after_s", usual_s))
+        return max(float(self.tuning.steal_after_s), self.tuning.steal_after_pieces * self.piece_s)
 
     @property
     def mine(self) -> PeerState:
@@ -74,7 +65,7 @@ def steal(around: StealContext, run_bytes: int) -> OutstandingRequest | None:
     rate = mine.rate.bytes_s(around.now_s)
     if mine.outstanding or rate is None:
         return None
-    factor = around.former.get("steal_factor", STEAL_FACTOR)
+    factor = around.tuning.steal_factor
     worth_s = max(factor * pieces.piece_bytes / rate, around.after_s)
     latest: tuple[float, OutstandingRequest, int] | None = None
     for owner in around.others():
@@ -116,7 +107,7 @@ def duplicate(around: StealContext) -> OutstandingRequest | None:
         for request in owner.outstanding:
             if request.extra:
                 doubled.add(request.run.first, request.run.end)
-    bytes_max = around.former.get("endgame_bytes_max", ENDGAME_BYTES_MAX)
+    bytes_max = around.tuning.endgame_bytes_max
     if doubled.count and (doubled.count + 1) * around.pieces.piece_bytes > bytes_max:
         return None
     for owner in around.others():

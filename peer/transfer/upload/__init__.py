@@ -1,10 +1,17 @@
-"""Serves pieces to other peers.
+"""Serves pieces to other peers, and shares the uplink among them.
 
-* :mod:`seeder`: the listening side, :class:`Seeder`; read it first.
-* :mod:`connection`: one peer that is served. :mod:`interfaces`: what it needs of the seeder.
-* :mod:`access`: which contents a peer may get.
-* :mod:`slots`, :mod:`send_queue`: which connections are sent pieces, and in which order.
-  :mod:`uplink`: how many of them at a time. :mod:`first_copies`: which pieces they should ask for.
-* :mod:`announcements`: announces new pieces, and peers to each other.
-* :mod:`bans`: addresses that broke the protocol.
+A *seeder* listens for peers, and serves each connection in a thread. A connection needs a *slot* to
+request pieces; without one it is told to try again later. Connections with a slot wait in the *send
+queue*, so that only a few runs of pieces share the uplink at a time. The peer protocol calls the
+permission to send a ``turn``. The *owner* of a connection is the party at its other end, and many
+connections give an owner no larger share.
+
+* :mod:`.seeder` is the listening side. Read it first.
+* :mod:`.connection` serves one connection, and :mod:`.interfaces` says what it needs of the seeder.
+* :mod:`.access` decides which contents a peer may get.
+* :mod:`.slots` hands out the slots.
+* :mod:`.send_queue` decides who sends next, and :mod:`.uplink` how many send at a time.
+* :mod:`.first_copies` proposes pieces that no peer has received yet.
+* :mod:`.announcements` announces new pieces, and introduces peers to each other.
+* :mod:`.bans` bans addresses that broke the protocol.
 """

@@ -27,8 +27,6 @@ from peer.transfer.upload.first_copies import FirstCopies
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol.commands import PeerRecord
 
-ANNOUNCE_INTERVAL_S = 0.05
-"""New pieces are collected for this time and announced together."""
 RUNS_PER_FRAME_MAX = 1000
 """Two numbers each: far below the 64 KiB of a frame."""
 FIRST_COPIES_MAX = 64

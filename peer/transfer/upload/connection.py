@@ -17,13 +17,7 @@ from collections.abc import Mapping, Sequence
 
 from peer.content.pieces import Run, Span
 from peer.files.shared_files import Content
-from peer.limits import (
-    DELTA_BYTES_MAX,
-    FRAME_BYTES_MAX,
-    HELLO_TIMEOUT_S,
-    PEER_PROTOCOL_VERSION,
-    RUN_BYTES_MAX,
-)
+from peer.limits import DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION
 from peer.support.boundary import BOUNDARY
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.parts import decode_parts
@@ -63,8 +57,6 @@ from tracker_raft.protocol.commands import Operation, PeerRecord
 from tracker_raft.support.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.support.system import real_time as time
 
-REQUESTS_QUEUED_MAX = 64
-"""A peer that sends more requests ahead of the answers breaks the protocol."""
 FRAME_TIMEOUT_S = 30.0
 """From the first byte of a frame to its last."""
 GATHER_BYTES, GATHER_BYTES_MAX = 256 * 1024, 1024 * 1024
@@ -99,7 +91,7 @@ class UploadConnection:
     ) -> None:
         self._host = host
         self._limits = host.limits
-        self._former = host.limits.former
+        self._tuning = host.limits.tuning
         self._channel = channel
         self._remote = remote
         self._buffer = memoryview(bytearray(0))
@@ -124,7 +116,7 @@ class UploadConnection:
         """Counted before each send, so that it is never less than the peer has received."""
         self.may_go = threading.Event()
         """Set when the send queue lets it send."""
-        self._hello_by_s = time.monotonic() + self._former.get("hello_timeout_s", HELLO_TIMEOUT_S)
+        self._hello_by_s = time.monotonic() + self._tuning.hello_timeout_s
         self._begun_s: float | None = None  # since when a part of a frame is here
         self._idle_since_s: float | None = None
         self._wait_s, self._asked = -1.0, False
@@ -275,7 +267,7 @@ class UploadConnection:
                 continue
             self._asked = self._asked or not isinstance(operation, Hello)
             self._queue.append((number, operation))
-            queued_max = self._former.get("requests_queued_max", REQUESTS_QUEUED_MAX)
+            queued_max = self._tuning.requests_queued_max
             if len(self._queue) > queued_max:
                 raise BadRequest(f"over {queued_max} requests sent ahead of the answers")
         if not self._decoder.begun:
@@ -309,7 +301,7 @@ class UploadConnection:
         if not self.peer:
             self._host.greeted(self)
         self.peer = hello.peer
-        self._decoder.frame_bytes_max = self._former.get("frame_bytes_max", FRAME_BYTES_MAX)
+        self._decoder.frame_bytes_max = self._tuning.frame_bytes_max
 
     def _answer(self, number: int, operation: Operation) -> None:
         """Answer one request. Raises :class:`BadRequest` for a protocol violation."""
@@ -437,7 +429,7 @@ class UploadConnection:
         content = self._host.announcements.find(request.content)
         spans = self._spans(content, request)
         total = sum(span.length for span in spans)
-        bytes_max = self._former.get("run_bytes_max", RUN_BYTES_MAX)
+        bytes_max = self._tuning.run_bytes_max
         if total > bytes_max and request.count > 1:
             raise LimitReached(f"run of {total} bytes, limit {bytes_max}")
         if not self._gathers(content, spans, HEADER_BYTES_MAX + total) or isinstance(

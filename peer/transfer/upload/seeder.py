@@ -36,7 +36,7 @@ from functools import partial
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
 from peer.files.shared_files import Content
-from peer.limits import HELLO_TIMEOUT_S, PeerLimits
+from peer.limits import PeerLimits
 from peer.support.boundary import BOUNDARY
 from peer.support.throttle import Throttle
 from peer.tasks import Scope
@@ -45,7 +45,7 @@ from peer.transfer.delta.sending import DeltaSender, FindBase
 from peer.transfer.protocol.channel import Channel, close, in_the_clear, shut
 from peer.transfer.protocol.connection import tune
 from peer.transfer.protocol.tls import PeerTls
-from peer.transfer.upload.announcements import ANNOUNCE_INTERVAL_S, Announcements, Knows, OnPeer
+from peer.transfer.upload.announcements import Announcements, Knows, OnPeer
 from peer.transfer.upload.bans import BAN_S, Bans
 from peer.transfer.upload.connection import UploadConnection
 from peer.transfer.upload.interfaces import TakeIn
@@ -111,6 +111,7 @@ class Seeder:
         self.tls = tls
         self.peer = peer
         self.limits = limits or PeerLimits()
+        self._tuning = self.limits.tuning
         self.announcements = Announcements(contents, lambda: self._announcer.wake())
         self.up = Throttle(self.limits.up_bytes_s)
         self._listener = _listen(bind)
@@ -121,8 +122,8 @@ class Seeder:
         """Gets the last runs that were sent to a peer that disconnected."""
         self._zone = zone
         self._ended_bytes_sent = {"same": 0, "other": 0}
-        self._slots = Slots(self.limits.upload_slots_max, self.limits.former)
-        self._send_queue: SendQueue[UploadConnection] = SendQueue(self.limits.former)
+        self._slots = Slots(self.limits.upload_slots_max, self._tuning)
+        self._send_queue: SendQueue[UploadConnection] = SendQueue(self._tuning)
         self._turn_lock = threading.Lock()
         self._bans = Bans()
         self._admission = Admission(_admission_limits(self.limits, descriptors.limit()))
@@ -264,7 +265,8 @@ class Seeder:
         """Whether it is the turn of the connection now; otherwise it is in the queue."""
         with self._turn_lock:
             upload.may_go.clear()
-            peer = "" if upload.in_crowd or "turns_max" in self.limits.former else upload.peer
+            may_skip = self._tuning.lone_peer_skips_queue and not upload.in_crowd
+            peer = upload.peer if may_skip else ""
             return self._send_queue.ask(
                 upload, time.monotonic(), _share_of(upload), peer, size=size
             )
@@ -383,7 +385,7 @@ class Seeder:
         """A step. The first new piece is announced at once, the next ones together."""
         if now_s < self._announce_at_s:
             return self._announce_at_s - now_s
-        interval_s: float = self.limits.former.get("tell_interval_s", ANNOUNCE_INTERVAL_S)
+        interval_s = self._tuning.tell_interval_s
         self._announce_at_s = now_s + interval_s
         sent = [listener.announce() for listener in self.announcements.listeners_behind()]
         return None if all(sent) else interval_s
@@ -417,7 +419,7 @@ def _admission_limits(limits: PeerLimits, descriptors_max: int) -> AdmissionLimi
     places = min(limits.serve_connections_max, max((mine - 2 * pending) // 3, 2))
     if places < limits.serve_connections_max:
         _log.info("serves %d connections at a time: 'ulimit -n' is %d", places, descriptors_max)
-    hello_s = limits.former.get("hello_timeout_s", HELLO_TIMEOUT_S)
+    hello_s = limits.tuning.hello_timeout_s
     return AdmissionLimits(
         places_max=places, pending_max=pending, hello_s=hello_s, idle_s=UNUSED_CLOSE_S
     )

@@ -21,8 +21,8 @@ from __future__ import annotations
 from collections import Counter
 from typing import Generic, NamedTuple, TypeVar
 
-from peer.support.former_limits import NONE, Former
-from peer.transfer.upload.uplink import SENDING_MAX, SENDING_MIN, SENDING_S, Uplink
+from peer.limits import DEFAULT_TUNING, Tuning
+from peer.transfer.upload.uplink import SENDING_MIN, Uplink
 
 FORGET_S = 10.0
 """After this time without a run the seeder measures anew, because the next receivers may differ."""
@@ -46,10 +46,10 @@ class _Clocks(NamedTuple):
 class SendQueue(Generic[Holder]):
     """The queue of one seeder. A ``Holder`` stands for a connection."""
 
-    def __init__(self, former: Former = NONE) -> None:
-        self._is_fixed = "turns_max" in former or "turn_s" in former
-        self._sending_max: int = former.get("turns_max", SENDING_MAX)
-        self._sending_s: float = former.get("turn_s", SENDING_S)
+    def __init__(self, tuning: Tuning = DEFAULT_TUNING) -> None:
+        self._is_fixed = not tuning.measures_uplink
+        self._sending_max = tuning.turns_max
+        self._sending_s = tuning.turn_s
         self._uplink = Uplink()
         self._now = _Clocks(real_s=0.0, share_s=0.0)
         self._requests: dict[Holder, _Request] = {}

@@ -1,8 +1,10 @@
 """Upload slots: which connections are sent pieces. Pure.
 
+The two times are fields of :class:`~peer.limits.Tuning`.
+
 * A connection gets a slot by requesting pieces, and keeps it by requesting more.
-* After :data:`SLOT_IDLE_S` without a request the slot is free.
-* While other connections were refused, a slot is held for at most :data:`SLOT_TURN_S`.
+* After ``slot_idle_s`` without a request the slot is free.
+* While other connections were refused, a slot is held for at most ``slot_turn_s``.
 * If all slots are taken, an owner gets one of the owner that has most of them, until both have the
   same number.
 * Free slots go to the longest refused connection, and owners take turns.
@@ -15,13 +17,9 @@ from collections.abc import Hashable
 from itertools import takewhile
 from typing import NamedTuple
 
-from peer.support.former_limits import NONE, Former
+from peer.limits import DEFAULT_TUNING, Tuning
 from tracker_raft.support.structs import dataclass
 
-SLOT_IDLE_S = 1.0
-"""A slot that is not used for this long is free."""
-SLOT_TURN_S = 10.0
-"""After this time a slot goes to a peer that was refused one."""
 RETRY_S_MIN = 0.05
 WAITING_S = 2.0
 """A refused connection that does not ask again within this time waits no longer."""
@@ -42,9 +40,9 @@ class _Slot:
 class Slots:
     """The slots of one seeder. ``holder``: any hashable."""
 
-    def __init__(self, slots_max: int, former: Former = NONE) -> None:
-        self._idle_s: float = former.get("slot_idle_s", SLOT_IDLE_S)
-        self._turn_s: float = former.get("slot_turn_s", SLOT_TURN_S)
+    def __init__(self, slots_max: int, tuning: Tuning = DEFAULT_TUNING) -> None:
+        self._idle_s = tuning.slot_idle_s
+        self._turn_s = tuning.slot_turn_s
         self._max = slots_max
         self._held: dict[Hashable, _Slot] = {}
         self._refused: dict[Hashable, _Refused] = {}

@@ -23,10 +23,11 @@ Rules, each tested under its name (``tests/unit/peer/transfer/upload/test_uplink
 
 from __future__ import annotations
 
-SENDING_MIN, SENDING_MAX = 2, 4
+from peer.limits import DEFAULT_TUNING
+
+SENDING_MIN, SENDING_MAX = 2, DEFAULT_TUNING.turns_max
 """Runs that are sent at a time on a full uplink: a slow one, and a fast one."""
-SENDING_S = 0.2
-"""A run that ends within this time delays nobody much, and is never late."""
+SENDING_S = DEFAULT_TUNING.turn_s
 GROWTH = 1.5
 LATE_FACTOR = 2.0
 MEASURED_BYTES_MIN = 256 * 1024

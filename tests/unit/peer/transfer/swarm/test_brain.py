@@ -9,17 +9,16 @@ import random
 import re
 
 import pytest
+from tuning import tune
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
-from peer.transfer.swarm import picker, rates, stealing
+from peer.limits import DEFAULT_TUNING
+from peer.support.former_limits import resolve
+from peer.transfer.swarm import picker, rates
 from peer.transfer.swarm.brain import (
     DELIVERING_S,
-    IDLE_CLOSE_S,
-    MANIFEST_WAIT_S,
     MUCH_FASTER,
-    REQUESTS_IN_FLIGHT_CROWD,
-    REQUESTS_IN_FLIGHT_MAX,
     Swarm,
 )
 from peer.transfer.swarm.decisions import (
@@ -40,7 +39,7 @@ FEW = Ranges((0, 4))
 @pytest.fixture(autouse=True)
 def small_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     """A run is a few of these pieces."""
-    monkeypatch.setattr(rates, "RUN_BYTES_TARGET", 4 * PIECE)
+    tune(monkeypatch, run_bytes_target=4 * PIECE)
     monkeypatch.setattr(picker, "RUN_BYTES_MAX", 8 * PIECE)
     monkeypatch.setattr(picker, "RUN_PIECES_MAX", 6)
 
@@ -149,7 +148,7 @@ def test_eight_in_flight() -> None:
     """Broken if a peer is flooded with requests."""
     swarm = swarm_of(1000, "a", "b")
     runs = ask_all(swarm, "a")
-    assert len(runs) == REQUESTS_IN_FLIGHT_MAX == 8
+    assert len(runs) == DEFAULT_TUNING.requests_in_flight_max == 8
     assert isinstance(swarm.next("b", NOW_S), RequestRun)
     deliver(swarm, "a", runs[3])
     assert len(ask_all(swarm, "a")) == 1
@@ -163,14 +162,14 @@ def test_eight_in_flight() -> None:
         (0.07, "", {}, 16),
         (0.15, "", {}, 32),
         (9.0, "", {}, 32),
-        (0.15, "bcd", {}, REQUESTS_IN_FLIGHT_CROWD),
+        (0.15, "bcd", {}, DEFAULT_TUNING.requests_in_flight_crowd),
         (0.15, "", {"requests_in_flight_max": 5}, 5),
     ],
 )
 def test_more_to_a_far_peer(round_trip_s, others, former, most):
     swarm = swarm_of(10_000, *others)
-    swarm.former = former
-    swarm.connected("a", distance=rates.distance(round_trip_s, former))
+    swarm.tuning = resolve(former, DEFAULT_TUNING)
+    swarm.connected("a", distance=rates.distance(round_trip_s, swarm.tuning))
     first = ask_all(swarm, "a")
     assert len(first) == min(most, 8), "its rate is not known yet"
     for run in first:
@@ -181,7 +180,7 @@ def test_more_to_a_far_peer(round_trip_s, others, former, most):
 def test_few_in_flight_in_a_crowd() -> None:
     """Broken if everybody asks the one seeder for everything before others can have it."""
     swarm = swarm_of(1000, "a", "b", "c", "d")
-    assert len(ask_all(swarm, "a")) == REQUESTS_IN_FLIGHT_CROWD == 3
+    assert len(ask_all(swarm, "a")) == DEFAULT_TUNING.requests_in_flight_crowd == 3
 
 
 def test_the_seeder_is_spared() -> None:
@@ -190,12 +189,12 @@ def test_the_seeder_is_spared() -> None:
     for peer, start in (("a", 0), ("b", 300), ("c", 600)):
         swarm.connected(peer, Ranges((start, start + 300)))
     asked = ask_all(swarm, "seeder")
-    assert len(asked) == REQUESTS_IN_FLIGHT_CROWD, "nobody else is asked yet"
+    assert len(asked) == DEFAULT_TUNING.requests_in_flight_crowd, "nobody else is asked yet"
     assert min(numbers(asked)) >= 900, "it alone has these"
     for run in asked:
         swarm.ended("seeder", run)
     for peer in "abc":
-        assert len(ask_all(swarm, peer)) == REQUESTS_IN_FLIGHT_CROWD
+        assert len(ask_all(swarm, peer)) == DEFAULT_TUNING.requests_in_flight_crowd
     assert len(ask_all(swarm, "seeder")) == 1, "the others do the work"
     swarm.lost("c")
     assert len(ask_all(swarm, "seeder")) == 2, "two others do not replace it"
@@ -211,7 +210,7 @@ def test_a_peer_whose_connections_have_all_pieces_together_is_complete() -> None
         swarm.connected(peer, Ranges((start, start + 300)))
         ask_all(swarm, peer)
     swarm.connected("c", Ranges((0, 600), (900, 1000)))
-    assert len(ask_all(swarm, "seeder")) == REQUESTS_IN_FLIGHT_CROWD
+    assert len(ask_all(swarm, "seeder")) == DEFAULT_TUNING.requests_in_flight_crowd
 
 
 def test_who_has_nothing_is_not_asked_for_the_manifest() -> None:
@@ -234,7 +233,7 @@ def test_a_slow_peer_is_asked_little_ahead() -> None:
 
 def test_runs_by_rate_and_time() -> None:
     """Broken if a run takes a fast peer no time, or a slow one for ever."""
-    for bytes_s, pieces in ((PIECE, 1), (2 * PIECE / rates.RUN_S, 2), (1e9, 4)):
+    for bytes_s, pieces in ((PIECE, 1), (2 * PIECE / DEFAULT_TUNING.run_s, 2), (1e9, 4)):
         swarm = swarm_of(1000, "a")
         pace(swarm, "a", bytes_s)
         assert ask(swarm, "a").count == pieces
@@ -268,12 +267,12 @@ def test_what_a_silent_peer_has_under_way_is_stolen_too() -> None:
     paused = ask_all(swarm, "paused")
     swarm.verified(0, 0)
     assert swarm.next("b", NOW_S) == Wait()
-    silent_s = NOW_S + stealing.STEAL_AFTER_S
+    silent_s = NOW_S + DEFAULT_TUNING.steal_after_s
     got: list[int] = []
     while isinstance(decision := swarm.next("b", silent_s), RequestRun):
         got += numbers([decision.run])
         deliver(swarm, "b", decision.run)
-        silent_s += stealing.STEAL_AFTER_S
+        silent_s += DEFAULT_TUNING.steal_after_s
     assert sorted(got) == numbers(paused)
     assert swarm.done
 
@@ -298,7 +297,7 @@ def test_a_piece_is_late_only_after_the_usual_time_of_a_piece() -> None:
     swarm.arrived("b", brought, brought.first, brought.count, NOW_S + 1)
     swarm.ended("b", brought)
     assert swarm.next("b", NOW_S + 1.5) == Wait(0.5)
-    assert swarm.next("b", NOW_S + stealing.STEAL_AFTER_PIECES) == RequestRun(held)
+    assert swarm.next("b", NOW_S + DEFAULT_TUNING.steal_after_pieces) == RequestRun(held)
 
 
 def test_a_peer_without_a_missing_piece_is_not_polled() -> None:
@@ -314,7 +313,7 @@ def test_a_peer_without_a_missing_piece_is_not_polled() -> None:
 
 def test_endgame_is_the_last_resort_and_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if the end of a download waits for one peer, or doubles its traffic."""
-    monkeypatch.setattr(stealing, "ENDGAME_BYTES_MAX", 2 * PIECE)
+    tune(monkeypatch, endgame_bytes_max=2 * PIECE)
     swarm = Swarm(random.Random(1))
     swarm.described(PieceMap([8 * PIECE], PIECE))
     swarm.connected("a", FEW)
@@ -382,9 +381,9 @@ def test_idle_peers_are_disconnected() -> None:
     swarm = swarm_of(8)
     swarm.connected("a", Ranges())
     assert isinstance(swarm.next("a", NOW_S), Wait)
-    assert swarm.next("a", NOW_S + IDLE_CLOSE_S) == Disconnect()
+    assert swarm.next("a", NOW_S + DEFAULT_TUNING.idle_close_s) == Disconnect()
     swarm.announced("a", 3, 1)
-    assert swarm.next("a", NOW_S + IDLE_CLOSE_S) == RequestRun(Run(3, 1))
+    assert swarm.next("a", NOW_S + DEFAULT_TUNING.idle_close_s) == RequestRun(Run(3, 1))
 
 
 def test_false_announcements() -> None:
@@ -419,8 +418,8 @@ def test_manifest_of_a_slow_peer() -> None:
     swarm.connected("b")
     assert swarm.next("a", NOW_S) == RequestManifest()
     assert swarm.next("b", NOW_S) == Wait()
-    assert swarm.next("b", NOW_S + MANIFEST_WAIT_S) == RequestManifest()
-    assert swarm.next("a", NOW_S + 2 * MANIFEST_WAIT_S) == Wait()
+    assert swarm.next("b", NOW_S + DEFAULT_TUNING.manifest_wait_s) == RequestManifest()
+    assert swarm.next("a", NOW_S + 2 * DEFAULT_TUNING.manifest_wait_s) == Wait()
 
 
 def test_only_what_is_wanted() -> None:
@@ -568,7 +567,7 @@ def test_a_peer_that_never_gives_a_turn_is_left() -> None:
     swarm = swarm_of(40, "a")
     swarm.queued("a", ask(swarm, "a"))
     assert isinstance(swarm.next("a", NOW_S), Wait)
-    assert isinstance(swarm.next("a", NOW_S + IDLE_CLOSE_S), Disconnect)
+    assert isinstance(swarm.next("a", NOW_S + DEFAULT_TUNING.idle_close_s), Disconnect)
 
 
 def test_busy_peers_are_named() -> None:
@@ -583,7 +582,7 @@ def test_more_over_more_connections() -> None:
     """Broken if added connections get no requests, or keep them in a crowd."""
     swarm = swarm_of(1000, "a")
     swarm.widened("a", 6)
-    assert len(ask_all(swarm, "a")) == 4 * REQUESTS_IN_FLIGHT_MAX
+    assert len(ask_all(swarm, "a")) == 4 * DEFAULT_TUNING.requests_in_flight_max
     crowd = swarm_of(1000, "a", "b", "c", "d")
     crowd.widened("a", 6)
-    assert len(ask_all(crowd, "a")) == REQUESTS_IN_FLIGHT_CROWD
+    assert len(ask_all(crowd, "a")) == DEFAULT_TUNING.requests_in_flight_crowd

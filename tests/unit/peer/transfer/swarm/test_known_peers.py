@@ -11,16 +11,15 @@ from types import SimpleNamespace
 
 import pytest
 from fake_client import FakeClient
+from tuning import tune
 
+from peer.limits import DEFAULT_TUNING
 from peer.support import throttle
 from peer.support.throttle import Throttle, TokenBucket
 from peer.transfer.announce.trackers import PeerFinder
-from peer.transfer.swarm import rates
 from peer.transfer.swarm.known_peers import KNOWN_PEERS_MAX, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate, NearFirst, UcbSelection
 from peer.transfer.swarm.rates import Rate, run_bytes
-from peer.transfer.swarm.reach import RETRY_MAX_S, RETRY_MIN_S
-from peer.transfer.upload import slots as slots_module
 from peer.transfer.upload.slots import Slots
 from tracker_raft.protocol.commands import PeerRecord
 
@@ -45,8 +44,8 @@ def test_back_off() -> None:
     for _ in range(12):
         known_peers.broke(known_peers["a"], "gone", NOW_S, fruitless=False)
         waits.append(known_peers["a"].retry_at_s - NOW_S)
-    assert RETRY_MIN_S / 2 <= waits[0] <= RETRY_MIN_S
-    assert RETRY_MAX_S / 2 <= waits[-1] <= RETRY_MAX_S
+    assert DEFAULT_TUNING.retry_min_s / 2 <= waits[0] <= DEFAULT_TUNING.retry_min_s
+    assert DEFAULT_TUNING.retry_max_s / 2 <= waits[-1] <= DEFAULT_TUNING.retry_max_s
     assert known_peers.candidates((), NOW_S) == []
     assert [one.peer for one in known_peers.candidates((), known_peers["a"].retry_at_s)] == ["a"]
 
@@ -136,7 +135,7 @@ def test_slots_are_bounded_and_change_hands() -> None:
 
 def test_without_others_a_slot_is_held_for_good(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if a lone peer is refused for no reason."""
-    monkeypatch.setattr(slots_module, "SLOT_TURN_S", 1.0)
+    tune(monkeypatch, slot_turn_s=1.0)
     slots = Slots(1)
     assert [slots.take("a", now / 2) for now in range(100)] == [0.0] * 100
 
@@ -159,7 +158,7 @@ def test_many_connections_that_wait_keep_nobody_from_a_free_slot() -> None:
     slots = Slots(4)
     for number in range(10):
         assert (slots.take(f"a{number}", 0.0, "ann") > 0) == (number >= 4)
-    now_s = slots_module.SLOT_IDLE_S + 0.1
+    now_s = DEFAULT_TUNING.slot_idle_s + 0.1
     assert slots.take("b0", now_s, "bob") == 0.0
     assert slots.take("b1", now_s, "bob") == 0.0
     assert [slots.take(f"a{number}", now_s, "ann") for number in (4, 5)] == [0.0] * 2
@@ -204,8 +203,7 @@ def test_a_rate_is_of_the_time_that_was_asked() -> None:
 
 def test_runs_take_a_time_and_not_a_count(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if a run takes a slow peer minutes."""
-    for name, value in (("RUN_S", 0.1), ("RUN_BYTES_FIRST", 500), ("RUN_BYTES_TARGET", 1000)):
-        monkeypatch.setattr(rates, name, value)
+    tune(monkeypatch, run_s=0.1, run_bytes_first=500, run_bytes_target=1000)
     assert [run_bytes(rate) for rate in (None, 1000.0, 1e9)] == [500, 101, 1000]
 
 
