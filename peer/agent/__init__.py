@@ -1,32 +1,66 @@
-"""The agent of a host: one long-lived peer that owns the store of its user.
+"""The agent keeps on one host the versions that the trackers assign to it.
 
-It serves what is in the store, fetches for the other programs of the host, each content once, and
-has what the trackers assign to it. It is a reconciler: it observes, plans, acts and reports.
+It is a long-lived peer that owns the store of its user. It serves that store to other hosts, and it
+fetches each content once for all programs of its own host. It works as a reconciler: each pass
+observes the host, plans in pure code, starts tasks and reports.
 
-In the order to read it:
+Terms
+-----
+* A *reference* is a name, with or without a tag. A *content* is the files of one version.
+* A *duty* is one assigned version. It is *placed* if jobs on this host use it, and *kept* if the
+  host only stores a copy. Its *mark* identifies the reference together with the version.
+* The *link* of a placed reference is the path that jobs open. A *switch* moves the link to another
+  version, and runs the owner's *switch command* if there is one.
+* A *turn* is the trackers' permission for one switch. A *paced* placement limits how many hosts
+  have a turn at once. A *hint* comes with the assignments, and tells a host when to ask.
+* A *return* is the switch back to the last good version after a command has failed.
+* The *lease* is the time for which the trackers count this agent as alive.
+* A *bound* name has no version yet, because its files are still at an origin.
 
-* :mod:`core`: wires the loops below to a store and to the :mod:`interfaces` of its surroundings
-* :mod:`plan`: the next task for each name, and what must stay. Pure
-* :mod:`reconciler`: observes, carries the plan out, and hands over the reports
-* :mod:`switching`: the next step of a name that has a command or takes turns. Pure;
-  :mod:`switches` starts those steps, and :mod:`switch_steps` carries them out
-* :mod:`running`: which version the host runs, and whether its server is down
-* :mod:`switch_commands`: the interface of the commands; :mod:`shell_commands` runs them, with
-  :mod:`command_watcher` and :mod:`command_output`
-* :mod:`signers`: the label that says whether this host has admitted signers
-* :mod:`assignments`: waits for the assignments, and verifies them
-* :mod:`fetches`: one fetch for each content, however many ask; :mod:`previous` chooses its base
-* :mod:`paths`: makes a placed name usable, and keeps it so
-* :mod:`serving`: serves what is in the store
-* :mod:`heartbeat`: keeps the lease, and reports failures; :mod:`copies`: reports what counts as a
-  copy; :mod:`reports`: fits both into their limits. Pure
-* :mod:`stalls`: reports what waits for a disk that hangs
-* :mod:`guard`: asks the trackers before a copy is evicted
-* :mod:`bound`: reads what is still at its origin; :mod:`placed_jobs` repeats and reports that;
-  :mod:`drafts` takes the result into the store
-* :mod:`agent`: the core on a real host, with the :mod:`transfers` of a peer
-* :mod:`watchdog`: ends an agent that has lost its store, socket or threads
-* :mod:`ownership`: one agent for each store, and one socket; :mod:`process` finds and stops it
+Modules, in reading order
+-------------------------
+The loop:
 
-Programs reach it through :mod:`peer.gateways`, and find it by :mod:`peer.support.agent_socket`.
+* :mod:`core` builds the parts and starts their loops. :mod:`interfaces` says what they need from
+  outside, and :mod:`wakeups` lets them wake each other.
+* :mod:`assignments` waits for the trackers' assignments, and verifies their signatures.
+* :mod:`plan` chooses the next task for each duty, and what the store must keep. It is pure.
+* :mod:`reconciler` observes the host, and carries out the plan.
+
+A host fetches:
+
+* :mod:`fetches` runs one fetch for each content, and :mod:`transfers` moves its pieces.
+* :mod:`previous` chooses the stored version from which a fetch takes deltas.
+* :mod:`bound` reads bound names, :mod:`placed_jobs` retries such reads, and :mod:`drafts` takes
+  their results into the store.
+* :mod:`serving` serves the store to other hosts.
+* :mod:`guard` asks the trackers before the store evicts a copy.
+
+A host asks for its turn, and switches:
+
+* :mod:`switching` chooses the next step of a reference that needs turns. It is pure.
+* :mod:`switches` starts that step.
+* :mod:`switch_steps` asks for the turn, switches or returns, and reports the result.
+* :mod:`paths` moves the links, and repairs them.
+* :mod:`switch_commands` defines the interface of switch commands. :mod:`shell_commands` runs them
+  under a :mod:`command_watcher`, and :mod:`command_output` shortens their output for the log.
+* :mod:`running` determines which version the host runs, and whether its server is down.
+
+A host reports:
+
+* :mod:`heartbeat` renews the lease, and reports progress and failures.
+* :mod:`copy_reports` reports the stored copies, and the references that are ready.
+* :mod:`reports` fits both kinds of report into their size limits. It is pure.
+* :mod:`stalls` reports the duties that wait for a hanging disk.
+* :mod:`signers` sets the label that says which signers this host accepts.
+
+The process:
+
+* :mod:`agent` runs the core on a real host, with a peer.
+* :mod:`ownership` ensures that each store and each socket has only one agent.
+* :mod:`watchdog` ends an agent that has lost its store, its socket or its threads.
+* :mod:`process` finds and stops a running agent.
+
+Programs find the agent with :mod:`peer.support.agent_socket`, and reach it through
+:mod:`peer.gateways`.
 """

@@ -1,5 +1,9 @@
 """Tells the trackers which copies this host has, and which names are ready.
 
+The trackers let other hosts evict a version because this host has a copy. So they must never count
+a copy that a power cut would lose, or that nobody can fetch. One loop compares the store with what
+the trackers count, and sends the difference.
+
 Rules
 -----
 * A copy counts only while it is durable, served, and listed in its swarm.
@@ -10,13 +14,14 @@ Rules
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Mapping, Set
+from collections.abc import Collection, Mapping, Set
 from typing import Final, NamedTuple
 
 from peer.agent.heartbeat import CALL_S, RETRY_S
 from peer.agent.interfaces import Transfers
 from peer.agent.reports import has_grown, to_report
 from peer.agent.serving import StoreServing
+from peer.agent.wakeups import Wakeups
 from peer.store import ContentStore
 from peer.tasks import Scope
 from peer.trackers import Trackers
@@ -24,13 +29,13 @@ from tracker_raft.errors import Conflict, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import ready_mark
 
 LOOK_S: Final = 2.0
-"""Between two looks at the store and the lease."""
+"""The loop polls the store and the swarms at this interval."""
 ROOM_S: Final = 10.0
-"""Between two looks at the room, while nothing else changes."""
+"""The loop measures the store's room at this interval while nothing else changes."""
 GAP_S: Final = 0.05
-"""Until a change is reported, so that several share a report."""
+"""A change waits this long, so that several changes share one report."""
 UNLISTED_S: Final = 30.0
-"""A content that its swarm does not list for so long has failed."""
+"""A content has failed if its swarm does not list this host for this long."""
 UNLISTED: Final = "the files are here, but the trackers do not list this host as a seeder"
 TOO_MANY: Final = "the trackers count no more copies of this agent; remove some with 'store gc'"
 
@@ -44,7 +49,7 @@ class _Offer(NamedTuple):
 
 
 class CopyReports:
-    """A loop of ``scope``. Any thread."""
+    """Runs as a loop of ``scope``. Any thread may call its methods."""
 
     def __init__(
         self,
@@ -54,52 +59,52 @@ class CopyReports:
         trackers: Trackers,
         transfers: Transfers,
         serving: StoreServing,
+        wakeups: Wakeups,
     ) -> None:
-        self.on_obstacle: Callable[[], object] = lambda: None
-        """Called when :meth:`obstacles` has another result."""
         self._peer, self._store, self._trackers = peer, store, trackers
-        self._transfers, self._serving = transfers, serving
+        self._transfers, self._serving, self._wakeups = transfers, serving, wakeups
         self._offer = _Offer({}, (), frozenset())
         self._counted: frozenset[bytes] = frozenset()
-        """What the trackers have, as far as it is known."""
+        """The trackers count these copies, as far as this agent knows."""
         self._seen = self._handled = 0
-        """The revision in the last assignments; 0: this agent is not registered."""
+        """The last assignments had this revision. It is 0 while this agent is not registered."""
         self._revision: int | None = None
-        """That of the counted copies; None: the trackers must be asked."""
+        """The counted copies have this revision. If it is None, the loop must ask the trackers."""
         self._said: tuple[int, bytes] | None = None
-        """Room and marks of the last report."""
+        """The last report had this room and these marks."""
         self._refused: frozenset[bytes] = frozenset()
         self._unlisted_s: dict[bytes, float] = {}
-        """Since when."""
+        """This says since when each content has been missing from its swarm."""
         self._long_unlisted: frozenset[bytes] = frozenset()
         self._measure_at_s = 0.0
-        self._loop = scope.every("agent-copies", self._step, first_s=None)
-
-    def changed(self) -> None:
-        self._loop.wake(GAP_S)
+        wakeups.copies.attach(scope.every("agent-copies", self._step, first_s=None), GAP_S)
 
     def seen(self, revision: int) -> None:
-        """The trackers have said this revision with the assignments."""
+        """Record the revision of the copies that came with the assignments."""
         self._seen = revision
         if revision != self._revision:
-            self.changed()
+            self._wakeups.copies.set()
 
     def offer(
         self, ready: Mapping[bytes, bytes], complete: Collection[str], awaited: Set[bytes]
     ) -> None:
-        """``ready``: marks, which hold while their contents count. ``complete``: the ready names
-        without a version. ``awaited``: contents to report first."""
+        """Set what the next reports say.
+
+        ``ready`` maps marks to contents, and a mark is reported only while its content counts.
+        ``complete`` has the ready names without a version. ``awaited`` contents are reported first.
+        """
         before, self._offer = self._offer, _Offer(ready, complete, awaited)
         if self._offer != before:
-            self.changed()
+            self._wakeups.copies.set()
 
     def ready(self) -> set[bytes]:
-        """The marks of the names that were offered as ready."""
+        """Return the marks of the names that were offered as ready."""
         offer = self._offer
         return {*offer.ready, *(ready_mark(one, None) for one in offer.complete)}
 
     def obstacles(self) -> dict[bytes, str]:
-        """Why contents do not count although they are durable and served."""
+        """Return why contents do not count although they are durable and served. The loop wakes the
+        reconciler when the result changes."""
         return dict.fromkeys(self._refused, TOO_MANY) | dict.fromkeys(self._long_unlisted, UNLISTED)
 
     def _step(self, now_s: float) -> float | None:
@@ -119,7 +124,8 @@ class CopyReports:
             return RETRY_S
 
     def _report(self, now_s: float) -> bool:
-        """Returns whether other copies count than before: one report may not take all."""
+        """Send one report if one is due. Return whether the counted copies have changed, because
+        more changes may be waiting than fit into one report."""
         if self._revision is None:
             known = self._trackers.held_copies(self._peer, deadline_s=CALL_S)
             self._revision, self._counted, self._said = known.revision, known.contents, None
@@ -144,12 +150,12 @@ class CopyReports:
         refused_now = refused if lost else refused | (self._refused & held).difference(added)
         if refused_now != self._refused:
             self._refused = refused_now
-            self.on_obstacle()
+            self._wakeups.reconciler.set()
         before, self._counted = self._counted, self._counted.union(added).difference(lost, refused)
         return self._counted != before
 
     def _held(self, now_s: float) -> Set[bytes]:
-        """A store that cannot be read has no copy."""
+        """Return the contents that may count as copies. A store that cannot be read has none."""
         try:
             durable = self._store.snapshot().durable
         except LocalError:
@@ -158,7 +164,7 @@ class CopyReports:
         long = frozenset(one for one, since_s in unlisted.items() if now_s - since_s >= UNLISTED_S)
         before, self._unlisted_s, self._long_unlisted = self._long_unlisted, unlisted, long
         if long != before:
-            self.on_obstacle()
+            self._wakeups.reconciler.set()
         return self._serving.served_of(durable).difference(unlisted)
 
     def _room_bytes(self) -> int:

@@ -1,6 +1,8 @@
-"""The core of an agent: loops of one scope, without a socket, a thread or a clock of their own.
+"""Builds the parts of an agent, and starts their loops.
 
-The simulation runs it as it is, on a virtual clock and a disk that fails.
+The simulation must run the same code as a real host, on a virtual clock and a disk that fails. So
+the core opens no socket, starts no thread and reads no clock itself. It receives a scope, a store,
+the trackers and the transfers from its caller.
 """
 
 from __future__ import annotations
@@ -8,6 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 
 from peer.agent.assignments import AssignmentWatch
 from peer.agent.copy_reports import CopyReports
@@ -22,6 +25,7 @@ from peer.agent.stalls import Stalls
 from peer.agent.switch_commands import SwitchCommands
 from peer.agent.switch_steps import SwitchSteps
 from peer.agent.switches import Switches
+from peer.agent.wakeups import Wakeups
 from peer.store import ContentStore
 from peer.store.local.journal import Journal
 from peer.tasks import Scope
@@ -32,12 +36,15 @@ _log = logging.getLogger(__name__)
 
 
 class AgentCore:
-    """Has in ``store`` what the trackers assign to ``peer_id``, from :meth:`start` until
-    :meth:`close`. Raises :class:`LocalError` if the store cannot take note of a new peer id, or
-    its journal cannot be read.
+    """Keeps in ``store`` what the trackers assign to ``peer_id``, from :meth:`start` until
+    :meth:`close`.
 
-    ``labels``: for placements. ``on_event`` gets lines for people. ``host`` and ``run`` default to
-    the name of this host and a random number. ``commands`` run when placed names switch.
+    Placements select hosts by their ``labels``. ``on_event`` receives log lines for people.
+    ``host`` defaults to the name of this host, and ``run`` to a new number for this start.
+    ``commands`` run when placed names switch.
+
+    Raises :class:`LocalError` if the store cannot record a new peer id, or if its journal cannot be
+    read.
     """
 
     def __init__(
@@ -59,10 +66,12 @@ class AgentCore:
         note_holder(store.directory, peer_id, store.disk)
         store.guard_by(TrackerGuard(store.directory, trackers, store.disk))
         self.on_removed: Callable[[bytes], object] = lambda content: None
-        """Called with each content that leaves the store, while that is locked."""
+        """The core calls this with each content that leaves the store. The store is locked then."""
         self._store, self._trackers, self._transfers = store, trackers, transfers
         self._paths, self._peer, self._on_event = paths, peer_id, on_event
         self._scope = scope.child()
+        self.wakeups = Wakeups()
+        """The parts use this to wake the agent's loops."""
         self.serving = StoreServing(self._scope, store, transfers)
         self.fetches = Fetches(self._scope, store, trackers, transfers, self.serving, on_event)
         self.heartbeat = Heartbeat(
@@ -71,24 +80,25 @@ class AgentCore:
 
     @property
     def fatal(self) -> P2PError | None:
-        """Why it can never report again."""
+        """Return the error that keeps this agent from ever reporting again, if there is one."""
         return self.heartbeat.fatal
 
     def start(self, bound: Origins | None = None, repos: Origins | None = None) -> None:
-        """``bound`` reads the placed names that are at their origins, ``repos`` the placed
-        repositories of the Hub."""
+        """Build the remaining parts, and start all loops. ``bound`` reads the placed names that are
+        still at their origins, and ``repos`` reads the placed repositories of the Hub."""
         scope, store, trackers, heartbeat = self._scope, self._store, self._trackers, self.heartbeat
-        transfers, serving, paths = self._transfers, self.serving, self._paths
-        copies = CopyReports(scope, self._peer, store, trackers, transfers, serving)
+        transfers, serving = self._transfers, self.serving
+        paths, wakeups = self._paths, self.wakeups
+        copies = CopyReports(scope, self._peer, store, trackers, transfers, serving, wakeups)
         journal, commands, on_event = self._journal, self._commands, self._on_event
         steps = SwitchSteps(
             scope, self._peer, trackers, heartbeat, paths, journal, commands, on_event
         )
-        switches = Switches(scope, paths, journal, commands, steps, on_event)
+        switches = Switches(scope, paths, journal, commands, steps, wakeups, on_event)
         parts = Parts(
             store, trackers, paths, self.fetches, serving, heartbeat, copies, switches, bound, repos
         )
-        reconciler = Reconciler(scope, parts, on_event)
+        reconciler = Reconciler(scope, parts, wakeups, on_event)
         watch = AssignmentWatch(
             scope,
             self._peer,
@@ -99,32 +109,32 @@ class AgentCore:
             on_revision=copies.seen,
             runs_none=steps.running.runs_none,
         )
-
-        def removed(content: bytes) -> None:
-            self.on_removed(content)
-            serving.look([content])
-            reconciler.changed()
-
-        store.on_removed = removed
-        serving.on_served = copies.changed
-        serving.on_obstacle = copies.on_obstacle = paths.on_change = reconciler.changed
-        switches.on_change = reconciler.changed
+        store.on_removed = self._removed
+        serving.on_served = wakeups.copies.set
+        serving.on_obstacle = wakeups.reconciler.set
         for origins in filter(None, (bound, repos)):
-            origins.on_change = reconciler.changed
+            origins.on_change = wakeups.reconciler.set
         with suppress(LocalError):  # the reconciler reports a store that cannot be read
             heartbeat.store_bytes = store.used_bytes()
         Stalls(scope, self._peer, store, trackers, transfers, heartbeat, copies)
-        scope.every("agent-paths", paths.tend)
+        scope.every("agent-paths", partial(paths.tend, wakeups=wakeups))
         scope.every("agent-former", self._forget_former, first_s=FORMER_S)
         serving.look()
-        reconciler.changed()
+        wakeups.reconciler.set()
         heartbeat.start(on_heard=watch.loop.wake)
 
+    def _removed(self, content: bytes) -> None:
+        """The store calls this while it is locked, so nothing here may use the store."""
+        self.on_removed(content)
+        self.serving.look([content])
+        self.wakeups.reconciler.set()
+
     def _forget_former(self, _now_s: float) -> None:
-        """Until this succeeds, the store only stays careful."""
+        """Forget the store's earlier peer ids. A failure only keeps evictions cautious."""
         forget_former(self._store.directory, self._store.disk)
 
     def close(self) -> None:
-        """Stop, and tell the trackers. What has arrived is kept. Idempotent."""
+        """Stop all loops, and notify the trackers. The store keeps what has arrived. A second call
+        does nothing."""
         self._scope.close()
         self.heartbeat.stop()

@@ -1,14 +1,18 @@
-"""Keeps a path for each name that is placed on this host (:mod:`peer.store.local.directory`).
+"""Keeps a link for each name that is placed on this host (:mod:`peer.store.local.directory`).
+
+Jobs open a placed name by its path, even without trackers or after a power cut. They must always
+find one whole version there. So each version has a path that never changes, and a switch replaces
+only the link to it. A *binding* records on disk which version the name stands for.
 
 Rules
 -----
 * The data, the version's path and the binding are durable before a link switches. The link is
   durable before :meth:`PlacedPaths.switch` returns.
-* A call for one name costs the same however many there are, and its failure touches no other.
-* A link goes when the trackers no longer place its name. Without trackers, and while no agent
-  runs, all links stay.
-* Before a link moves forward, all that its way back needs is on disk
-  (:mod:`peer.store.local.link_history`). On the way back, other writes may come later.
+* A call for one name costs the same however many names there are, and its failure affects no other.
+* A link is removed when the trackers no longer place its name. All links stay while the trackers
+  are absent, and while no agent runs.
+* Before a link moves forward, everything that its way back needs is on disk
+  (:mod:`peer.store.local.link_history`). On the way back, the other writes may come later.
 """
 
 from __future__ import annotations
@@ -22,6 +26,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
+from peer.agent.wakeups import Wakeups
 from peer.files.destination import explained
 from peer.store import ContentStore
 from peer.store.local.bindings import Bindings, bindings_for
@@ -42,12 +47,13 @@ from tracker_raft.protocol.commands import FileRecord
 T = TypeVar("T")
 
 LOOK_S: Final = 2.0
-"""Between two turns of :meth:`PlacedPaths.tend`. Other processes change paths and the store too."""
-LINKS_A_TURN: Final = 16
-OTHERS_A_TURN: Final = 4
-"""Paths that no link leads to. ``path`` looks at those itself before it hands one out."""
+""":meth:`PlacedPaths.tend` runs at this interval, because other processes change paths too."""
+LINKS_A_PASS: Final = 16
+OTHERS_A_PASS: Final = 4
+"""A pass checks this many broken links, and this many paths without a link. Few suffice, because
+the ``path`` command checks a path itself before it prints it."""
 ENTRIES_A_LOOK: Final = 32
-"""A path with more files and directories counts as several."""
+"""A path that has more files and directories than this counts as several paths."""
 PRUNE_S: Final = 3600.0
 ASK_S: Final = 2.0
 
@@ -55,7 +61,7 @@ _log = logging.getLogger(__name__)
 
 
 class _Round(Generic[T]):
-    """Looks at each of ``items()`` in turn, a few at a time."""
+    """Cycles through ``items()``, and checks a few of them in each call."""
 
     def __init__(self, items: Callable[[], Iterable[T]], look: Callable[[T], int]) -> None:
         """``look`` returns how many entries it has examined."""
@@ -63,7 +69,7 @@ class _Round(Generic[T]):
         self._left = deque[T]()
 
     def advance(self, looks: int) -> float:
-        """Returns how many looks it has taken."""
+        """Check the next items until ``looks`` are used up, and return how many were used."""
         if not self._left:
             self._left.extend(self._items())
         taken = 0.0
@@ -73,10 +79,12 @@ class _Round(Generic[T]):
 
 
 class PlacedPaths:
-    """Any thread. Raises :class:`LocalError` for a ``directory`` that cannot be used.
+    """Manages the links in ``directory``. Any thread may call its methods.
 
-    ``cluster`` gives the cluster of the bindings. ``ask`` looks a reference up at the trackers: a
-    name may have gone because it was removed or closed, and that ends its binding.
+    ``cluster`` returns the cluster of the bindings. ``ask`` looks an unplaced reference up at the
+    trackers, because its binding must end if the name was removed or closed.
+
+    Raises :class:`LocalError` if ``directory`` cannot be used.
     """
 
     def __init__(
@@ -95,52 +103,51 @@ class PlacedPaths:
             _log.warning(
                 "other users cannot pass %s, so only containers that mount %s can read it; name "
                 "another directory with --paths",
-                *(barrier, self.directory),
+                barrier,
+                self.directory,
             )
-        self.on_change: Callable[[], object] = lambda: None
-        """Called when :meth:`tend` has found or ended a :meth:`problem`."""
         self._versions = VersionPaths(store)
         self._bindings = Bindings(store.directory, store.disk)
         self._links = Links(self.directory, store.disk)
         self._history = LinkHistory(store.directory, store.disk)
         self._lock = threading.Lock()
-        """Held while a link changes."""
+        """A thread holds this while it changes a link."""
         with explained(f"read {self.directory}"):
             self._shown = self._links.all()
-            """The content of each link."""
+            """This maps each link to its content."""
             keys = self._history.keys()
             self._limited = {
                 link: ""
                 for link in self._shown
                 if key_of(link) in keys and self._history.is_limited(link)
             }
-            """The reference of each link that has a limit; empty until the trackers name it."""
+            """This maps each paced link to its reference, or to "" until the trackers answer."""
         self._orphans = keys - set(map(key_of, self._shown))
-        """The keys of histories that may have no link."""
+        """The histories with these keys may have no link."""
         self._unrecorded: dict[str, str] = {}
-        """The references of the links whose history is behind."""
+        """This maps each link whose history is out of date to its reference."""
         self._unbound: dict[str, tuple[str, FileRecord]] = {}
-        """For a link that has gone back: the binding that the disk has not taken."""
+        """These links have gone back, and their bindings are not on disk yet."""
         self._placed: dict[str, str] = {}
-        """The link of each reference that the trackers place here."""
-        self._turns: dict[str, object] = {}
-        """The last call of :meth:`switch` for each link."""
+        """This maps each reference that the trackers place here to its link."""
+        self._calls: dict[str, object] = {}
+        """This identifies the latest call of :meth:`switch` for each link."""
         self._surplus = set[str]()
-        """Links that are to go."""
+        """These links are no longer placed, and must be removed."""
         self._unplaced = set[str]()
         self._problems: dict[str, str] = {}
         self._warned: dict[object, str] = {}
         self._prune_at_s = -math.inf
         self._rounds = (
-            (_Round(lambda: sorted(self._problems), self._look_at_link), OTHERS_A_TURN),
-            (_Round(lambda: sorted(self._shown), self._look_at_link), LINKS_A_TURN),
-            (_Round(self._all_versions, self._look_at_version), OTHERS_A_TURN),
+            (_Round(lambda: sorted(self._problems), self._look_at_link), OTHERS_A_PASS),
+            (_Round(lambda: sorted(self._shown), self._look_at_link), LINKS_A_PASS),
+            (_Round(self._all_versions, self._look_at_version), OTHERS_A_PASS),
         )
 
     # -- one name ---------------------------------------------------------------------------------
 
     def prepare(self, reference: str, record: FileRecord) -> None:
-        """Make a version and its path durable. Jobs still get what they got.
+        """Make a version and its path durable. The link does not move.
 
         Raises :class:`NotFound` unless the store has all of it, and :class:`LocalError`.
         """
@@ -149,23 +156,23 @@ class PlacedPaths:
         self._versions.secure(record.content)
 
     def switch(self, reference: str, record: FileRecord, *, back: bool = False) -> None:
-        """Let jobs get this version, newer or older: by its link and by its name, also without
-        trackers and after a power cut. Raises as :meth:`prepare`, which it includes.
+        """Move the link and the binding to this version, whether it is newer or older.
 
-        It also raises if a later call overtakes it: one that switches the name or takes it away.
+        This includes :meth:`prepare`, and raises the same errors. It also raises if a later call
+        switches or removes the name before this one has moved the link.
 
-        ``back``: it is a return or a rollback. To one of the link's last versions, that needs no
-        room on the disk.
+        ``back`` marks a return or a rollback. That needs no room on the disk if it leads to one of
+        the link's last versions.
         """
-        link, turn = link_of(reference), object()
+        link, call = link_of(reference), object()
         with self._lock:
-            self._turns[link] = turn
+            self._calls[link] = call
             before = self._shown.get(link)
         self.prepare(reference, record)
         if before is not None and before != record.content:
             self._versions.date_after(record.content, before)
         with self._lock, explained(f"switch the path of {reference}"):
-            if self._turns.get(link) is not turn:
+            if self._calls.get(link) is not call:
                 raise LocalError(f"{reference} has changed while v{record.version} was prepared")
             if back:
                 self._go_back(link, reference, record)
@@ -229,25 +236,25 @@ class PlacedPaths:
         self._show(link, content)
 
     def current(self, reference: str) -> bytes | None:
-        """The content that its link leads to."""
+        """Return the content that the link of ``reference`` leads to."""
         try:
             return self._shown.get(link_of(reference))
         except BadRequest:  # switching it gives the reason
             return None
 
     def record(self, reference: str) -> FileRecord | None:
-        """The version that its link leads to. Raises :class:`LocalError`."""
+        """Return the version that the reference's link leads to. Raises :class:`LocalError`."""
         content = self.current(reference)
         if content is None:
             return None
         return self._bindings.version_of(reference, content, self._cluster())
 
     def path_of(self, content: bytes) -> Path:
-        """Where a prepared version is. The path never changes."""
+        """Return the path of a prepared version. The path never changes."""
         return self.directory / VERSIONS / content.hex()
 
     def problem(self, reference: str) -> str | None:
-        """Why its link is of no use now, as far as :meth:`tend` has found."""
+        """Return why the link of ``reference`` is broken, if :meth:`tend` has found it so."""
         return self._problems.get(link_of(reference)) if self._problems else None
 
     def _show(self, link: str, content: bytes) -> None:
@@ -260,11 +267,11 @@ class PlacedPaths:
     # -- all names --------------------------------------------------------------------------------
 
     def contents(self) -> set[bytes]:
-        """Those that links lead to. They must stay in the store."""
+        """Return the contents that links lead to. They must stay in the store."""
         return set(self._shown.copy().values())
 
     def retain(self, references: Collection[str]) -> None:
-        """The trackers place these here, and the links of others go. Raises nothing."""
+        """Keep the links of these references, and remove all others. This raises nothing."""
         with self._lock:
             before, self._placed = self._placed, {}
             for reference in references:
@@ -272,14 +279,14 @@ class PlacedPaths:
                     self._placed[reference] = before.get(reference) or link_of(reference)
             self._unplaced.update(before.keys() - self._placed.keys())
             links = set(self._placed.values())
-            self._turns = {link: turn for link, turn in self._turns.items() if link in links}
+            self._calls = {link: call for link, call in self._calls.items() if link in links}
             self._surplus = self._shown.keys() - links
             self._remove_surplus()
             self._remove_orphans()
 
     def limit(self, references: Collection[str]) -> None:
-        """These placed references have a limit, so jobs get what their links give. Raises nothing:
-        :meth:`tend` repeats what has failed."""
+        """Record that these references are paced, so that jobs get the versions of their links.
+        This raises nothing, because :meth:`tend` repeats what has failed."""
         with self._lock:
             before, self._limited = self._limited, {}
             for reference in references:
@@ -290,7 +297,7 @@ class PlacedPaths:
             self._catch_up()
 
     def _catch_up(self) -> None:
-        """Write what is due for the links that exist."""
+        """Write the histories and bindings that existing links still lack."""
         for link in sorted({*self._unrecorded, *self._unbound}):
             try:
                 with explained(f"record the versions of the path {link}"):
@@ -333,9 +340,12 @@ class PlacedPaths:
 
     # -- what others do to the paths --------------------------------------------------------------
 
-    def tend(self, now_s: float) -> float:
-        """A step that looks at a few links and paths, and mends them. Raises
-        :class:`LocalError`."""
+    def tend(self, now_s: float, wakeups: Wakeups | None = None) -> float:
+        """Check and repair a few links and paths, and return the time until the next pass.
+
+        This wakes the reconciler if a :meth:`problem` has begun or ended. Raises
+        :class:`LocalError`.
+        """
         before = self._problems.copy()
         try:
             with self._lock:
@@ -348,16 +358,16 @@ class PlacedPaths:
                 self._warn(None, error)
             looks = sum(one.advance(looks) for one, looks in self._rounds)
         finally:
-            if self._problems != before:
-                self.on_change()
+            if wakeups is not None and self._problems != before:
+                wakeups.reconciler.set()
         if now_s >= self._prune_at_s:
             self._prune_at_s = now_s + PRUNE_S
             self._bindings.prune()
         self._ask_unplaced()
-        return LOOK_S * max(looks / (LINKS_A_TURN + 2 * OTHERS_A_TURN), 1)
+        return LOOK_S * max(looks / (LINKS_A_PASS + 2 * OTHERS_A_PASS), 1)
 
     def _prepare_directory(self) -> None:
-        """Somebody may have deleted it."""
+        """Create the directory again if another process has deleted it."""
         with self._lock:
             prepare(self._store.directory, self.directory, self._readers, self._store.disk)
 
@@ -385,7 +395,7 @@ class PlacedPaths:
         return entries
 
     def _all_versions(self) -> list[bytes | None]:
-        """None stands for one that a link leads to, so that a long list lasts for many turns."""
+        """List the versions to check. A linked one is None, and only makes the cycle longer."""
         linked, found = self.contents(), self._versions.all()
         return [*sorted(found - linked), *(None for _ in found & linked)]
 
@@ -408,7 +418,7 @@ class PlacedPaths:
             _log.warning("%s", error)
 
     def _ask_unplaced(self) -> None:
-        """Until the trackers fail to answer: each such call takes its whole time."""
+        """Look up the unplaced references. Stop at an outage, where each call would time out."""
         while self._unplaced:
             with self._lock:
                 reference = self._unplaced.pop()

@@ -1,21 +1,27 @@
-"""Decides what an agent does next for each name, and what it keeps. Pure.
+"""Decides what an agent does next for each duty, and what its store must keep.
+
+Assignments change, tasks fail and other processes change the store, in any order. So the agent
+follows no script. In each pass the reconciler describes the host as an :class:`Observed`, and
+:func:`plan` derives all remaining work from that. The few facts that the host cannot show pass from
+one plan to the next as a :class:`Memory`. This module is pure.
 
 Rules
 -----
-* A placed name is ready once its path has switched, a kept version once its content is durable.
-* A name that needs a turn is only fetched and prepared here (:mod:`peer.agent.switching`).
-* What is placed here is never evicted. An old version of a name counts as placed until the new one
-  is here, so there is always one that can be used.
-* Nothing is removed because it is no longer placed: it goes when its room is needed. So a tag can
-  be moved back without a fetch.
-* A failed task is tried again after a growing pause, and at once when its cause may have gone.
-* A fetch that slow or absent trackers have ended is delayed. It is not reported as failed.
-* A fetch without a source, or with a slow one, keeps no other fetch waiting.
+* A placed name is ready once its link has switched. A kept version is ready once it is durable.
+* If a name needs a turn, the plan only fetches and prepares its version.
+  :mod:`peer.agent.switching` decides the rest.
+* The store never evicts a placed version. The old version of a name counts as placed until the new
+  one is here, so jobs always have a version to use.
+* A version that is no longer placed stays until the store needs its room. So a tag can move back
+  without a fetch.
+* A failed task is retried after a growing pause, or at once when its cause may have gone.
+* If slow or absent trackers end a fetch, the fetch is delayed and is not reported as failed.
+* A fetch that has no source, or a slow one, keeps no other fetch waiting.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Iterable, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence, Set
 from dataclasses import field, replace
 from enum import Enum, auto
 from typing import Final, NamedTuple, Protocol
@@ -32,37 +38,37 @@ from tracker_raft.support.structs import dataclass
 RETRY_MIN_S: Final = 5.0
 RETRY_MAX_S: Final = 60.0
 LOCAL_RETRY_S: Final = 10.0
-"""At most between two attempts that this host itself lets fail."""
+"""A task that failed through a fault of this host is retried within this time."""
 DELAY_S: Final = 2.0
-"""Until a fetch begins again that the trackers have held up."""
+"""A fetch that the trackers have held up begins again after this time."""
 AT_ONCE_MAX: Final = 4
-"""Assigned contents fetched at a time. What programs of this host ask for does not wait."""
+"""The agent fetches this many assigned contents at once. Local programs do not wait for them."""
 SILENT_AFTER_S: Final = 0.25
-"""A fetch that has no peer after this time leaves its place to another one."""
+"""A fetch that has no peer after this time no longer counts against :data:`AT_ONCE_MAX`."""
 GIVE_WAY_S: Final = 2.0
-"""After this time it fails, if all places are taken and others may not have been tried yet."""
+"""Such a fetch fails after this time if all slots are taken and others may be waiting for one."""
 SLOW_AFTER_S: Final = 30.0
 SLOW_BYTES_S: Final = 1_000_000
-"""A fetch that is slower after this time leaves the link to others."""
+"""A fetch below this rate after :data:`SLOW_AFTER_S` no longer counts against the limit either."""
 SLOW_MAX: Final = 28
-"""Slow and silent ones beside the others. Programs of this host need some places too."""
+"""This many slow or silent fetches may run beside the others. Local programs need slots too."""
 WRITES_MAX: Final = 8
-"""Syncs and switches at a time."""
+"""This many syncs, preparations and switches may run at once."""
 
 
 class Duty(NamedTuple):
-    """One assignment that has a version, and what this host makes of its signature."""
+    """Describes one assigned version, and whether this host accepts its signature."""
 
     reference: str
     record: FileRecord
     is_placed: bool
-    """Else the version is kept."""
+    """If this is false, the host only keeps a copy of the version."""
     mark: bytes
-    """Its :func:`~tracker_raft.protocol.copies.ready_mark`."""
+    """This is its :func:`~tracker_raft.protocol.copies.ready_mark`."""
     refusal: str = ""
-    """Why it is not accepted."""
+    """This says why the host refuses the version. It is empty if the host accepts it."""
     has_link: bool = True
-    """False: it is preheated beside a rollout with a limit, which no link may run ahead of."""
+    """This is false for a preheat beside a paced rollout, because no link may run ahead of that."""
 
 
 class Action(Enum):
@@ -76,7 +82,7 @@ class Task(NamedTuple):
     action: Action
     content: bytes
     reference: str = ""
-    """Of a preparation or a switch."""
+    """Only a preparation or a switch has a reference and a mark."""
     mark: bytes = b""
 
 
@@ -86,7 +92,7 @@ class Failure:
     retries: int
     retry_at_s: float
     is_delay: bool = False
-    """Only the trackers were late, so it is not reported."""
+    """If this is true, only the trackers were late, and the agent reports no failure."""
 
     def report(self, content: bytes) -> AgentReport:
         return failure_report(content, self.reason, self.retries)
@@ -98,26 +104,26 @@ def failure_after(before: Failure | None, reason: str, now_s: float) -> Failure:
 
 
 def delay_after(before: Failure | None, now_s: float) -> Failure:
-    """After an attempt that the trackers have held up. An earlier failure stands as it was."""
+    """Postpone a task that the trackers have held up. An earlier failure keeps its reason."""
     return replace(before or Failure("", 0, 0.0, is_delay=True), retry_at_s=now_s + DELAY_S)
 
 
 class Running(NamedTuple):
-    """A task that has begun."""
+    """Describes a task that has begun and has not ended."""
 
     age_s: float
     moment: Progress | None = None
-    """Of a fetch."""
+    """This is the current progress of a fetch. Other tasks have none."""
 
     @property
     def is_silent(self) -> bool:
-        """Whether it is a fetch that gets nothing from anybody."""
+        """Return whether this is a fetch that has no peer and receives nothing."""
         one = self.moment
         return one is not None and one.phase == "fetching" and not (one.peers or one.rate_bytes_s)
 
     @property
     def is_idle(self) -> bool:
-        """Whether it is a fetch that keeps neither the link nor the disk busy."""
+        """Return whether this is a fetch that keeps neither the network nor the disk busy."""
         if self.moment is None or self.age_s < SILENT_AFTER_S:
             return False
         is_stuck = self.age_s >= GIVE_WAY_S and not self.moment.rate_bytes_s
@@ -125,42 +131,93 @@ class Running(NamedTuple):
         return self.is_silent or is_slow or (is_stuck and self.moment.phase == "fetching")
 
 
+class Unfinished(Protocol):
+    """Describes a content of which the store has only a part.
+    :class:`peer.store.StoredContent` implements it."""
+
+    @property
+    def names(self) -> Sequence[str]: ...
+
+    @property
+    def pinned(self) -> bool: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Memory:
+    """Holds what the agent knows from earlier passes. Each plan drops what is no longer true."""
+
+    switched: Mapping[str, bytes] = field(default_factory=dict)
+    """This maps each reference to the mark of the duty for which its link was switched."""
+    prepared: frozenset[bytes] = frozenset()
+    """The versions of the duties with these marks are durable and have paths."""
+    repairs: Mapping[bytes, str] = field(default_factory=dict)
+    """The agent fetches these damaged, lost or pinned contents, even without a duty. Each maps to
+    one of its names, or to an empty string."""
+    lost: frozenset[bytes] = frozenset()
+    """These contents have left the store before their names have switched away from them."""
+    unpublished: frozenset[bytes] = frozenset()
+    """The trackers no longer know these damaged or lost contents, so only a pin gets one
+    repaired."""
+
+    def after_success(self, task: Task) -> Memory:
+        if task.action is Action.SWITCH:
+            return replace(self, switched={**self.switched, task.reference: task.mark})
+        if task.action is Action.PREPARE:
+            return replace(self, prepared=self.prepared | {task.mark})
+        return self
+
+    def after_not_found(self, content: bytes) -> Memory:
+        return replace(self, unpublished=self.unpublished | {content})
+
+
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that a plan depends on."""
+    """Holds everything that a plan depends on."""
 
     now_s: float = 0.0
     duties: Sequence[Duty] = ()
+    memory: Memory = field(default_factory=Memory)
     stored: Container[bytes] = ()
     durable: Container[bytes] = ()
-    repairs: Mapping[bytes, str] = field(default_factory=dict)
-    """The contents that are damaged, or lost while still in use, each with a name."""
-    switched: Container[bytes] = ()
-    """The marks of the duties whose paths lead to their versions."""
+    unfinished: Mapping[bytes, Unfinished] = field(default_factory=dict)
+    damaged: Set[bytes] = frozenset()
+    """These unfinished contents were whole once."""
+    links: Mapping[str, bytes | None] = field(default_factory=dict)
+    """This maps each switched reference to the content of its link. Broken links are left out."""
+    held: Container[bytes] = ()
+    """The duties with these marks need a turn before their links may move."""
+    in_use: Mapping[bytes, Collection[bytes]] = field(default_factory=dict)
+    """This maps the mark of each held duty to the contents that its name runs or may return to."""
     obstacles: Mapping[bytes, str] = field(default_factory=dict)
-    """Why stored contents do not count as copies."""
+    """This says why stored contents do not count as copies."""
+    excused: Collection[bytes] = ()
+    """These contents are left out of the obstacles only because the trackers had an outage."""
     running: Mapping[Task, Running] = field(default_factory=dict)
     failures: Mapping[Task, Failure] = field(default_factory=dict)
-    held: Container[bytes] = ()
-    """The marks of the duties whose paths only a turn may switch."""
-    prepared: Container[bytes] = ()
-    """The marks of the duties whose versions are durable, and have paths."""
+    succeeded: Container[Task] = ()
+    """These tasks have succeeded since the last pass."""
 
 
 @dataclass(slots=True)
 class Plan:
+    """Holds everything that the reconciler does and reports in one pass."""
+
     needed: dict[Task, str] = field(default_factory=dict)
-    """All that is left to do, each with a name. Other tasks are dropped."""
+    """These tasks are left to do, and each maps to a name. The reconciler drops other fetches."""
     begin: list[Task] = field(default_factory=list)
     give_way: list[Task] = field(default_factory=list)
-    """Fetches that fail now, for lack of a source."""
+    """These fetches fail now, because they have no source and others need their slots."""
     ready: dict[bytes, bytes] = field(default_factory=dict)
-    """The marks of the placed names that a job gets now, each with its content."""
+    """This maps the mark of each placed name that jobs can use now to its content."""
     reports: list[AgentReport] = field(default_factory=list)
+    memory: Memory = field(default_factory=Memory)
+    """The next pass starts from this."""
+    is_settled: bool = False
+    """If this is true, the plan stays the same until something on the host changes."""
 
 
 def is_staged(record: FileRecord) -> bool:
-    """Whether it is signed as a version that may never be published."""
+    """Return whether the record is signed as a staged version, which may never be published."""
     return time_of(record.signature) == STAGED_AT_MS
 
 
@@ -168,45 +225,92 @@ def preparation(duty: Duty) -> Task:
     return Task(Action.PREPARE, duty.record.content, duty.reference, duty.mark)
 
 
-def task_for(duty: Duty, seen: Observed) -> Task | None:
-    """The next step for one accepted name. None: it is done, or waits for its turn."""
+def preparable(
+    duties: Iterable[Duty], stored: Container[bytes], failures: Container[Task]
+) -> frozenset[bytes]:
+    """Return the marks of the placed duties that are stored, unless their preparation failed."""
+    here = (one for one in duties if one.is_placed and one.record.content in stored)
+    return frozenset(one.mark for one in here if preparation(one) not in failures)
+
+
+def _remember(seen: Observed) -> Memory:
+    """Drop from the memory what the host no longer confirms, and choose the repairs."""
+    before = seen.memory
+    # An old version is repaired only once the new one is here: the store may lack room for both.
+    here = [one for one in seen.duties if one.record.content in seen.stored]
+    in_use = (content for one in here for content in seen.in_use.get(one.mark, ()))
+    missing = frozenset(content for content in in_use if content not in seen.stored)
+    lost = missing.difference(seen.damaged)
+    unpublished = before.unpublished & missing.union(seen.damaged)
+    repairs = dict.fromkeys(sorted(lost - unpublished), "") | {
+        content: one.names[0] if one.names else ""
+        for content, one in seen.unfinished.items()
+        if one.pinned or (content in seen.damaged and content not in unpublished)
+    }
+    switched = {
+        one.reference: one.mark
+        for one in here
+        if before.switched.get(one.reference) == one.mark
+        and seen.links.get(one.reference) == one.record.content
+    }
+    return Memory(
+        switched=switched,
+        prepared=before.prepared & preparable(seen.duties, seen.stored, seen.failures),
+        repairs=repairs,
+        lost=lost,
+        unpublished=unpublished,
+    )
+
+
+def _task_for(
+    duty: Duty, seen: Observed, *, prepared: Container[bytes], switched: Container[bytes]
+) -> Task | None:
+    """Return the next task of an accepted duty, or None if it is done or waits for its turn."""
     content = duty.record.content
     if content not in seen.stored:
         return Task(Action.FETCH, content)
     if duty.is_placed and duty.mark in seen.held:
-        return None if duty.mark in seen.prepared else preparation(duty)
-    if duty.is_placed and duty.has_link and duty.mark not in seen.switched:
+        return None if duty.mark in prepared else preparation(duty)
+    if duty.is_placed and duty.has_link and duty.mark not in switched:
         return Task(Action.SWITCH, content, duty.reference, duty.mark)
     return None if content in seen.durable else Task(Action.SYNC, content)
 
 
 def plan(seen: Observed) -> Plan:
-    """What to begin, what to end and what to report."""
+    """Decide which tasks begin and end, what the agent reports, and what it remembers."""
+    memory = _remember(seen)
+    switched = set(memory.switched.values())
     result, failed = Plan(), dict[bytes, AgentReport]()
     for duty in seen.duties:
         content = duty.record.content
         if duty.refusal:
             failed.setdefault(content, failure_report(content, duty.refusal))
-        elif (task := task_for(duty, seen)) is not None:
+        elif task := _task_for(duty, seen, prepared=memory.prepared, switched=switched):
             result.needed.setdefault(task, duty.reference)
         else:
             if duty.is_placed and duty.mark not in seen.held:
                 result.ready[duty.mark] = content
             if content in seen.obstacles:
                 failed[content] = failure_report(content, seen.obstacles[content])
-    # A report names a content. That has not failed while it is on its way under another name.
+    # A report names a content, and a content has not failed while another name still works on it.
     for task in result.needed:
         failed.pop(task.content, None)
     assigned = {task.content for task in result.needed}
-    for content, name in seen.repairs.items():
+    for content, name in memory.repairs.items():
         result.needed.setdefault(Task(Action.FETCH, content), name)
     _schedule(seen, result)
+    # Without a pause, a task that succeeds and does not help would be repeated in a tight loop.
+    result.begin = [task for task in result.begin if task not in seen.succeeded]
+    moving = {task.reference for task in result.begin if task.action is Action.SWITCH}
+    staying = {name: mark for name, mark in memory.switched.items() if name not in moving}
+    result.memory = replace(memory, switched=staying)
+    result.is_settled = not result.needed and not seen.excused
     result.reports = _reports(seen, [t for t in result.needed if t.content in assigned], failed)
     return result
 
 
 def _schedule(seen: Observed, into: Plan) -> None:
-    """New tasks come first, then those that have waited longest."""
+    """Choose the tasks that begin. New ones come first, then those that have waited longest."""
     waiting = [task for task in into.needed if task not in seen.running]
     again = [t for t in waiting if t in seen.failures and seen.failures[t].retry_at_s <= seen.now_s]
     again.sort(key=lambda task: seen.failures[task].retry_at_s)
@@ -233,7 +337,7 @@ def _schedule(seen: Observed, into: Plan) -> None:
 def _reports(
     seen: Observed, tasks: Iterable[Task], failed: dict[bytes, AgentReport]
 ) -> list[AgentReport]:
-    """A failure is reported until the next attempt gets somewhere."""
+    """Build the reports. A failure stays in them until the next attempt receives data."""
     fetching = list[AgentReport]()
     for task in tasks:
         failure, running = seen.failures.get(task), seen.running.get(task)
@@ -248,7 +352,7 @@ def _reports(
 
 
 class StoredName(Protocol):
-    """A content in the store. :class:`peer.store.StoredContent` implements it."""
+    """Describes a content in the store. :class:`peer.store.StoredContent` implements it."""
 
     @property
     def names(self) -> Collection[str]: ...
@@ -257,8 +361,8 @@ class StoredName(Protocol):
 def to_keep(
     assigned: Mapping[str, bytes], stored: Mapping[bytes, StoredName], before: Iterable[bytes]
 ) -> set[bytes]:
-    """The contents that count as placed here. ``assigned``: by name, as they were placed.
-    ``before``: those that counted until now."""
+    """Return the contents that count as placed here. ``assigned`` maps each placed reference to its
+    content, and ``before`` has the contents that counted until now."""
     missing = {name for name, content in assigned.items() if content not in stored}
     old = {one for one in before if one in stored and missing.intersection(stored[one].names)}
     return old.union(assigned.values())

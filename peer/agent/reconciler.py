@@ -1,13 +1,18 @@
-"""Brings the store and the paths in line with the assignments: observe, plan, act, report.
+"""Brings the store and the links in line with the assignments.
 
-:mod:`peer.agent.plan` decides. Whatever can take long or can fail is a task of its own, so the
-failure of one name holds up no other name and no report.
+A host has many names, and any of them can be slow or can fail. None may hold up another name or a
+report. So one loop makes short passes, and everything that can block runs as a task beside it.
+
+A pass (:meth:`Reconciler._step`) collects the results of ended tasks, observes the host, and lets
+:mod:`peer.agent.plan` decide. Then it starts and drops tasks, and passes on the reports. Names that
+need a turn take their steps in :mod:`peer.agent.switches`, within the same pass.
 """
 
 from __future__ import annotations
 
 import logging
 import math
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
@@ -27,6 +32,7 @@ from peer.agent.plan import (
     Action,
     Duty,
     Failure,
+    Memory,
     Observed,
     Plan,
     Running,
@@ -34,12 +40,13 @@ from peer.agent.plan import (
     delay_after,
     failure_after,
     plan,
-    preparation,
+    preparable,
     to_keep,
 )
 from peer.agent.reports import failure_report, has_grown
 from peer.agent.serving import StoreServing
 from peer.agent.switches import Switches, Versions
+from peer.agent.wakeups import Wakeups
 from peer.store import ContentStore, Snapshot
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
@@ -52,9 +59,9 @@ from tracker_raft.protocol.placed_repos import mark_of
 from tracker_raft.support.structs import dataclass
 
 LOOK_S: Final = 2.0
-"""Between two looks at the store, which other processes change too."""
+"""An idle loop polls the store at this interval, because other processes change it too."""
 PROGRESS_S: Final = 1.0
-"""Between two looks at running tasks."""
+"""The loop reads the progress of running tasks at this interval."""
 NO_MIRROR: Final = "this agent has no mirror; start it with --hf"
 NO_SOURCE: Final = f"{NO_PEER} serves this version; the agent fetches others first and retries"
 
@@ -70,7 +77,7 @@ class _Begun:
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """What the reconciler observes and acts on."""
+    """Holds the parts that the reconciler observes and acts on."""
 
     store: ContentStore
     trackers: Trackers
@@ -85,45 +92,37 @@ class Parts:
 
 
 class Reconciler:
-    """A loop of ``scope``. Other threads call only :meth:`assign` and :meth:`changed`."""
+    """Runs as a loop of ``scope``. Other threads only call :meth:`assign` or set its wake-up."""
 
-    def __init__(self, scope: Scope, parts: Parts, on_event: Callable[[str], object]) -> None:
-        self._scope, self._parts, self._on_event = scope, parts, on_event
+    def __init__(
+        self, scope: Scope, parts: Parts, wakeups: Wakeups, on_event: Callable[[str], object]
+    ) -> None:
+        self._scope, self._parts, self._wakeups, self._on_event = scope, parts, wakeups, on_event
         self._assigned: Assigned | None = None
-        """None: the trackers have not said."""
+        """This is None until the trackers have answered."""
         self._acted_on: Assigned | None = None
         self._begun: dict[Task, _Begun] = {}
         self._failures: dict[Task, Failure] = {}
-        self._switched: dict[str, bytes] = {}
-        """The mark of the duty that the path of each reference was switched for."""
-        self._prepared = set[bytes]()
-        """The marks of the duties whose versions were prepared for a turn."""
+        self._memory = Memory()
+        self._not_found = deque[bytes]()
+        """Lookup tasks append the contents that the trackers no longer know."""
         self._retained: frozenset[str] | None = None
         self._protected: set[bytes] | None = None
-        self._has_changed = True
-        self._repairs: Mapping[bytes, str] = {}
-        self._forgotten: set[bytes] = set()
-        """Damaged or lost contents that have no name any more, and are not repaired."""
-        self._lost = set[bytes]()
-        """The versions that have left the store before their names have switched away."""
         self._problems: dict[str, str] = {}
+        """This maps each action of a pass that is failing to its error."""
         self._revision: int | None = None
-        """Of the store, if the last turn left nothing to do."""
+        """This is the store's revision if the last pass left nothing to do, and otherwise None."""
         self._room_bytes, self._room_at_s = 0, -math.inf
-        self._loop = scope.every("agent-reconciler", self._step, first_s=None)
+        wakeups.reconciler.attach(scope.every("agent-reconciler", self._step, first_s=None))
 
     def assign(self, assigned: Assigned) -> None:
         if assigned != self._assigned:
             self._assigned = assigned
-            self.changed()
-
-    def changed(self) -> None:
-        """Something that it observes has changed."""
-        self._has_changed = True
-        self._loop.wake()
+            self._wakeups.reconciler.set()
 
     def _step(self, now_s: float) -> float:
-        has_changed, self._has_changed = self._has_changed, False
+        """Make one pass, and return the time until the next one."""
+        has_changed = self._wakeups.reconciler.take()
         revision, self._revision = self._revision, None
         assigned, parts = self._assigned, self._parts
         duties = () if assigned is None else assigned.duties
@@ -144,22 +143,22 @@ class Reconciler:
         self._problems.pop("read the store", None)
         self._look_at_room(now_s)
         parts.switches.step(assigned, self._versions(duties, snapshot), now_s)
-        decided = plan(self._observe(assigned, snapshot, now_s))
+        self._collect_lookups()
+        decided = plan(self._observe(duties, snapshot, succeeded, now_s))
+        self._memory = decided.memory
         with self._trying("protect the placed versions"):
             self._protect(assigned, snapshot)
-        # Without a pause, a task that does not help would be repeated for ever.
-        decided.begin = [task for task in decided.begin if task not in succeeded]
         self._act(decided, {one.mark: one for one in duties}, now_s)
         self._report(assigned, decided)
-        if not decided.needed and not self._problems and parts.switches.is_idle:
+        if decided.is_settled and not self._problems and parts.switches.is_idle:
             self._revision = snapshot.revision
         are_waiting = self._begun and len(decided.needed) > len(self._begun)
         return SILENT_AFTER_S if are_waiting else PROGRESS_S if self._begun else LOOK_S
 
-    # -- observe ----------------------------------------------------------------------------------
+    # -- collect ----------------------------------------------------------------------------------
 
     def _collect(self, now_s: float) -> set[Task]:
-        """Take note of the tasks that have ended. Returns those that have succeeded."""
+        """Record the results of the tasks that have ended, and return those that succeeded."""
         succeeded = set[Task]()
         for task in [task for task, one in self._begun.items() if one.done.done()]:
             error = self._begun[task].done.exception()
@@ -175,17 +174,18 @@ class Reconciler:
                 continue
             self._failures.pop(task, None)
             succeeded.add(task)
-            if task.action is Action.SWITCH:
-                self._switched[task.reference] = task.mark
-            elif task.action is Action.PREPARE:
-                self._prepared.add(task.mark)
+            self._memory = self._memory.after_success(task)
         if succeeded:
-            self._parts.copies.changed()
+            self._wakeups.copies.set()
         return succeeded
 
+    def _collect_lookups(self) -> None:
+        while self._not_found:
+            self._memory = self._memory.after_not_found(self._not_found.popleft())
+
     def _is_delayed(self, task: Task, error: BaseException, now_s: float) -> bool:
-        """Whether the trackers have ended a fetch. Without their answers it may have lacked peers
-        or a ticket, or its source may have lacked a lease."""
+        """Return whether an outage of the trackers has ended a fetch. Without their answers, it may
+        have lacked peers or a ticket, or its source may have lacked a lease."""
         if task.action is not Action.FETCH:
             return False
         if isinstance(error, NoSource):
@@ -193,25 +193,18 @@ class Reconciler:
             return had_outage(self._parts.trackers, min(age_s, LEASE_S))
         return is_outage(error)
 
-    def _obstacles(self) -> dict[bytes, str]:
-        parts, found = self._parts, self._parts.copies.obstacles()
-        if UNLISTED in found.values() and had_outage(parts.trackers, UNLISTED_S):
-            found = {content: why for content, why in found.items() if why != UNLISTED}
-            self._has_changed = True  # it counts again once the trackers have answered for a while
-        return found | parts.serving.obstacles()
-
     def _fail(self, task: Task, error: BaseException, now_s: float) -> None:
-        before = self._failures.get(task)
+        before, memory = self._failures.get(task), self._memory
         failure = failure_after(before, str(error), now_s)
         if isinstance(error, LocalError):  # others may make room, or mend the disk, at any time
             failure = replace(failure, retry_at_s=min(failure.retry_at_s, now_s + LOCAL_RETRY_S))
-        if task.action is not Action.FETCH:  # a fetch says so itself
+        if task.action is not Action.FETCH:  # a fetch logs its own failure
             if before is None or before.reason != failure.reason:
                 self._on_event(f"{task.reference or f'content {task.content.hex()[:16]}'}: {error}")
-        elif isinstance(error, NoSource) and task.content in self._repairs.keys() - self._lost:
+        elif isinstance(error, NoSource) and task.content in memory.repairs.keys() - memory.lost:
             # Only a running fetch serves the good pieces, which another damaged copy may need.
             failure = replace(failure, retry_at_s=now_s + SILENT_AFTER_S)
-        if task.content in self._repairs:
+        if task.content in memory.repairs:
             with self._trying("look up a damaged version"):
                 self._scope.spawn("agent-lookup", partial(self._look_up, task.content))
         self._failures[task] = failure
@@ -220,9 +213,10 @@ class Reconciler:
         try:
             self._parts.trackers.lookup(content, deadline_s=CALL_S)
         except NotFound:
-            self._forgotten.add(content)
+            self._not_found.append(content)
 
     def _look_at_room(self, now_s: float) -> None:
+        """Retry the failed tasks at once if the store has gained room."""
         if self._failures and now_s >= self._room_at_s:
             with self._trying("measure the room in the store"):
                 before, self._room_bytes = self._room_bytes, self._parts.store.room_bytes()
@@ -236,55 +230,53 @@ class Reconciler:
     def _retry_now(self) -> None:
         self._failures = {t: replace(one, retry_at_s=0.0) for t, one in self._failures.items()}
 
-    def _versions(self, duties: Sequence[Duty], snapshot: Snapshot) -> Versions:
-        here = [one for one in duties if one.is_placed and one.record.content in snapshot.stored]
-        stored = {one.mark for one in here if preparation(one) not in self._failures}
-        self._prepared &= stored
-        return Versions(stored, self._prepared)
+    # -- observe: these methods only read ---------------------------------------------------------
 
-    def _observe(self, assigned: Assigned | None, snapshot: Snapshot, now_s: float) -> Observed:
-        parts, duties = self._parts, () if assigned is None else assigned.duties
-        # The new version comes first, because the store may lack the room for both.
-        here = (one for one in duties if one.record.content in snapshot.stored)
-        left = (parts.switches.left_by(o.reference) for o in here if o.mark in parts.switches.held)
-        missing = {content for some in left for content in some if content not in snapshot.stored}
-        self._lost = missing.difference(snapshot.damaged)
-        self._forgotten.intersection_update(missing.union(snapshot.damaged))
-        self._repairs = dict.fromkeys(sorted(self._lost - self._forgotten), "") | {
-            content: "".join(one.names[:1])
-            for content, one in snapshot.unfinished.items()
-            if one.pinned or (content in snapshot.damaged and content not in self._forgotten)
-        }
-        self._switched = {
-            one.reference: one.mark
-            for one in duties
-            if self._switched.get(one.reference) == one.mark
-            and one.record.content in snapshot.stored
-            and parts.paths.current(one.reference) == one.record.content
-            and parts.paths.problem(one.reference) is None
-        }
+    def _versions(self, duties: Sequence[Duty], snapshot: Snapshot) -> Versions:
+        stored = preparable(duties, snapshot.stored, self._failures)
+        return Versions(stored=stored, prepared=self._memory.prepared & stored)
+
+    def _observe(
+        self, duties: Sequence[Duty], snapshot: Snapshot, succeeded: set[Task], now_s: float
+    ) -> Observed:
+        parts = self._parts
+        paths, switches = parts.paths, parts.switches
+        intact = (name for name in self._memory.switched if paths.problem(name) is None)
+        held = (one for one in duties if one.mark in switches.held)
+        uncounted = parts.copies.obstacles()
+        excused = self._excused(uncounted)
+        obstacles = {content: why for content, why in uncounted.items() if content not in excused}
         running = {
             task: Running(now_s - one.at_s, None if one.fetch is None else one.fetch.moment)
             for task, one in self._begun.items()
         }
         return Observed(
-            now_s,
-            duties,
-            snapshot.stored,
-            snapshot.durable,
-            self._repairs,
-            set(self._switched.values()),
-            self._obstacles(),
-            running,
-            self._failures,
-            parts.switches.held,
-            self._prepared,
+            now_s=now_s,
+            duties=duties,
+            memory=self._memory,
+            stored=snapshot.stored,
+            durable=snapshot.durable,
+            unfinished=snapshot.unfinished,
+            damaged=snapshot.damaged,
+            links={name: paths.current(name) for name in intact},
+            held=switches.held,
+            in_use={one.mark: switches.left_by(one.reference) for one in held},
+            obstacles=obstacles | parts.serving.obstacles(),
+            excused=excused,
+            running=running,
+            failures=self._failures,
+            succeeded=succeeded,
         )
+
+    def _excused(self, obstacles: Mapping[bytes, str]) -> set[bytes]:
+        """Return the contents that may be unlisted only because the trackers had an outage."""
+        unlisted = {content for content, why in obstacles.items() if why == UNLISTED}
+        return unlisted if unlisted and had_outage(self._parts.trackers, UNLISTED_S) else set()
 
     # -- act --------------------------------------------------------------------------------------
 
     def _follow(self, assigned: Assigned | None) -> None:
-        """Pass new assignments on to the parts that have names of their own."""
+        """Pass new assignments on to the paths, and to the readers of origins."""
         if assigned is None:
             return
         parts, before = self._parts, self._acted_on
@@ -305,6 +297,7 @@ class Reconciler:
             self._acted_on = assigned
 
     def _protect(self, assigned: Assigned | None, snapshot: Snapshot) -> None:
+        """Tell the store which contents it must not evict."""
         if assigned is None:
             return
         before = self._protected
@@ -312,11 +305,11 @@ class Reconciler:
             before = {content for content, one in snapshot.stored.items() if one.placed}
         paths, switches = self._parts.paths, self._parts.switches
         duties = [one for one in assigned.duties if one.is_placed]
-        # A name that waits for a turn has its version. One that it has skipped or left may go.
+        # A name that waits for a turn keeps its linked version. Its other old versions may go.
         placed = {o.reference: o.record.content for o in duties if o.mark not in switches.held}
         keep = to_keep(placed, snapshot.stored, before).union(o.record.content for o in duties)
         keep |= paths.contents()
-        keep |= switches.contents()  # after the links: an entry is written before its link moves
+        keep |= switches.contents()  # read this last: the journal changes before a link moves
         for origins in self._origins():
             keep |= origins.contents()
         if keep != self._protected or "protect the placed versions" in self._problems:
@@ -342,7 +335,7 @@ class Reconciler:
                     self._fail(task, error, now_s)
             else:
                 self._begun[task] = begun
-                begun.done.add_done_callback(lambda _: self.changed())
+                begun.done.add_done_callback(lambda _: self._wakeups.reconciler.set())
 
     def _begin(self, task: Task, name: str, duties: Mapping[bytes, Duty], now_s: float) -> _Begun:
         if task.action is Action.FETCH:
@@ -353,7 +346,6 @@ class Reconciler:
         elif task.action is Action.PREPARE:
             work = partial(self._parts.paths.prepare, name, duties[task.mark].record)
         else:
-            self._switched.pop(name, None)
             work = partial(self._switch, name, duties[task.mark].record)
         return _Begun(self._scope.spawn("agent-write", work), now_s)
 
@@ -370,7 +362,8 @@ class Reconciler:
         paths.switch(reference, record)
         if (problem := paths.problem(reference)) is not None:
             raise LocalError(problem)
-        # It may have come by another name. This one tells which version a new one replaces.
+        # The content may have come under another name. The store must list it under this one too,
+        # so that the agent knows later which version a new one replaces.
         known = store.snapshot().stored.get(record.content)
         if known is not None and reference not in known.names:
             try:
@@ -402,7 +395,7 @@ class Reconciler:
 
     @contextmanager
     def _trying(self, what: str) -> Iterator[None]:
-        """The turn goes on if the block fails, and another turn follows."""
+        """Let the pass go on if the block fails. The next pass then tries again."""
         try:
             yield
         except P2PError as error:
@@ -419,6 +412,6 @@ class Reconciler:
 
 
 def _has_moved(before: Assigned, after: Assigned) -> bool:
-    """Whether a placed name has another version, which may let the old one go."""
+    """Return whether a placed name has another version, which may free the room of the old one."""
     marks = [{one.mark for one in each.duties if one.is_placed} for each in (before, after)]
     return marks[0] != marks[1]

@@ -1,12 +1,15 @@
-"""The reconciler's step for names with a switch command or a paced placement.
+"""Starts the steps of the names that have a switch command or a paced placement.
 
-It observes each such name, and starts the step that :mod:`peer.agent.switching` chooses.
+Such a name cannot simply move its link. It needs a turn, and its command may run for minutes or
+fail. So in each pass of the reconciler, :meth:`Switches.step` observes these names, lets
+:mod:`peer.agent.switching` choose their steps, and runs :mod:`peer.agent.switch_steps` as tasks.
 
 Rules
 -----
-* A name has one step at a time. A host asks for a turn only while the command is free.
+* A name runs one step at a time. A host asks for a turn only while the name's command is free.
 * A step is repeated at once when the hint has changed, and otherwise after a pause.
-* Only a local fault goes out as an ordinary failure, and so does a verdict below cluster version 5.
+* The heartbeat reports local faults as failures. It reports a failed command only below cluster
+  version 5, where the trackers have no turns.
 """
 
 from __future__ import annotations
@@ -34,6 +37,7 @@ from peer.agent.switching import (
     needs_turn,
     steps_for,
 )
+from peer.agent.wakeups import Wakeups
 from peer.store.local.journal import Journal, Phase
 from peer.tasks import Cancel, Scope
 from tracker_raft.client.results import Turn
@@ -42,17 +46,18 @@ from tracker_raft.protocol.agents import AgentReport
 from tracker_raft.protocol.turns import SwitchState
 
 START_S: Final = 2.0
-"""After its start, an agent waits so long for the trackers before it acts on its journal alone."""
+"""A new agent waits this long for the trackers before it acts on its journal alone."""
 FUTILE_S: Final = 10.0
-"""Between two steps that wait for an operator: to upgrade the cluster, or to end a placement."""
+"""A step pauses this long if it needs an operator to upgrade the cluster or end a placement."""
 
 
 class Versions(NamedTuple):
-    """How far the assigned versions are, by the marks of their duties."""
+    """Says how far the assigned versions have come. Both fields hold marks of duties."""
 
     stored: Container[bytes] = ()
-    """Here, and their preparation has not failed."""
+    """These versions are in the store, and their preparation has not failed."""
     prepared: Container[bytes] = ()
+    """These versions are also durable, and have paths."""
 
 
 class _Attempt(NamedTuple):
@@ -63,12 +68,12 @@ class _Attempt(NamedTuple):
 
     @property
     def command(self) -> str | None:
-        """The command that it may run."""
+        """Return the switch command that this step may run."""
         return self.name.command if self.step.switches else None
 
 
 class _Pause(NamedTuple):
-    """After a step has ended."""
+    """Delays the repetition of a step that has ended. ``name`` is the state that the step saw."""
 
     name: Name
     until_s: float
@@ -89,7 +94,7 @@ def _must_pause(step: Step, name: Name, pauses: Mapping[Step, _Pause], now_s: fl
 
 
 class Switches:
-    """Only the reconciler's loop uses it."""
+    """Tracks the running steps and their pauses. Only the reconciler's loop may use it."""
 
     def __init__(
         self,
@@ -98,41 +103,41 @@ class Switches:
         journal: Journal,
         commands: SwitchCommands | None,
         steps: SwitchSteps,
+        wakeups: Wakeups,
         on_event: Callable[[str], object],
     ) -> None:
-        self.on_change: Callable[[], object] = lambda: None
-        """Called when a step has ended."""
         self.held = set[bytes]()
-        """The marks of the duties whose links only a turn may move. They are not ready."""
+        """The duties with these marks need a turn before their links may move, so none is ready."""
         self.reports = list[AgentReport]()
         self.is_idle = True
-        """No step is left."""
+        """This is true while no step is running or left to do."""
         self._scope, self._paths, self._journal = scope, paths, journal
         self._commands, self._steps, self._on_event = commands, steps, on_event
+        self._wakeups = wakeups
         self._running: dict[str, _Attempt] = {}
         self._pauses: dict[str, dict[Step, _Pause]] = {}
         self._recoveries: dict[str, Failure] = {}
-        """For each server that is down, when its return is repeated."""
+        """This says, for each server that is down, when the agent repeats its return."""
         self._fetch_only = frozenset[str]()
         self._alone_at_s = scope.now_s() + START_S
 
     def contents(self) -> set[bytes]:
-        """Those that must stay in the store."""
+        """Return the contents that the journal needs, which must stay in the store."""
         return self._journal.contents()
 
     def left_by(self, reference: str) -> set[bytes]:
-        """The contents that a name uses, or would return to, until its switch has succeeded."""
+        """Return the contents that a name runs or may return to until its switch has succeeded."""
         entry, linked = self._journal.get(reference), self._paths.current(reference)
         good = None if entry is None or entry.good is None else bytes(entry.good.content)
         return {content for content in (linked, good) if content is not None}
 
     def in_use(self) -> set[str]:
-        """The references whose links stay although they may be unplaced: a server needs them."""
+        """Return the references whose links a server needs, even if they are no longer placed."""
         switching = (name for name, one in self._running.items() if one.step.switches)
         return {*switching, *filter(self._command, self._journal.entries())}
 
     def collect(self, now_s: float) -> None:
-        """Take note of the steps that have ended."""
+        """Record the results of the steps that have ended."""
         for reference in [name for name, one in self._running.items() if one.done.done()]:
             step, name, done, _ = self._running.pop(reference)
             self._ended(step, name, done.exception(), now_s)
@@ -154,7 +159,7 @@ class Switches:
         pauses[step] = _Pause(name, fault.retry_at_s, fault)
 
     def step(self, assigned: Assigned | None, versions: Versions, now_s: float) -> None:
-        """Start what is due, and renew :attr:`held`, :attr:`reports` and :attr:`is_idle`."""
+        """Start the due steps, and update :attr:`held`, :attr:`reports` and :attr:`is_idle`."""
         self._fetch_only = assigned.fetch_only if assigned else frozenset()
         placed = (one for one in (assigned.duties if assigned else ()) if one.is_placed)
         duties = {one.reference: one for one in placed if one.reference not in self._fetch_only}
@@ -164,7 +169,7 @@ class Switches:
         self._recoveries = {name: o for name, o in self._recoveries.items() if name in references}
         self.held, self.reports, self.is_idle = set(), [], not self._running
         may_act = assigned is not None or now_s >= self._alone_at_s
-        # Names that share a command take turns: the one that has waited longest comes first.
+        # If names share a command, the one that has waited longest comes first.
         for reference in sorted(references, key=lambda one: (self._last_s(one), one)):
             duty = duties.get(reference)
             name = self._observe(reference, assigned, duty, versions, now_s)
@@ -182,7 +187,7 @@ class Switches:
     def _without_early_recovery(
         self, steps: list[Step], reference: str, now_s: float
     ) -> list[Step]:
-        """A return that has failed is repeated after a growing pause."""
+        """Leave out the repetition of a failed return until its growing pause has ended."""
         if Step.RECOVER not in steps:
             self._recoveries.pop(reference, None)
             return steps
@@ -230,7 +235,7 @@ class Switches:
         return name._replace(has_fault=fault is not None and now_s < fault.retry_at_s)
 
     def _fault(self, name: Name) -> Failure | None:
-        """The one that has ended the last attempt to switch to the wanted version."""
+        """Return the local fault that ended the last attempt to switch to the wanted version."""
         pauses = self._pauses.get(name.reference, {})
         tried = [pauses[step] for step in (Step.TAKE, Step.RESUME) if step in pauses]
         last = max(tried, key=lambda one: one.until_s, default=None)
@@ -260,5 +265,5 @@ class Switches:
                 self._ended(step, name, error, now_s)
             else:
                 self._running[name.reference] = _Attempt(step, name, done, superseded)
-                done.add_done_callback(lambda _: self.on_change())
+                done.add_done_callback(lambda _: self._wakeups.reconciler.set())
             return

@@ -25,6 +25,7 @@ from waiting import bytes_at, wait_until
 
 from peer import Peer
 from peer.agent import paths
+from peer.agent.wakeups import Wakeups
 from peer.fetching.host import Host as JobHost
 from peer.files.scan import scan
 from peer.store import ContentStore
@@ -259,16 +260,18 @@ def test_a_read_only_store_gives_right_paths_only(host: Host) -> None:
 
 def test_a_link_that_cannot_be_mended_is_a_problem_of_its_name(host: Host) -> None:
     host.place({"a@x": host.stored("one"), "b@x": host.stored("two")})
-    changes: list[None] = []
-    host.paths.on_change = lambda: changes.append(None)
+    wakeups = Wakeups()
     (host.top / "a@x").unlink()
     host.disk.fail(errno.ENOSPC)
-    host.paths.tend(0)
+    host.paths.tend(0, wakeups)
     assert "No space" in host.paths.problem("a@x")
-    assert (host.paths.problem("b@x"), len(changes)) == (None, 1)
+    assert (host.paths.problem("b@x"), wakeups.reconciler.take()) == (None, True)
     host.disk.heal()
-    host.paths.tend(0)
-    assert (host.shows("a@x"), host.paths.problem("a@x"), len(changes)) == ("one", None, 2)
+    host.paths.tend(0, wakeups)
+    assert (host.shows("a@x"), host.paths.problem("a@x")) == ("one", None)
+    assert wakeups.reconciler.take()
+    host.paths.tend(0, wakeups)
+    assert not wakeups.reconciler.take()
 
 
 @pytest.mark.full
@@ -443,8 +446,8 @@ def test_one_name_costs_the_same_among_many(host: Host) -> None:
         return len(host.disk.calls) - before
 
     one = host.stored("one")
-    costs = [calls(f"team/m{number}@x") for number in range(3 * paths.LINKS_A_TURN)]
-    assert max(costs[2 * paths.LINKS_A_TURN :]) <= max(costs[: 2 * paths.LINKS_A_TURN])
+    costs = [calls(f"team/m{number}@x") for number in range(3 * paths.LINKS_A_PASS)]
+    assert max(costs[2 * paths.LINKS_A_PASS :]) <= max(costs[: 2 * paths.LINKS_A_PASS])
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EROFS])

@@ -17,6 +17,7 @@ from peer.agent.plan import (
     SLOW_MAX,
     Action,
     Duty,
+    Memory,
     Observed,
     Running,
     Task,
@@ -38,6 +39,7 @@ FAST, SILENT = Progress(5, 10, 1, SLOW_BYTES_S), Progress(0, 0, 0, 0.0)
 class Record:
     content: bytes
     names: tuple[str, ...] = ()
+    pinned: bool = False
 
 
 def duty(content, name="", *, is_placed=True, refusal=""):
@@ -62,8 +64,52 @@ def test_a_name_is_fetched_then_switched_then_ready() -> None:
     assert plan(seen).begin == [Task(Action.SWITCH, OLD, "a", placed.mark), Task(Action.SYNC, NEW)]
     seen = replace(seen, durable={OLD, NEW})
     assert plan(seen).ready == {}
-    done = plan(replace(seen, switched={placed.mark}))
+    done = plan(replace(seen, memory=Memory(switched={"a": placed.mark}), links={"a": OLD}))
     assert (done.needed, done.ready, done.reports) == ({}, {placed.mark: OLD}, [])
+
+
+def test_a_switch_is_remembered_only_while_its_link_and_version_are_intact() -> None:
+    """Broken: a name stays ready although jobs cannot open it."""
+    placed = duty(OLD, "a")
+    switch = Task(Action.SWITCH, OLD, "a", placed.mark)
+    memory = Memory().after_success(switch)
+    seen = Observed(duties=[placed], memory=memory, stored={OLD}, durable={OLD}, links={"a": OLD})
+    assert (plan(seen).memory, plan(seen).is_settled) == (memory, True)
+    assert not plan(replace(seen, excused={OLD})).is_settled
+    for change in ({"links": {}}, {"links": {"a": NEW}}, {"stored": ()}, {"duties": []}):
+        assert plan(replace(seen, **change)).memory == Memory()
+    assert plan(replace(seen, links={})).begin == [switch]
+    assert plan(replace(seen, links={}, succeeded={switch})).begin == []
+
+
+def test_a_version_that_has_left_the_store_is_prepared_again() -> None:
+    """Broken: a host takes a turn for a version that is not durable."""
+    placed = duty(NEW, "a")
+    seen = Observed(duties=[placed], stored={NEW}, held={placed.mark})
+    (prepare,) = plan(seen).begin
+    seen = replace(seen, memory=Memory().after_success(prepare))
+    assert plan(seen).begin == []
+    evicted = plan(replace(seen, stored=())).memory
+    assert plan(replace(seen, memory=evicted)).begin == [prepare]
+
+
+def test_a_lost_version_in_use_is_repaired_once_the_new_one_is_here() -> None:
+    """Broken: a host cannot return, or the old version takes the room of the new one."""
+    placed = duty(NEW, "a")
+    seen = Observed(duties=[placed], held={placed.mark}, in_use={placed.mark: {OLD}})
+    assert plan(seen).begin == [fetch(NEW)]
+    decided = plan(replace(seen, stored={NEW}))
+    assert (fetch(OLD) in decided.begin, decided.memory.lost) == (True, {OLD})
+
+
+def test_a_damaged_version_is_repaired_while_it_is_published_or_pinned() -> None:
+    """Broken: an agent looks for ever for a version that was removed."""
+    seen = Observed(unfinished={OLD: Record(OLD, ("a",))}, damaged={OLD})
+    assert plan(seen).needed == {fetch(OLD): "a"}
+    seen = replace(seen, memory=Memory().after_not_found(OLD))
+    assert (plan(seen).needed, plan(seen).memory) == ({}, seen.memory)
+    assert plan(replace(seen, unfinished={OLD: Record(OLD, pinned=True)})).begin == [fetch(OLD)]
+    assert plan(replace(seen, unfinished={}, damaged=set())).memory == Memory()
 
 
 def test_a_name_switches_once_at_a_time() -> None:

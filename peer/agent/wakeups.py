@@ -1,0 +1,48 @@
+"""Lets the parts of an agent wake the loops that observe them.
+
+The reconciler reads every other part, so it is built last. Yet those parts must wake it when they
+change, or each step of a rollout would wait for its next poll. The same holds for the loop that
+reports copies. So one :class:`Wakeups` is built first, and the parts and both loops receive it.
+
+A wake-up carries no data. The loop that is woken reads the current state itself.
+"""
+
+from __future__ import annotations
+
+from peer.tasks import Loop
+
+
+class Wakeup:
+    """Wakes one loop. Any thread may call :meth:`set`, even while it holds the store's lock."""
+
+    def __init__(self) -> None:
+        self._loop: Loop | None = None
+        self._delay_s = 0.0
+        self._is_set = False
+
+    def attach(self, loop: Loop, delay_s: float = 0.0) -> None:
+        """From now on, :meth:`set` wakes ``loop``. Changes within ``delay_s`` share one pass."""
+        self._delay_s = delay_s
+        self._loop = loop
+
+    def set(self) -> None:
+        """Record that something has changed, and wake the loop if it exists already."""
+        self._is_set = True
+        if self._loop is not None:
+            self._loop.wake(self._delay_s)
+
+    def take(self) -> bool:
+        """Return whether something has changed since the last call. The loop must call this before
+        it reads any state, so that it misses no change."""
+        was_set, self._is_set = self._is_set, False
+        return was_set
+
+
+class Wakeups:
+    """Holds the wake-ups of one agent."""
+
+    def __init__(self) -> None:
+        self.reconciler = Wakeup()
+        """A part sets this when it has changed something that the reconciler observes."""
+        self.copies = Wakeup()
+        """A part sets this when other copies may count, or other names may be ready."""
