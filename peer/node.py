@@ -201,7 +201,6 @@ class Peer:
             self._close_trackers()
             raise
         host = self.host = Host(meant.agent, self.trackers, usual_agent)
-        self._offline = meant.offline
         self._resolver = Resolver(self.trackers, signed_by, host, self.scope)
         sources = self.sources = Sources(
             self.id,
@@ -276,8 +275,15 @@ class Peer:
         address = self._service.start().address  # fail before hashing, which takes long
         listing = list_path(path, follow_links, Selection(include, exclude))
         scanned = scan.hashed(listing, rehash, progress, version.piece_bytes if version else None)
-        to = self.trackers, self._service, name, scanned
-        record = publish_one(*to, version=version, replace=replace, on_withdrawn=on_withdrawn)
+        record = publish_one(
+            self.trackers,
+            self._service,
+            name,
+            scanned,
+            version=version,
+            replace=replace,
+            on_withdrawn=on_withdrawn,
+        )
         return Shared(record, Path(path), address, self._service.withdraw)
 
     def share_each(
@@ -329,8 +335,9 @@ class Peer:
         listing = list_path(directory, follow_links, Selection(include, exclude))
         check_each(prefix, listing.kind, listing.files, listing.links)
         tree = scan.hashed(listing, rehash, progress)
-        to = self.trackers, self._service, prefix, tree
-        records = publish_each(*to, replace=replace, on_withdrawn=on_withdrawn)
+        records = publish_each(
+            self.trackers, self._service, prefix, tree, replace=replace, on_withdrawn=on_withdrawn
+        )
         inside = [Path(directory, record.name.removeprefix(prefix)) for record in records]
         withdraw = self._service.withdraw
         return [Shared(*one, address, withdraw) for one in zip(records, inside, strict=True)]
@@ -490,11 +497,11 @@ class Peer:
         request = FetchRequest(
             asked_text(name_or_id),
             DownloadOptions(
-                include,
-                update,
-                durable,
-                sequential,
-                until_s,
+                include=include,
+                update=update,
+                durable=durable,
+                sequential=sequential,
+                until_s=until_s,
                 on_manifest=on_manifest,
                 local=local,
                 previous=previous,
@@ -577,39 +584,17 @@ class Peer:
             offline=self.is_offline(fresh, offline),
         )
         resolved = self._fetcher.resolved(request)
-        return self._opener().open(resolved, path, on_close, on_demand=on_demand)
+        return opener_of(self).open(resolved, path, on_close, on_demand=on_demand)
 
     def open_content(
         self, content: bytes, path: str, stall_timeout_s: float | None, *, on_demand: bool
     ) -> BinaryIO:
         """Internal: as :meth:`open`, for a content that was looked up before."""
-        request = self._request_for(content, stall_timeout_s).resolved(content, None, Path())
-        return self._opener().open(request, path, on_demand=on_demand)
+        return opener_of(self).open_content(content, path, stall_timeout_s, on_demand=on_demand)
 
     def index(self, content: bytes, stall_timeout_s: float | None) -> Index:
         """Internal: the files of a content. The reader remembers them."""
-        return self._opener().reader.index(content, self._request_for(content, stall_timeout_s))
-
-    def _request_for(self, content: bytes, stall_timeout_s: float | None) -> FetchRequest:
-        return FetchRequest(
-            content.hex(),
-            DownloadOptions(),
-            stall_timeout_s=stall_timeout_s,
-            offline=self._offline,
-            is_local=True,
-        )
-
-    def _opener(self) -> Opener:
-        """That of this process: a forked one cannot use the threads of its parent."""
-        if (opener := self._openers.get(os.getpid())) is None:
-            # Imported here: most programs open nothing.
-            from peer.fetching.opening import Opener
-            from peer.reading.reader import Reader
-
-            made = Opener(self.sources, lambda scope: Reader(self, scope))
-            if (opener := self._openers.setdefault(os.getpid(), made)) is not made:
-                made.close()
-        return opener
+        return opener_of(self).index(content, stall_timeout_s)
 
     def list_files(
         self,
@@ -787,11 +772,11 @@ class Peer:
 
     def is_offline(self, fresh: bool, offline: bool | None) -> bool:
         """Whether a call with these arguments asks no tracker."""
-        return self._offline and not fresh if offline is None else offline
+        return self.sources.is_offline and not fresh if offline is None else offline
 
     def own_store(self, store: ContentStore) -> None:
         """This peer is the agent of ``store``, so it is never offline by a setting."""
-        self.host.own, self._offline = store, False
+        self.host.own = store
 
     def _request(
         self,
@@ -843,12 +828,13 @@ class Peer:
 
         if self._lingering is None:
             self._lingering = Lingering(self._service, self.trackers, self.scope)
-        to = self.trackers, self._service, self._lingering
-        publish_read(*to, name, read, scanned, on_withdrawn)
+        publish_read(
+            self.trackers, self._service, self._lingering, name, read, scanned, on_withdrawn
+        )
 
     @property
     def fetcher(self) -> Fetcher:
-        """Internal: runs the fetches of this peer, for the parts of an agent."""
+        """Internal: runs the fetches of this peer."""
         return self._fetcher
 
     @property
@@ -925,6 +911,24 @@ class Peer:
         Raises also what trackers raise.
         """
         return self._resolver.verified(record, asked, signed_by)
+
+
+def fetcher_of(peer: Peer) -> Fetcher:
+    """Return the fetcher of ``peer``, for the agent and the gateways. This is no method, because
+    every method of a :class:`Peer` becomes a name that later releases must keep."""
+    return peer._fetcher
+
+
+def opener_of(peer: Peer) -> Opener:
+    """Return what opens the files of ``peer`` in this process. A forked process gets its own,
+    because it cannot use the threads of its parent."""
+    if (opener := peer._openers.get(os.getpid())) is None:
+        from peer.fetching.opening import Opener  # most programs open nothing
+
+        made = Opener(peer._fetcher)
+        if (opener := peer._openers.setdefault(os.getpid(), made)) is not made:
+            made.close()
+    return opener
 
 
 def _until(deadline_s: Duration | None) -> float | None:

@@ -13,7 +13,7 @@ from typing import Final, NoReturn, Self
 
 from peer.agent.core import AgentCore
 from peer.agent.heartbeat import Cloned
-from peer.agent.interfaces import Origins
+from peer.agent.interfaces import AgentPeer, Origins
 from peer.agent.ownership import forget_peer_id
 from peer.agent.paths import ASK_S, PlacedPaths
 from peer.agent.reports import with_zone
@@ -21,7 +21,7 @@ from peer.agent.signers import SignersLabel
 from peer.agent.switch_commands import SwitchCommands
 from peer.agent.transfers import PeerTransfers
 from peer.agent.watchdog import Watchdog
-from peer.node import Peer
+from peer.fetching.fetcher import Fetcher
 from peer.store import ContentStore, Upkeep
 from peer.store.local.directory import Readers
 from peer.store.local.location import advertised
@@ -39,15 +39,17 @@ class Agent:
     """Serves, fetches and keeps, from :meth:`start` until :meth:`close`. A context manager.
 
     ``store`` and ``peer`` are its own (:func:`~peer.agent.ownership.owned`), and the caller closes
-    ``peer`` after it. ``socket``: where programs of this user ask it. ``labels``: for placements.
-    ``on_event`` gets lines for people. ``paths``: the directory of the placed names; None: in the
-    store. ``readers``: who else may read it. ``commands`` run when placed names switch.
+    ``peer`` after it. ``fetcher`` runs the fetches of that peer. Programs of this user ask the
+    agent at ``socket``. Placements select it by its ``labels``. ``on_event`` gets lines for people.
+    The placed names appear in the directory ``paths``, by default in the store, and ``readers`` may
+    read it too. ``commands`` run when placed names switch.
     """
 
     def __init__(
         self,
         store: ContentStore,
-        peer: Peer,
+        peer: AgentPeer,
+        fetcher: Fetcher,
         trackers: Trackers,
         socket: Path,
         *,
@@ -76,7 +78,7 @@ class Agent:
                 self.scope,
                 store,
                 trackers,
-                PeerTransfers(peer, store),
+                PeerTransfers(peer, fetcher, store),
                 self.paths,
                 peer_id=peer.id,
                 labels=labels,

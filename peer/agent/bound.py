@@ -16,8 +16,8 @@ from functools import partial
 from typing import Final
 
 from peer.agent.drafts import adopt_draft, drop_draft
+from peer.agent.interfaces import OriginPeer
 from peer.agent.placed_jobs import OnProgress, PlacedJobs
-from peer.node import Peer
 from peer.progress import Progress
 from peer.store import ContentStore
 from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
@@ -74,7 +74,7 @@ class BoundNames:
     def __init__(
         self,
         store: ContentStore,
-        peer: Peer,
+        peer: OriginPeer,
         scope: Scope,
         on_event: Callable[[str], object] = _log.info,
     ) -> None:

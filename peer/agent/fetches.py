@@ -1,4 +1,9 @@
-"""Fetches into the store: one for each content, however many ask for it."""
+"""Fetches contents into the store of an agent.
+
+Many programs and placements may want one content at the same moment, and it should cross the
+network once. So each content has at most one running fetch, which callers join and leave. A fetch
+reserves room, downloads the files that the store lacks, moves them into the store and serves them.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +11,6 @@ import logging
 import math
 import threading
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -26,10 +30,6 @@ FETCHES_MAX: Final = 64
 """At a time. Each has some threads."""
 
 _log = logging.getLogger(__name__)
-
-
-class AllHere(P2PError):
-    """Every file of a content is in the store, as part of others."""
 
 
 class ContentFetch(Job[Fetched]):
@@ -146,11 +146,10 @@ class Fetches:
 
     def _download(self, fetch: ContentFetch) -> Fetched:
         # The fetch before may have stored it after the caller looked.
-        if self._store.find(fetch.content) is None:
-            with suppress(AllHere):
-                into = self._store.incoming(fetch.content)
-                return self._transfers.fetch(fetch, into, partial(self._make_room, fetch))
-        return Fetched(self._store.directory, ContentId(fetch.content), 0, 0.0, 0)
+        if self._store.find(fetch.content) is not None:
+            return Fetched(self._store.directory, ContentId(fetch.content), 0, 0.0, 0)
+        into = self._store.incoming(fetch.content)
+        return self._transfers.fetch(fetch, into, needs_pieces=partial(self._make_room, fetch))
 
     def _check_right(self, content: bytes) -> None:
         """With identity, peers give a content only to those who may read a name of it. Raises
@@ -161,7 +160,9 @@ class Fetches:
             except NotFound:
                 raise NotFound("the agent may read no name with this content id") from None
 
-    def _make_room(self, fetch: ContentFetch, manifest: Manifest) -> None:
+    def _make_room(self, fetch: ContentFetch, manifest: Manifest) -> bool:
+        """Reserve room for the files that the store lacks. Returns False if it lacks none, because
+        other contents have the same files."""
         done = 0
 
         def hashed(count: int) -> None:
@@ -175,9 +176,9 @@ class Fetches:
             missing = self._store.room_for(fetch.content, manifest, progress=hashed)
         finally:
             fetch.hashing = None
-        if not missing:
-            raise AllHere("all of its files are here")
-        self._on_event(f"{_title(fetch)}: fetching {size(manifest.size)}")
+        if missing:
+            self._on_event(f"{_title(fetch)}: fetching {size(manifest.size)}")
+        return bool(missing)
 
 
 def _title(fetch: ContentFetch) -> str:

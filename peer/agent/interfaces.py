@@ -1,7 +1,12 @@
-"""What the core of an agent needs of the parts around it."""
+"""Defines what an agent needs of the parts around it.
+
+The agent does not import :class:`peer.node.Peer`, which is built from the same lower layers. It
+names the few calls that it makes, so that the simulation and the tests can supply them too.
+"""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
@@ -13,6 +18,49 @@ from tracker_raft.protocol.commands import AgentReport, FileRecord
 
 if TYPE_CHECKING:
     from peer.agent.fetches import ContentFetch
+    from peer.fetching.host import Host
+    from peer.fetching.resolver import Resolved
+    from peer.store import ContentStore
+    from peer.tasks import Cancel, Scope
+    from peer.trackers import Trackers
+    from peer.transfer.download.downloader import Download
+    from peer.transfer.origin.fetching import Read
+    from tracker_raft.config import Address
+
+
+class AgentPeer(Protocol):
+    """The peer of an agent. :class:`peer.node.Peer` implements and documents these members."""
+
+    id: str
+    zone: str
+    scope: Scope
+    host: Host
+
+    def own_store(self, store: ContentStore) -> None: ...
+    def listen(self) -> Address: ...
+    def resolve(self, name_or_id: str, *, fresh: bool, deadline_s: float) -> Resolved: ...
+    def serve(self, scanned: Scanned, on_withdrawn: Callable[[str], object]) -> None: ...
+    def withdraw(self, content: bytes) -> None: ...
+    def verify(self, record: FileRecord, asked: str) -> None: ...
+    def verify_earlier(self, record: FileRecord, asked: str) -> None: ...
+
+
+class OriginPeer(Protocol):
+    """A peer that reads bound names at their origins. :class:`peer.node.Peer` implements and
+    documents these members."""
+
+    trackers: Trackers
+
+    def read_origin(
+        self,
+        name: str,
+        place: Callable[[bytes], os.PathLike[str]],
+        *,
+        cancel: Cancel,
+        on_start: Callable[[Download], None],
+        on_manifest: Callable[[Manifest], object],
+    ) -> Read | None: ...
+    def publish_read(self, name: str, read: Read, scanned: Scanned) -> None: ...
 
 
 class Transfers(Protocol):
@@ -20,10 +68,13 @@ class Transfers(Protocol):
     simulation without sockets. The methods raise :class:`~tracker_raft.errors.P2PError`."""
 
     def fetch(
-        self, fetch: ContentFetch, into: Path, on_manifest: Callable[[Manifest], object]
+        self, fetch: ContentFetch, into: Path, needs_pieces: Callable[[Manifest], bool]
     ) -> Fetched:
-        """Download ``fetch.content``, until ``fetch.cancel`` is set. ``on_manifest`` is called
-        before anything is written, and what it raises passes through."""
+        """Download ``fetch.content``, until ``fetch.cancel`` is set.
+
+        ``needs_pieces`` is called before anything is written, and what it raises passes through.
+        If it returns False, the download ends there, and the result has no bytes.
+        """
 
     def serve(self, scanned: Scanned, on_withdrawn: Callable[[str], object]) -> None:
         """Serve a whole content, and join its swarm. ``on_withdrawn`` gets the reason if it turns

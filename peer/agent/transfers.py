@@ -1,4 +1,9 @@
-"""Moves the pieces of an agent with its peer."""
+"""Connects the core of an agent to the real network.
+
+A program's fetch may ask the agent, so the agent must not go through the same entry again. It hands
+its own request to the :class:`~peer.fetching.fetcher.Fetcher`. That request seeds, and a request
+that seeds always downloads from peers.
+"""
 
 from __future__ import annotations
 
@@ -6,37 +11,44 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from peer.agent.fetches import ContentFetch
+from peer.agent.interfaces import AgentPeer
 from peer.agent.plan import is_staged
 from peer.agent.previous import previous_version
 from peer.content.manifest import Manifest
+from peer.fetching.fetcher import Fetcher
 from peer.files.scan import Scanned
-from peer.node import Peer
 from peer.progress import Fetched
 from peer.store import ContentStore
 from peer.store.under_way import watched
+from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.request import FetchRequest
 from tracker_raft.protocol.commands import FileRecord
 
 
 class PeerTransfers:
     """The :class:`~peer.agent.interfaces.Transfers` of a real agent."""
 
-    def __init__(self, peer: Peer, store: ContentStore) -> None:
-        self._peer, self._store = peer, store
+    def __init__(self, peer: AgentPeer, fetcher: Fetcher, store: ContentStore) -> None:
+        self._peer, self._fetcher, self._store = peer, fetcher, store
 
     def fetch(
-        self, fetch: ContentFetch, into: Path, on_manifest: Callable[[Manifest], object]
+        self, fetch: ContentFetch, into: Path, needs_pieces: Callable[[Manifest], bool]
     ) -> Fetched:
-        return self._peer.fetch(
-            fetch.content.hex(),
-            into,
-            seed=True,
-            progress=fetch.report,
-            cancel=fetch.cancel,
-            on_start=fetch.began,
-            on_manifest=on_manifest,
+        options = DownloadOptions(
             local=self._store.pieces,
             previous=previous_version(self._store, fetch.name),
+            needs_pieces=needs_pieces,
         )
+        request = FetchRequest(
+            fetch.content.hex(),
+            options,
+            dest=into,
+            seed=True,
+            cancel=fetch.cancel,
+            progress=fetch.report,
+            on_start=fetch.began,
+        )
+        return self._fetcher.fetch(request)
 
     def serve(self, scanned: Scanned, on_withdrawn: Callable[[str], object]) -> None:
         self._peer.serve(scanned, on_withdrawn)
@@ -45,13 +57,13 @@ class PeerTransfers:
         self._peer.withdraw(content)
 
     def unlisted(self) -> Collection[bytes]:
-        return self._peer.unlisted()
+        return self._fetcher.sources.service.unlisted()
 
     @watched  # it writes to the state directory
     def verify(self, record: FileRecord, reference: str, *, earlier: bool = False) -> None:
         if earlier:
             self._peer.verify_earlier(record, reference)
         elif is_staged(record) and reference == record.versioned:
-            self._peer.verify_staged(record)
+            self._fetcher.resolver.check_staged(record)
         else:
             self._peer.verify(record, reference)

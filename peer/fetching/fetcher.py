@@ -1,4 +1,9 @@
-"""Runs the steps of a fetch (:mod:`peer.fetching`)."""
+"""Runs the steps of a fetch, which :mod:`peer.fetching` lists.
+
+:class:`peer.node.Peer` and the agent both build a request and hand it to the :class:`Fetcher`. The
+fetcher also deals with other processes that write to the same destination, and with a partial that
+somebody changed during the transfer.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +56,7 @@ class Fetcher:
     """The fetches of one peer. Any thread. See the methods of :class:`~peer.node.Peer`."""
 
     def __init__(self, resolver: Resolver, sources: Sources, publish_read: PublishRead) -> None:
-        self._resolver, self._sources, self._publish_read = resolver, sources, publish_read
+        self.resolver, self.sources, self._publish_read = resolver, sources, publish_read
 
     def fetch(self, request: FetchRequest) -> Fetched:
         def place(_: bytes, record: FileRecord | None = None) -> Path:
@@ -68,22 +73,22 @@ class Fetcher:
         content, record = found.content, found.record
         needs_name = request.dest is None or os.fspath(request.dest).endswith("/")
         if needs_name and record is None and request.is_local and not request.offline:
-            record = self._resolver.record_of(request, content)
+            record = self.resolver.record_of(request, content)
         files, fetched = self._obtain(request.resolved(content, record, place(content, record)))
         if request.seed and files is not None:
-            self._sources.service.serve(files, request.on_withdrawn)
-        self._sources.counters.found(already_there=fetched.already_there)
+            self.sources.service.serve(files, request.on_withdrawn)
+        self.sources.counters.found(already_there=fetched.already_there)
         return replace(fetched, binding_age_s=found.age_s, tag_version=found.tag_version)
 
     def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, Resolved]:
         """After a binding has replaced the trackers, the rest of the request does without them."""
-        asked, trackers = request, self._sources.trackers
+        asked, trackers = request, self.sources.trackers
         limit_s = for_trackers(request.stall_timeout_s, request.left_s, trackers.config.deadline_s)
         if limit_s is not None and trackers.endpoints:  # a caller's own client may take no limit
             until_s = time.monotonic() + limit_s
             asked = replace(asked, options=replace(request.options, until_s=until_s))
         with reading_until(request.cancel, f"cancelled; {request.name} was not fetched"):
-            found = self._resolver.resolve(asked)
+            found = self.resolver.resolve(asked)
         offline = request.offline or found.age_s is not None
         request = replace(request, name=found.asked, offline=offline, is_local=found.is_local)
         return request, found
@@ -91,7 +96,7 @@ class Fetcher:
     def _find(self, request: ResolvedRequest, copy: LocalCopy) -> tuple[Scanned, Fetched] | None:
         """The content, if the destination has it. Links to the store are not read."""
         if request.link and not request.verify and not request.seed:
-            store = self._sources.host.store_with(request.content)
+            store = self.sources.host.store_with(request.content)
             if store and (there := already_linked(store, request.content, request.destination)):
                 return there
             if request.options.update and looks_linked(request.destination):
@@ -110,7 +115,7 @@ class Fetcher:
                 raise Cancelled(f"cancelled; {path} was not created")
             if whole and (there := self._find(request, copy)) is not None:
                 return there
-            transfer = self._sources.choose(request)
+            transfer = self.sources.choose(request)
             try:
                 fetched = transfer.run()
             except BeingFetched:  # another fetch began a moment before
@@ -140,7 +145,7 @@ class Fetcher:
 
     def _path(self, request: FetchRequest, found: Resolved) -> Path:
         content, record = found.content, found.record
-        if (store := self._sources.host.store_with(content)) is not None:
+        if (store := self.sources.host.store_with(content)) is not None:
             with suppress(NotFound):  # it has just left, or was found damaged
                 return VersionPaths(store).use(content)
         missing = f"{request.name} is not in the store of this host"
@@ -149,8 +154,8 @@ class Fetcher:
                 f"{missing}, and no tracker can be asked. Repeat this without --offline once a "
                 f"tracker answers"
             )
-        timeout_s = self._sources.timeout_s(request)
-        if (agent := self._sources.agent(timeout_s)) is None:
+        timeout_s = self.sources.timeout_s(request)
+        if (agent := self.sources.agent(timeout_s)) is None:
             raise LocalError(
                 f"{missing}, and no agent runs. Start one with 'p2p-cluster agent --detach', or "
                 f"use 'p2p-cluster get'"
@@ -158,7 +163,7 @@ class Fetcher:
         wanted = request.resolved(content, record, Path(f"the path of {request.name}"))
         try:
             store = AgentFetch(
-                agent, wanted, lambda _: self._sources.download(wanted), timeout_s
+                agent, wanted, lambda _: self.sources.download(wanted), timeout_s
             ).into_store_alone()
         except NothingArrives as error:
             silence = NoSource(
@@ -175,11 +180,11 @@ class Fetcher:
         request = replace(request, options=replace(request.options, only_manifest=True))
         request, found = self._resolve(request)
         content, record = found.content, found.record
-        if (store := self._sources.host.store_with(content)) and (stored := store.find(content)):
+        if (store := self.sources.host.store_with(content)) and (stored := store.find(content)):
             return stored.manifest
         with tempfile.TemporaryDirectory(prefix="p2p-list-") as place:
             unused = Path(place, "content")
-            return self._sources.download(request.resolved(content, record, unused)).list()
+            return self.sources.download(request.resolved(content, record, unused)).list()
 
     def read_origin(
         self,
@@ -187,7 +192,7 @@ class Fetcher:
         place: Callable[[bytes], os.PathLike[str]],
         given: GivenOrigin | None = None,
     ) -> Read | None:
-        name, sources = request.name, self._sources
+        name, sources = request.name, self.sources
         if "@" in name or parse_content_hex(name) is not None:
             return None
         # Imported here: it loads libraries that others do not need.
@@ -196,7 +201,7 @@ class Fetcher:
         def start(content: bytes, source: PieceSource) -> Download:
             if given is None:
                 unsigned = FileRecord(name, 1, content, 0, 1, PIECE_BYTES_MIN)
-                self._resolver.check_unsigned(unsigned, request.signed_by)
+                self.resolver.check_unsigned(unsigned, request.signed_by)
             sources.service.start()  # what is read here must reach the others
             resolved = request.resolved(content, None, Path(place(content)))
             return sources.download(resolved, source=source)

@@ -1,4 +1,8 @@
-"""The files that a program opens: through its agent if there is one, else by its own reader."""
+"""Opens a file of a content for a program, without waiting for the download.
+
+The agent serves the file if one runs, so that the content comes to the host once. Otherwise the
+file comes from the store, or from peers through the program's own reader.
+"""
 
 from __future__ import annotations
 
@@ -6,31 +10,33 @@ import io
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, BinaryIO
+from pathlib import Path
+from typing import BinaryIO
 
 from peer.fetching.agent_file import open_through
-from peer.fetching.sources import Sources
+from peer.fetching.fetcher import Fetcher
+from peer.fetching.reader_backend import ReaderBackend
 from peer.fetching.stored_file import StoredFileReader
 from peer.reading.file_object import FileObject, SeekableFile, buffered
+from peer.reading.index import Index
+from peer.reading.reader import Reader
 from peer.support.at_exit import close_at_exit
 from peer.tasks import Scope
 from peer.tasks.foreign import cancelled_after
-from peer.transfer.download.request import ResolvedRequest
+from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import for_agent
-
-if TYPE_CHECKING:
-    from peer.reading.reader import Reader
 
 
 class Opener:
-    """For one peer in one process. Any thread.
+    """Opens files for one peer in one process. Any thread may use it.
 
     An open file may outlive its peer, so the reader ends when the peer and all files are closed.
     """
 
-    def __init__(self, sources: Sources, reader_in: Callable[[Scope], Reader]) -> None:
-        self._sources, self._scope = sources, Scope()
-        self.reader = reader_in(self._scope)
+    def __init__(self, fetcher: Fetcher) -> None:
+        self._sources, self._scope = fetcher.sources, Scope()
+        self._reader = Reader(ReaderBackend(fetcher), self._scope)
         self._lock, self._users = threading.Lock(), 1
         close_at_exit(self)
 
@@ -62,13 +68,33 @@ class Opener:
             return io.BufferedReader(stored)
         return buffered(direct(), on_close)
 
+    def open_content(
+        self, content: bytes, path: str, stall_timeout_s: float | None, *, on_demand: bool
+    ) -> BinaryIO:
+        """Open a file of a content whose name the caller has resolved before."""
+        request = self._request_for(content, stall_timeout_s).resolved(content, None, Path())
+        return self.open(request, path, on_demand=on_demand)
+
+    def index(self, content: bytes, stall_timeout_s: float | None) -> Index:
+        """Return the files of a content. The reader remembers them."""
+        return self._reader.index(content, self._request_for(content, stall_timeout_s))
+
+    def _request_for(self, content: bytes, stall_timeout_s: float | None) -> FetchRequest:
+        return FetchRequest(
+            content.hex(),
+            DownloadOptions(),
+            stall_timeout_s=stall_timeout_s,
+            offline=self._sources.is_offline,
+            is_local=True,
+        )
+
     def _direct(self, request: ResolvedRequest, path: str, on_demand: bool) -> SeekableFile:
         """The download of a directory lingers, because its next file usually follows."""
         with ExitStack() as ends:
             with self._lock:
                 self._users += 1
             ends.callback(self.release)
-            opened = self.reader.open(
+            opened = self._reader.open(
                 request.content, path, eager=not on_demand, linger=bool(path), request=request
             )
             file = FileObject(opened)

@@ -29,6 +29,7 @@ from peer.store.local.bindings import Binding
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
+from peer.transfer.download.request import Resolved as Resolved  # pickles of 0.4.0 look here
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.client.trust.verification import Verification
@@ -43,7 +44,6 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
 from tracker_raft.support.output.units import duration
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.user_dirs import user_state
 
@@ -66,34 +66,6 @@ class _Expired(Forbidden):
 
 
 _NO_ANSWER: Final = Unavailable, OutcomeUnknown, _Expired
-
-
-@dataclass(frozen=True, slots=True)
-class Resolved:
-    """What a name or an id means."""
-
-    asked: str
-    """As the caller wrote it; for a short id, the whole one."""
-    content: bytes
-    record: FileRecord | None
-    """None: no name is known for this id."""
-    age_s: float | None = None
-    """The time since this binding was verified; None: a tracker has just answered, or it is an
-    id."""
-    is_local: bool = False
-    """No tracker has answered, and none may be there."""
-    tag_version: int | None = None
-    """The version that the trackers name, if the link of this host gives another one."""
-
-    @property
-    def held_back(self) -> str:
-        """Says so in ASCII, and without the name; empty without a :attr:`tag_version`."""
-        if self.tag_version is None or self.record is None:
-            return ""
-        return (
-            f"this host's link gives v{self.record.version}, and the trackers name "
-            f"v{self.tag_version}; --fresh or @v{self.tag_version} gives that one"
-        )
 
 
 class Resolver:

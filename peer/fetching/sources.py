@@ -71,6 +71,11 @@ class Sources:
             raise BadRequest(NO_LINK)
         return self.download(request, takes_turns)
 
+    @property
+    def is_offline(self) -> bool:
+        """Whether requests ask no tracker by default. An agent ignores that setting."""
+        return self.settings.offline and self.host.own is None
+
     def timeout_s(self, request: FetchRequest) -> float:
         """Its limit on the time without progress."""
         given_s = request.stall_timeout_s

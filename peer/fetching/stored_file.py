@@ -43,7 +43,8 @@ class StoredFileReader(io.FileIO):
         if isinstance(agent, ContentStore):
             place, self._file = _file_in(agent, content, path)
         else:
-            place, self._file = agent.stored_file(content, path)
+            found = agent.stored_file(content, path)
+            place, self._file = found.place, PublishedFile(found.entry, found.piece_bytes)
         self._pieces = PieceReader(self._file.entry.size, self._file.piece_bytes)
         super().__init__(os.open(place, _FLAGS), "rb")
         self._fd = super().fileno()
@@ -109,7 +110,7 @@ class StoredFileReader(io.FileIO):
         with agent.fetch(self._content) as told:
             next(event for event in told if event.get("event") == events.DONE)
         with suppress(AgentFailed, FileNotFoundError):  # it has left again: the next read tells
-            fd = os.open(agent.stored_file(self._content, self._path)[0], _FLAGS)
+            fd = os.open(agent.stored_file(self._content, self._path).place, _FLAGS)
             try:
                 os.lseek(fd, self.tell(), os.SEEK_SET)
                 os.dup2(fd, self._fd, inheritable=False)

@@ -31,9 +31,8 @@ from pathlib import Path
 
 from peer.content.manifest import Manifest, parents_of
 from peer.files.mounts import is_mount_point, keeps_modes, keeps_names, mount_below, type_name
-from peer.transfer.protocol.replies import asked_name
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
 
 PART_NAME_BYTES_MAX = 200
@@ -74,6 +73,14 @@ def place_in(dest: str | os.PathLike[str], name: str) -> Path:
     """The destination of a content called ``name``: ``dest``, or a place in it if it ends with a
     slash."""
     return Path(dest, name) if os.fspath(dest).endswith("/") else Path(dest)
+
+
+def asked_name(asked: str) -> str | None:
+    """The last segment of the requested name, for the file to write; None for a content id. Raises
+    :class:`BadRequest` for anything else."""
+    if parse_content_hex(asked) is not None:
+        return None
+    return split_reference(asked)[0].rpartition("/")[2]
 
 
 def place_for(

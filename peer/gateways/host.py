@@ -24,11 +24,12 @@ from typing import TYPE_CHECKING, NoReturn, Self
 from peer.agent.agent import Agent
 from peer.agent.bound import BoundNames
 from peer.agent.shell_commands import check_commands, shell_commands
+from peer.fetching.reader_backend import ReaderBackend
 from peer.gateways.http.interface import Interface
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.s3.gateway import S3Gateway
 from peer.gateways.s3.options import S3Options
-from peer.node import Peer
+from peer.node import Peer, fetcher_of
 from peer.reading.reader import Reader
 from peer.store import ContentStore
 from peer.store.local.directory import Readers
@@ -85,10 +86,12 @@ class HostAgent:
         )
         check_commands(settings, store.directory, paths)
         place = Path(listener.getsockname().removesuffix(".new"))  # it was renamed since
+        fetcher = fetcher_of(peer)
         with ExitStack() as ends:
             self.agent = agent = Agent(
                 store,
                 peer,
+                fetcher,
                 trackers,
                 place,
                 labels=labels,
@@ -104,7 +107,7 @@ class HostAgent:
             ends.callback(scope.cancel.set)
             bound = BoundNames(store, peer, scope, on_event)
             ends.callback(bound.close)
-            self._reader = reader = Reader(peer, scope, core.fetches)
+            self._reader = reader = Reader(ReaderBackend(fetcher), scope, core.fetches)
             interface = Interface(peer, store, core.fetches, bound, reader, scope)
             core.on_removed = self._removed
             if mirror is not None:

@@ -8,14 +8,12 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from peer.fetching.resolver import Resolved
+from peer.reading.interfaces import Backend
 from peer.tasks import Cancel, Scope, Slots
+from peer.transfer.download.request import Resolved
 from tracker_raft.errors import Unavailable
-
-if TYPE_CHECKING:
-    from peer.node import Peer
 
 AT_ONCE_MAX: Final = 4
 
@@ -23,8 +21,8 @@ AT_ONCE_MAX: Final = 4
 class Lookups:
     """Any thread."""
 
-    def __init__(self, peer: Peer, scope: Scope) -> None:
-        self._peer, self._scope = peer, scope
+    def __init__(self, backend: Backend, scope: Scope) -> None:
+        self._backend, self._scope = backend, scope
         self._places = Slots(AT_ONCE_MAX)
         self._lock = threading.Lock()
         self._outage = Cancel(scope.cancel)
@@ -32,11 +30,11 @@ class Lookups:
         queues behind the others."""
 
     def first(self, names: Sequence[str], *, fresh: bool) -> Resolved:
-        """See :meth:`peer.node.Peer.resolve_first`."""
+        """Resolve the first of these names that exists."""
         has_place = self._places.acquire(self._outage)
         silent = False
         try:
-            found = self._peer.resolve_first(names, fresh=fresh)
+            found = self._backend.resolve_first(names, fresh=fresh)
             silent = found.is_local
             return found
         except Unavailable:

@@ -19,14 +19,14 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from peer.content.file_filter import select_files
 from peer.content.manifest import Manifest
-from peer.fetching.resolver import Resolved
 from peer.files.scan import SourceFile
 from peer.reading.file import Source, VerifiedFile, linger_s
 from peer.reading.index import Index
+from peer.reading.interfaces import Backend, StoreFetch, StoreFetches
 from peer.reading.lookups import Lookups
 from peer.reading.on_demand import DemandSource, Downloads
 from peer.reading.references import meanings
@@ -36,14 +36,10 @@ from peer.store.checked_file import PublishedFile
 from peer.tasks import Cancel, Scope, result_of
 from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store
 from peer.transfer.download.downloader import Download, DownloadOptions
-from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import Busy, Damaged, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.support.structs import dataclass
-
-if TYPE_CHECKING:
-    from peer.agent.fetches import ContentFetch, Fetches
-    from peer.node import Peer
 
 INDEXES_MAX: Final = 16
 """Contents whose files are remembered. A data set may have a million, read one by one."""
@@ -76,13 +72,16 @@ class _Known:
 
 
 class Reader:
-    """Any thread, until ``scope`` closes. It reads with the rights of ``peer``. ``fetches``: those
-    of the agent, if ``peer`` is one. The methods raise what trackers and fetches raise."""
+    """Reads with the rights of ``backend``. Any thread may use it until ``scope`` closes.
 
-    def __init__(self, peer: Peer, scope: Scope, fetches: Fetches | None = None) -> None:
-        self._peer, self._fetches, self._cancel = peer, fetches, scope.cancel
+    An agent also passes its ``fetches``, so that the reader can bring contents into the store. The
+    methods raise what trackers and fetches raise.
+    """
+
+    def __init__(self, backend: Backend, scope: Scope, fetches: StoreFetches | None = None) -> None:
+        self._backend, self._fetches, self._cancel = backend, fetches, scope.cancel
         self._now_s = scope.now_s
-        self._lookups, self._downloads = Lookups(peer, scope), Downloads(scope)
+        self._lookups, self._downloads = Lookups(backend, scope), Downloads(scope)
         self._lock = threading.Lock()
         self._known: dict[bytes, _Known] = {}
         """The one that was used last is last."""
@@ -115,7 +114,7 @@ class Reader:
 
     def as_linked(self, records: Iterable[FileRecord]) -> Iterator[FileRecord]:
         """A listing of names, with the versions that :meth:`resolve` gives on this host."""
-        return self._peer.host.as_linked(records)
+        return self._backend.as_linked(records)
 
     # -- contents ---------------------------------------------------------------------------------
 
@@ -133,7 +132,7 @@ class Reader:
 
     def has_all_files(self, content: bytes) -> bool:
         """Whether the agent's store has them, perhaps as parts of other contents."""
-        manifest, store = self.index(content).manifest, self._peer.host.own
+        manifest, store = self.index(content).manifest, self._backend.own_store
         return store is not None and all(
             store.pieces.find_file(entry, manifest.piece_bytes) for entry in manifest.files
         )
@@ -157,7 +156,7 @@ class Reader:
     def _in_store(self, content: bytes) -> _Known | None:
         if (known := self._recall(content)) is not None and known.store is not None:
             return known
-        if (store := self._peer.host.store_with(content)) is None:
+        if (store := self._backend.store_with(content)) is None:
             return None
         with self._finding[content[0]]:
             if (known := self._recall(content)) is None or known.store is None:
@@ -188,17 +187,17 @@ class Reader:
                     return arrived_store(download, cancel=self._cancel).manifest
         self._check_right(content)
         request = replace(request or self._request(content), name=content.hex())
-        return self._peer.fetcher.list_files(request)
+        return self._backend.manifest(request)
 
     def _request(self, content: bytes) -> FetchRequest:
-        offline = self._peer.is_offline(fresh=False, offline=None)
+        offline = self._backend.is_offline
         return FetchRequest(content.hex(), DownloadOptions(), cancel=self._cancel, offline=offline)
 
     def _check_right(self, content: bytes) -> None:
-        """With identity, peers give a content only to those who may read a name of it. Raises
-        :class:`NotFound` at once, where a download would look for peers for a while."""
-        if self._fetches is not None and self._peer.trackers.identity is not None:
-            self._peer.trackers.lookup(content)
+        """An agent raises :class:`NotFound` at once for a content that peers would refuse. A
+        download would look for other peers for a while."""
+        if self._fetches is not None:
+            self._backend.check_right(content)
 
     def _is_fetched(self, content: bytes) -> bool:
         return self._fetches is not None and self._fetches.is_running(content)
@@ -272,7 +271,7 @@ class Reader:
         self,
         wanted: _Wanted,
         file: PublishedFile,
-        fetch: ContentFetch | None,
+        fetch: StoreFetch | None,
         damage: P2PError,
         cancel: Cancel,
     ) -> Source:
@@ -281,7 +280,7 @@ class Reader:
         _log.warning("content %s: %s; fetching it again", content.hex()[:16], damage)
         if fetch is not None:
             result_of(fetch.done, cancel)  # it counts on that file, so another one must follow
-        if (store := self._peer.host.store_with(content)) is not None:
+        if (store := self._backend.store_with(content)) is not None:
             store.check([file])
         self.removed(content)
         try:
@@ -289,7 +288,7 @@ class Reader:
         except P2PError as error:
             raise Damaged(f"{damage}, and was not fetched again: {error}") from error
 
-    def _from_fetch(self, fetches: Fetches, wanted: _Wanted, cancel: Cancel) -> Source:
+    def _from_fetch(self, fetches: StoreFetches, wanted: _Wanted, cancel: Cancel) -> Source:
         fetch = fetches.join(wanted.content, wanted.name)
 
         def leave(complete: bool) -> None:
@@ -305,7 +304,7 @@ class Reader:
         return self._after_fetch(wanted, cancel)
 
     def _arriving(
-        self, fetch: ContentFetch, wanted: _Wanted, leave: Callable[[bool], object], cancel: Cancel
+        self, fetch: StoreFetch, wanted: _Wanted, leave: Callable[[bool], object], cancel: Cancel
     ) -> Source | None:
         """None: the fetch ends without a manifest."""
         if (download := fetch.download()) is None:
@@ -315,7 +314,7 @@ class Reader:
         except P2PError:
             return None
         entry = self._remember(wanted.content, manifest).index.file(wanted.path)
-        file, store = PublishedFile(entry, manifest.piece_bytes), self._peer.host.own
+        file, store = PublishedFile(entry, manifest.piece_bytes), self._backend.own_store
         # Another content of the store may have the same file, which is then not fetched.
         shared = None if store is None else store.pieces.find_file(entry, file.piece_bytes)
         if shared is not None and (fd := open_stored(shared)) is not None:
@@ -352,7 +351,7 @@ class Reader:
         record = request.record if isinstance(request, ResolvedRequest) else None
         if not isinstance(request, ResolvedRequest) and not request.offline:
             self._check_right(content)
-            record = self._peer.resolve(content.hex(), offline=False).record
+            record = self._backend.record_of(content)
         if (known := self._recall(content)) is not None:
             demand.encoded = known.index.manifest.encode()
         lasting = FetchRequest(
@@ -361,7 +360,7 @@ class Reader:
             stall_timeout_s=request.stall_timeout_s,
             offline=request.offline,
         )
-        return self._peer.sources.download(lasting.resolved(content, record, to), source=demand)
+        return self._backend.download(lasting.resolved(content, record, to), demand)
 
 
 def _lasting(wanted: _Wanted) -> _Wanted:

@@ -47,10 +47,11 @@ class Host:
         self.core = AgentCore(*parts, peer_id="p", run=self.runs, commands=self.commands)
         self.core.start()
 
-    def fetch(self, fetch, into, on_manifest):
+    def fetch(self, fetch, into, needs_pieces):
         if (scanned := self.sources.get(fetch.content)) is None:
             raise NoSource("nobody has it")
-        on_manifest(scanned.manifest)
+        if not needs_pieces(scanned.manifest):
+            return Fetched(into, fetch.content, 0, 0.0, 0)
         arriving = store_for(scanned, into, local=self.store.pieces)
         fill(arriving, scanned)
         arriving.finish()

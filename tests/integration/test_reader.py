@@ -14,6 +14,8 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer
+from peer.fetching.reader_backend import ReaderBackend
+from peer.node import fetcher_of
 from peer.reading import on_demand
 from peer.reading.reader import Reader
 from peer.transfer.download.downloader import Download
@@ -55,8 +57,10 @@ def world(tmp_path, monkeypatch):
             trackers=trackers,
             downloads=downloads,
             agent=agent,
-            program=Reader(program, program.scope),
-            in_agent=Reader(agent.peer, scope, agent.agent.agent.core.fetches),
+            program=Reader(ReaderBackend(fetcher_of(program)), program.scope),
+            in_agent=Reader(
+                ReaderBackend(fetcher_of(agent.peer)), scope, agent.agent.agent.core.fetches
+            ),
         )
 
 

@@ -10,6 +10,7 @@ from fsspec.spec import AbstractBufferedFile
 
 from peer.gateways.fsspec.errors import as_os_errors
 from peer.gateways.fsspec.names import Place
+from peer.node import opener_of
 from tracker_raft.errors import P2PError
 
 if TYPE_CHECKING:
@@ -59,7 +60,7 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
     def _opened(self, *, on_demand: bool) -> BinaryIO:
         if self._file is None:
             names, place = self.fs.names, self._place
-            self._file = names.peer.open_content(
+            self._file = opener_of(names.peer).open_content(
                 place.content, place.path, names.stall_timeout_s, on_demand=on_demand
             )
             _open.add(self._file)

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from peer.content.tree import FileTree, is_one_file
 from peer.fetching.resolver import Resolved
-from peer.node import Peer
+from peer.node import Peer, opener_of
 from peer.reading.references import meanings
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
@@ -181,7 +181,10 @@ class Names:
 
     def _tree(self, content: bytes) -> FileTree:
         if (last := self._last) is None or last[0] != content:
-            last = self._last = content, self.peer.index(content, self.stall_timeout_s).tree
+            last = self._last = (
+                content,
+                opener_of(self.peer).index(content, self.stall_timeout_s).tree,
+            )
         return last[1]
 
     def _first(self, names: list[str]) -> Resolved | None:

@@ -28,7 +28,7 @@ from peer.files.verification import count_damaged
 from peer.gateways.hub.listing import HubFile, Revision
 from peer.gateways.hub.sent import SentParts
 from peer.gateways.hub.upstream import Hub
-from peer.node import Peer
+from peer.node import Peer, fetcher_of
 from peer.progress import Progress
 from peer.store import ContentStore
 from peer.tasks import Job, Scope, interrupted_by
@@ -223,7 +223,7 @@ class FileFetch(Job[None]):
             on_start=began,
         )
         given = GivenOrigin(self._origin, state, self._encoded, self.file.digest, self.scope)
-        if (read := peer.fetcher.read_origin(request, lambda _: place, given)) is None:
+        if (read := fetcher_of(peer).read_origin(request, lambda _: place, given)) is None:
             raise Conflict("the trackers have forgotten it")
         return read.manifest
 

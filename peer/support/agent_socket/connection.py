@@ -7,11 +7,10 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
 from peer.content.manifest import FileEntry
-from peer.store.checked_file import PublishedFile
 from peer.support.agent_socket import events
 from peer.support.agent_socket.location import connect
 from tracker_raft.config import Address
@@ -47,6 +46,14 @@ class NoHashes(AgentFailed):
     """The agent has a file, but nothing that is read from it could be verified."""
 
 
+class StoredFile(NamedTuple):
+    """Says where the agent's store has a file, and what that file must contain."""
+
+    place: Path
+    entry: FileEntry
+    piece_bytes: int
+
+
 class LocalAgent:
     """An agent. Its methods raise :class:`AgentFailed`. Any thread.
 
@@ -65,7 +72,7 @@ class LocalAgent:
         """Its release, peer id, process and store."""
         return self._json("/agent")
 
-    def stored_file(self, content: bytes, path: str) -> tuple[Path, PublishedFile]:
+    def stored_file(self, content: bytes, path: str) -> StoredFile:
         """Where its store has a file, and what that must contain. It may be removed at any time; an
         open one stays readable."""
         match self._json(f"/stored/{content.hex()}/{quote(path)}"):
@@ -78,7 +85,7 @@ class LocalAgent:
             } if piece_bytes > 0:
                 with explained():
                     entry = FileEntry(path, size, executable, bytes.fromhex(hashes))
-                return Path(place), PublishedFile(entry, piece_bytes)
+                return StoredFile(Path(place), entry, piece_bytes)
         raise NoHashes("the agent is too old to verify what is read; upgrade it")
 
     @contextmanager

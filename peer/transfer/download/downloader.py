@@ -122,6 +122,7 @@ class DownloadOptions:
     until_s: float | None = None
     """Monotonic time at which the download fails."""
     only_manifest: bool = False
+    """End as soon as the manifest has arrived (:meth:`Download.list`)."""
     on_manifest: Callable[[Manifest], object] | None = None
     """Called once, before anything is written. A :class:`P2PError` from it ends the download."""
     local: LocalPieces | None = None
@@ -134,6 +135,8 @@ class DownloadOptions:
     """Hash all files again before the final name is given, not only those in doubt."""
     silent_s: float = 0.0
     """The fetch has made no progress for this long already (:mod:`time_limits`)."""
+    needs_pieces: Callable[[Manifest], bool] | None = None
+    """Called after ``on_manifest``. If it returns False, the download ends and writes nothing."""
 
 
 DEFAULTS = DownloadOptions()
@@ -148,7 +151,8 @@ class Download:
     deltas: DeltaReceiver | None = None
     _copies: Copies | None = None
     _failure: P2PError | None = None
-    _manifest: Manifest | None = None
+    _manifest_alone: Manifest | None = None
+    """The manifest, if the caller needs no piece and the download has therefore ended."""
 
     @takes_former_arguments(DownloadOptions)
     def __init__(
@@ -228,7 +232,7 @@ class Download:
 
     def run(self) -> Fetched:
         """Download. Afterwards the destination is complete, or an error is raised and it does not
-        exist.
+        exist. If the options need no piece, nothing is written and the result has no bytes.
 
         Raises :class:`NoSource`, :class:`LocalError` (this machine), :class:`BadRequest` (invalid
         content), :class:`Cancelled`.
@@ -266,6 +270,8 @@ class Download:
                 self._connections.stop()
                 if self.deltas is not None:
                     self.deltas.close()
+            if self._manifest_alone is not None:
+                return Fetched(self._destination, ContentId(self.content), 0, 0.0, 0)
             store = self.store
             if store is None:
                 raise AssertionError("a download is done before it is described")
@@ -299,13 +305,10 @@ class Download:
 
     def list(self) -> Manifest:
         """The manifest, for a download with ``only_manifest``. Raises what :meth:`run` raises."""
-        try:
-            self.run()
-        except Cancelled:
-            if self._manifest is not None:
-                return self._manifest
-            raise
-        raise AssertionError("a download of a manifest alone never ends by itself")
+        self.run()
+        if self._manifest_alone is None:
+            raise AssertionError("only a download with only_manifest can be listed")
+        return self._manifest_alone
 
     def cancel(self) -> None:
         """Make :meth:`run` raise :class:`Cancelled` soon. Any thread."""
@@ -389,7 +392,7 @@ class Download:
         if content_id(encoded) != self.content:
             raise BadRequest("sent a manifest that is not that of the content")
         with self.changed:
-            if self._checking or self.store is not None:
+            if self._checking or self.store is not None or self._manifest_alone is not None:
                 return  # a second peer was asked because the first one was slow
             self._checking = True
         store = None
@@ -397,13 +400,15 @@ class Download:
             # The hash is right, so every peer would send the same: errors from here on are final.
             manifest = decode(encoded)
             if self._options.only_manifest:
-                self._manifest = manifest
-                self.fail(Cancelled("only its manifest was wanted"))
+                self._end_with(manifest)
                 return
             if self._source is not None:
                 manifest = self._source.opened(manifest)
             if self._options.on_manifest is not None:
                 self._options.on_manifest(manifest)
+            if self._options.needs_pieces is not None and not self._options.needs_pieces(manifest):
+                self._end_with(manifest)
+                return
             store = Store(
                 manifest,
                 self.content,
@@ -446,6 +451,14 @@ class Download:
                     self._scope.spawn(
                         "peer-writeback", lambda: write_back(store, self._scope.cancel)
                     )
+
+    def _end_with(self, manifest: Manifest) -> None:
+        """End successfully without any piece, unless the download has failed already."""
+        with self.changed:
+            if self._failure is None:
+                self._manifest_alone = manifest
+            self._scope.cancel.set()
+            self.wake()
 
     def _deltas_for(self, store: Store) -> DeltaReceiver | None:
         previous = self._options.previous
@@ -495,12 +508,14 @@ class Download:
     # -- the caller's thread ----------------------------------------------------------------------
 
     def _supervise(self, meter: RateMeter) -> None:
-        """Return when every piece is verified. Raises the error that ended the download."""
+        """Return when every needed piece is verified. Raises the error that ended the download."""
         alive_at_s = self._reported_at_s = turned_at_s = time.monotonic()
         alive_at_s -= self._options.silent_s
         payload_bytes = 0
         while True:
             with self.changed:
+                if self._manifest_alone is not None:
+                    return
                 if self._failure is not None:
                     raise self._failure
                 if not self.swarm.done:

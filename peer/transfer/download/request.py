@@ -1,4 +1,4 @@
-"""What a caller asks of one fetch."""
+"""Describes what a caller asks of one fetch, and what its name turned out to mean."""
 
 from __future__ import annotations
 
@@ -69,6 +69,34 @@ class FetchRequest:
         options = replace(self.options, verify=True) if self.verify else self.options
         asked: dict[str, Any] = {**vars(self), "options": options}
         return ResolvedRequest(**asked, content=content, record=record, destination=to)
+
+
+@dataclass(frozen=True, slots=True)
+class Resolved:
+    """What a name or an id means."""
+
+    asked: str
+    """As the caller wrote it; for a short id, the whole one."""
+    content: bytes
+    record: FileRecord | None
+    """None: no name is known for this id."""
+    age_s: float | None = None
+    """The time since this binding was verified; None: a tracker has just answered, or it is an
+    id."""
+    is_local: bool = False
+    """No tracker has answered, and none may be there."""
+    tag_version: int | None = None
+    """The version that the trackers name, if the link of this host gives another one."""
+
+    @property
+    def held_back(self) -> str:
+        """Says so in ASCII, and without the name; empty without a :attr:`tag_version`."""
+        if self.tag_version is None or self.record is None:
+            return ""
+        return (
+            f"this host's link gives v{self.record.version}, and the trackers name "
+            f"v{self.tag_version}; --fresh or @v{self.tag_version} gives that one"
+        )
 
 
 @dataclass(frozen=True, kw_only=True)

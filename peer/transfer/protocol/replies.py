@@ -1,8 +1,8 @@
 """Checks replies of trackers before this peer acts on them. Pure.
 
 A tracker, or an attacker on the way, may send anything. Each field of a record is checked by itself
-and against the request. File names come from the name that was asked for (:func:`asked_name`),
-never from a reply.
+and against the request. File names come from the name that was asked for, never from a reply
+(:func:`peer.files.destination.asked_name`).
 """
 
 from __future__ import annotations
@@ -84,11 +84,3 @@ def _is_peer(record: PeerRecord) -> bool:
 def asked_text(name_or_id: str | bytes) -> str:
     """The request as text. Raises :class:`BadRequest` for bytes that are no content id."""
     return str(ContentId(name_or_id)) if isinstance(name_or_id, bytes) else name_or_id
-
-
-def asked_name(asked: str) -> str | None:
-    """The last segment of the requested name, for the file to write; None for a content id. Raises
-    :class:`BadRequest` for anything else."""
-    if parse_content_hex(asked) is not None:
-        return None
-    return split_reference(asked)[0].rpartition("/")[2]

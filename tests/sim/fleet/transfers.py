@@ -84,19 +84,20 @@ class Transfers:
     def close(self):
         self._lease.close()
 
-    def fetch(self, fetch, into, on_manifest):
+    def fetch(self, fetch, into, needs_pieces):
         self.fetching.add(fetch.content)
         try:
-            return self._fetch(fetch, into, on_manifest)
+            return self._fetch(fetch, into, needs_pieces)
         finally:
             self.fetching.discard(fetch.content)
 
-    def _fetch(self, fetch, into, on_manifest):
+    def _fetch(self, fetch, into, needs_pieces):
         content, began_s = fetch.content, self._fleet.now_s()
         version, store = self._fleet.contents[content], self._host.store
         if store.pieces.damaged_manifest(content) is None:
             self._wait(fetch, lambda: self._sources(content))
-        on_manifest(version.manifest)
+        if not needs_pieces(version.manifest):
+            return Fetched(into, ContentId(content), 0, 0.0, 0)
         arriving = Store(
             version.manifest, content, into, local=store.pieces, free=store.disk.free_bytes
         )

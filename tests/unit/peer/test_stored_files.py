@@ -8,6 +8,8 @@ from content_store_driver import put, random_file
 from machine_client import MachineClient
 
 from peer import Peer
+from peer.fetching.reader_backend import ReaderBackend
+from peer.node import fetcher_of
 from peer.reading.reader import Reader
 from peer.store import ContentStore
 
@@ -20,7 +22,7 @@ def test_a_file_that_somebody_wrote_to_is_not_read(tmp_path: Path) -> None:
     store.copy_to(content, link, link=True)
     with Peer(client=MachineClient(), agent=False) as peer:
         peer.own_store(store)
-        reader = Reader(peer, peer.scope)
+        reader = Reader(ReaderBackend(fetcher_of(peer)), peer.scope)
         assert reader.stored(content, "") is not None
         link.chmod(0o600)
         link.write_bytes(b"mine")

@@ -14,9 +14,9 @@ from fake_client import FakeClient
 from peer_world import PIECE
 
 from peer import Peer
-from peer.files.destination import place_for
+from peer.files.destination import asked_name, place_for
 from peer.transfer.announce.lease import PeerLease
-from peer.transfer.protocol.replies import asked_name, checked_peers, checked_record
+from peer.transfer.protocol.replies import checked_peers, checked_record
 from tracker_raft.errors import BadRequest, NotFound, Unavailable
 from tracker_raft.protocol.commands import ContentId, FileRecord, PeerRecord
 
