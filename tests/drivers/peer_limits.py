@@ -11,13 +11,14 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
+from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
 
 from waiting import LIMIT_S
 
 from peer import Peer
+from peer.node import fetcher_of
 
 LIMITS = {
     "peer.reading.file": {"GRACE_S": LIMIT_S},
@@ -53,11 +54,15 @@ def be_patient(change: Callable[[object, str, float], None]) -> None:
 @contextmanager
 def impatient(peer: Peer) -> Iterator[None]:
     """The fetches that ``peer`` begins meanwhile give up soon. For what nobody has."""
-    vars(peer)["fetch"] = partial(peer.fetch, stall_timeout_s=0.1)
+    fetcher = fetcher_of(peer)  # an agent's fetches do not pass through Peer.fetch
+    fetch = fetcher.fetch
+    vars(fetcher)["fetch"] = lambda request: fetch(
+        replace(request, stall_timeout_s=request.stall_timeout_s or 0.1)
+    )
     try:
         yield
     finally:
-        del vars(peer)["fetch"]
+        del vars(fetcher)["fetch"]
 
 
 def command_line(*arguments: object) -> list[str]:
