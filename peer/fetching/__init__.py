@@ -1,15 +1,35 @@
-"""A fetch: one :class:`~peer.transfer.download.request.FetchRequest` through one line of steps.
+"""Turns a caller's request for a name into verified files on this host.
 
-1. **Resolve** the name to a content id (:mod:`resolver`), by the trackers or by what this host
-   has (:mod:`host`). Then the trackers get little time (:mod:`hedged`). The name may be a short id
-   (:mod:`short_ids`). The later steps know only the id.
-2. **Choose sources** (:mod:`sources`): the destination itself, this machine's store, its agent, or
-   peers. A name that is not published yet may be bound to an origin.
-3. **Transfer** the pieces to a partial (:mod:`peer.transfer.download`). ``DownloadOptions.local``
-   offers pieces that need no transfer.
-4. **Verify** the files of the partial that are in doubt (:mod:`peer.files.touches`).
-5. **Deliver**: give it its final name (:mod:`peer.files.final_name`), and serve it on request.
+:mod:`peer.transfer` moves the pieces of one content. This package decides which content a name
+means, and whether the network is needed at all. :class:`peer.node.Peer` and the agent both call it.
 
-:mod:`fetcher` runs the steps; read it first. :mod:`cancelling` adapts the ``cancel=`` argument.
-:mod:`opening` replaces the steps after the first for a file that is read in place.
+Terms
+-----
+* A *request* holds the arguments of one call (:mod:`peer.transfer.download.request`).
+* A *fetch* carries out one request. A *download* is the part of a fetch that talks to peers.
+* A *binding* is this host's record of what a name meant last. It stands in for silent trackers.
+* A *partial* is the hidden file or directory that a download writes before it is complete.
+
+The steps of a fetch
+--------------------
+1. It **resolves** the name to a content id and checks the signature. Later steps use only the id.
+2. It **chooses a source**: the destination itself, the host's store, the agent, or peers. A name
+   that is not published yet may be bound to an origin.
+3. It **transfers** the pieces into a partial (:mod:`peer.transfer.download`).
+4. It **verifies** those files of the partial that are in doubt (:mod:`peer.files.touches`).
+5. It **delivers** the partial under its final name (:mod:`peer.files.final_name`), and serves it if
+   the caller seeds.
+
+Modules, in reading order
+-------------------------
+* :mod:`fetcher` runs the steps.
+* :mod:`resolver` is step 1. :mod:`host` tells it what this host has stored and bound,
+  :mod:`hedged` asks the trackers when time is short, and :mod:`short_ids` completes a short id.
+* :mod:`sources` is step 2, and builds the download.
+* :mod:`through_agent` replaces steps 3 and 4 by a copy from the store, which the agent fills.
+* :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use.
+* :mod:`opening` replaces steps 2 to 5 for a program that reads one file in place. The file comes
+  from the store (:mod:`stored_file`), from the agent while it arrives (:mod:`agent_file`), or from
+  :mod:`peer.reading`.
+* :mod:`reader_backend` gives :mod:`peer.reading` the steps that it needs.
 """

@@ -1,9 +1,13 @@
-"""A file in the store of the agent as a file object, which hashes what is read."""
+"""Opens a file of the agent's store as a file object that hashes what is read.
+
+Programs want a real descriptor, for example to map the file, but the bytes on disk may have changed
+since they arrived. So each read compares its pieces with the manifest, and a repair puts an intact
+file behind the same descriptor.
+"""
 
 from __future__ import annotations
 
 import io
-import logging
 import os
 from collections.abc import Callable
 from contextlib import suppress
@@ -13,11 +17,11 @@ from typing import TYPE_CHECKING, TypeVar
 from peer.reading.pieces import PieceReader
 from peer.reading.sources import StoredPieces
 from peer.store import ContentStore
-from peer.store.checked_file import HEALS_MAX, DamagedFile, PublishedFile
+from peer.store.checked_file import DamagedFile, PublishedFile, repair, with_repairs
 from peer.support.agent_socket import events
 from peer.support.agent_socket.connection import AgentFailed, LocalAgent
 from peer.transfer.download.arriving import file_number
-from tracker_raft.errors import Damaged, LocalError
+from tracker_raft.errors import LocalError, P2PError
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
@@ -25,8 +29,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC
-
-_log = logging.getLogger(__name__)
 
 
 class StoredFileReader(io.FileIO):
@@ -56,7 +58,7 @@ class StoredFileReader(io.FileIO):
         fd, position = super().fileno(), self.tell()
         if not self._all_hashed:
             try:
-                self._healing(lambda: self._file.read_all(fd))
+                self._with_repairs(lambda: self._file.read_all(fd))
             finally:
                 self.seek(position)  # the search for holes moves it
             self._all_hashed = True
@@ -67,7 +69,7 @@ class StoredFileReader(io.FileIO):
         if position >= self._file.entry.size:
             return 0
         stored = StoredPieces(self._fd, self._file)
-        data = self._healing(lambda: self._pieces.read(stored, position, len(view)))
+        data = self._with_repairs(lambda: self._pieces.read(stored, position, len(view)))
         view[: len(data)] = data
         self.seek(position + len(data))
         return len(data)
@@ -88,25 +90,31 @@ class StoredFileReader(io.FileIO):
             self._pieces.close()
         super().close()
 
-    def _healing(self, read: Callable[[], T]) -> T:
-        for _ in range(HEALS_MAX):
-            try:
-                return read()
-            except DamagedFile as damage:
-                if isinstance(self._agent, ContentStore):
-                    self._agent.check([self._file])
-                    raise Damaged(f"{damage}, and no agent runs to fetch it again") from damage
-                _log.warning("%s; the agent fetches it again", damage)
-                try:
-                    self._replace(self._agent)
-                except (AgentFailed, OSError, LocalError) as error:
-                    raise Damaged(f"{damage}, and was not fetched again: {error}") from error
-        return read()
+    def _with_repairs(self, read: Callable[[], T]) -> T:
+        return with_repairs(read, self._repair, errors=(DamagedFile,))
 
-    def _replace(self, agent: LocalAgent) -> None:
-        """Put an intact file behind the descriptor."""
-        store = Path(str(agent.about().get("store")))
-        ContentStore(store).check([self._file])
+    def _repair(self, damage: P2PError) -> None:
+        is_alone = isinstance(self._agent, ContentStore)
+        repair(
+            damage,
+            discard=self._discard,
+            fetch_again=self._replace,
+            warning=f"{damage}; the agent fetches it again",
+            obstacle="no agent runs to fetch it again" if is_alone else "",
+            failures=(AgentFailed, OSError, LocalError),
+        )
+
+    def _discard(self) -> None:
+        if isinstance(self._agent, ContentStore):
+            store = self._agent
+        else:
+            store = ContentStore(Path(str(self._agent.about().get("store"))))
+        store.check([self._file])
+
+    def _replace(self) -> None:
+        """Have the agent fetch the file, and put the new one behind the descriptor."""
+        agent = self._agent
+        assert isinstance(agent, LocalAgent)  # without one, the repair has an obstacle
         with agent.fetch(self._content) as told:
             next(event for event in told if event.get("event") == events.DONE)
         with suppress(AgentFailed, FileNotFoundError):  # it has left again: the next read tells

@@ -1,4 +1,9 @@
-"""A fetch from the store of this machine, through its agent if the content is not there yet."""
+"""Fetches through the store of this host.
+
+Many programs of a host want the same content, and it should cross the network once. So a fetch asks
+the agent to bring the content into its store, and then copies or links it from there. If the agent
+fails or stays silent, the fetch downloads by itself, so no program depends on the agent.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +19,7 @@ from peer.content.file_filter import select_files
 from peer.files.destination import check_destination
 from peer.progress import Fetched, Progress
 from peer.store import ContentStore
-from peer.store.checked_file import HEALS_MAX, DamagedFile
+from peer.store.checked_file import HEALS_MAX, DamagedFile, repair, with_repairs
 from peer.store.copying import copy_out
 from peer.support.agent_socket import events
 from peer.support.agent_socket.connection import ENDED, AgentFailed, AgentGaveUp, LocalAgent
@@ -22,7 +27,7 @@ from peer.tasks.foreign import cancelled_after
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.download.request import ResolvedRequest
-from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, Unavailable
+from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, P2PError, Unavailable
 from tracker_raft.protocol.commands import ContentId
 from tracker_raft.support.system import real_time as time
 
@@ -78,25 +83,46 @@ class AgentFetch:
         wanted = self._wanted
         if wanted.link:
             self._check_link()
-        for attempt in range(1 + HEALS_MAX):
-            store, done = (self._here, {}) if self._here and not attempt else self.into_store()
+        store, done = (self._here, {}) if self._here else self.into_store()
+
+        def deliver() -> tuple[int, float | None]:
             try:
-                size, verified_s = self._deliver(store)
-            except Damaged as damage:
-                if wanted.offline:
-                    raise Damaged(f"{damage}, and cannot be fetched without a tracker") from damage
-                by = "it is fetched" if self._agent is None else "the agent fetches it"
-                _log.warning("%s; %s again", damage, by)
-            except NotFound:
-                continue  # it was evicted, or another program has found it damaged
-            else:
-                if self._agent is None:  # nobody fetched anything
-                    done = {"kept": size}
-                fetched = _fetched(done, wanted, size, time.monotonic() - started_s)
-                return replace(fetched, verified_s=verified_s)
+                return self._deliver(store)
             finally:
                 self._alive_at_s = time.monotonic()
-        raise AgentFailed(f"the store has lost or damaged these files {1 + HEALS_MAX} times")
+
+        def mend(error: P2PError) -> None:
+            nonlocal store, done
+            store, done = self._store_again(store, error)
+
+        try:
+            size, verified_s = with_repairs(deliver, mend, errors=(Damaged, NotFound))
+        except (Damaged, NotFound) as error:
+            if wanted.offline:
+                raise
+            _discard(store, error)
+            raise AgentFailed(
+                f"the store has lost or damaged these files {1 + HEALS_MAX} times"
+            ) from error
+        if self._agent is None:  # nobody fetched anything
+            done = {"kept": size}
+        fetched = _fetched(done, wanted, size, time.monotonic() - started_s)
+        return replace(fetched, verified_s=verified_s)
+
+    def _store_again(
+        self, store: ContentStore, error: P2PError
+    ) -> tuple[ContentStore, dict[str, Any]]:
+        """As :meth:`into_store`, after ``store`` has failed to deliver the content."""
+        if isinstance(error, NotFound):  # it was evicted, or another program has found it damaged
+            return self.into_store()
+        by = "it is fetched" if self._agent is None else "the agent fetches it"
+        return repair(
+            error,
+            discard=partial(_discard, store, error),
+            fetch_again=self.into_store,
+            warning=f"{error}; {by} again",
+            obstacle="cannot be fetched without a tracker" if self._wanted.offline else "",
+        )
 
     def into_store_alone(self) -> ContentStore:
         """As :meth:`into_store`, for a caller that only the agent can help. The agent has a stall
@@ -178,7 +204,7 @@ class AgentFetch:
 
     def _deliver(self, store: ContentStore) -> tuple[int, float | None]:
         """Make the destination from the store. Returns its size and :attr:`Fetched.verified_s`.
-        Raises :class:`Damaged` after the damaged files have left the store."""
+        Raises :class:`Damaged`, and :class:`NotFound` if the content has left the store."""
         wanted, self._reported_at_s = self._wanted, time.monotonic()
         with ExitStack() as held:
             with _blaming_the_agent():
@@ -188,20 +214,15 @@ class AgentFetch:
             if wanted.link and wanted.verify:
                 self._verify(store, stored.manifest.size)
                 verified_s = None
-            try:
-                copy_out(
-                    stored,
-                    wanted.destination,
-                    include=wanted.options.include,
-                    update=wanted.options.update,
-                    durable=wanted.options.durable,
-                    link=wanted.link,
-                    progress=partial(self._step, "copying"),
-                )
-            except DamagedFile as damage:
-                with _blaming_the_agent():
-                    store.check([damage.file])
-                raise
+            copy_out(
+                stored,
+                wanted.destination,
+                include=wanted.options.include,
+                update=wanted.options.update,
+                durable=wanted.options.durable,
+                link=wanted.link,
+                progress=partial(self._step, "copying"),
+            )
         return size, verified_s
 
     def _verify(self, store: ContentStore, size: int) -> None:
@@ -243,6 +264,13 @@ def _blaming_the_agent() -> Iterator[None]:
         yield
     except LocalError as error:
         raise AgentFailed(error) from error
+
+
+def _discard(store: ContentStore, error: P2PError) -> None:
+    """Remove the file that a copy found damaged. ``store.verify`` removes such files by itself."""
+    if isinstance(error, DamagedFile):
+        with _blaming_the_agent():
+            store.check([error.file])
 
 
 def _store_of(done: Mapping[str, Any]) -> ContentStore:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import threading
+from functools import partial
 from typing import Final, Protocol, Self
 
 from peer.reading.pieces import PieceReader, Pieces
-from peer.store.checked_file import HEALS_MAX
+from peer.store.checked_file import HEALS_MAX, with_repairs
 from peer.tasks import Cancel
 from peer.transfer.download.arriving import ReadAhead
 from tracker_raft.errors import LocalError, P2PError
@@ -73,12 +74,8 @@ class VerifiedFile:
             return memoryview(b"")
         with self._lock:
             wanted = min(self._ahead.wanted(position, count), self.size - position)
-            for _ in range(REPLACEMENTS_MAX):
-                try:
-                    return self._read(position, count, wanted)
-                except P2PError as error:
-                    self._replace(error)
-            return self._read(position, count, wanted)
+            read = partial(self._read, position, count, wanted)
+            return with_repairs(read, self._replace, errors=(P2PError,), times=REPLACEMENTS_MAX)
 
     def _read(self, position: int, count: int, wanted: int) -> memoryview:
         self._check_open()

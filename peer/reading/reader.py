@@ -6,7 +6,9 @@
     with reader.open(found.content, path) as file:
         start = file.read(0, 1024)
 
-A file comes from the first of these that has it: the store, a running fetch into the store, peers.
+A caller wants some bytes of one file, and should not wait for the whole content. The reader takes
+the file from the first source that has it: the store, a running fetch into the store, or peers.
+When a source fails, the reader chooses again, and the open file goes on at the same position.
 """
 
 from __future__ import annotations
@@ -32,12 +34,12 @@ from peer.reading.on_demand import DemandSource, Downloads
 from peer.reading.references import meanings
 from peer.reading.sources import ArrivingSource, StoredSource, open_stored
 from peer.store import ContentStore
-from peer.store.checked_file import PublishedFile
+from peer.store.checked_file import PublishedFile, repair
 from peer.tasks import Cancel, Scope, result_of
 from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
-from tracker_raft.errors import Busy, Damaged, LocalError, NotFound, P2PError
+from tracker_raft.errors import Busy, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.support.structs import dataclass
 
@@ -277,16 +279,21 @@ class Reader:
     ) -> Source:
         """A stored file had wrong bytes. It leaves the store if a second look confirms that."""
         content = wanted.content
-        _log.warning("content %s: %s; fetching it again", content.hex()[:16], damage)
         if fetch is not None:
             result_of(fetch.done, cancel)  # it counts on that file, so another one must follow
-        if (store := self._backend.store_with(content)) is not None:
-            store.check([file])
-        self.removed(content)
-        try:
-            return self._source(replace(_lasting(wanted), keep=True), cancel)
-        except P2PError as error:
-            raise Damaged(f"{damage}, and was not fetched again: {error}") from error
+
+        def discard() -> None:
+            if (store := self._backend.store_with(content)) is not None:
+                store.check([file])
+            self.removed(content)
+
+        return repair(
+            damage,
+            discard=discard,
+            fetch_again=partial(self._source, replace(_lasting(wanted), keep=True), cancel),
+            warning=f"content {content.hex()[:16]}: {damage}; fetching it again",
+            failures=(P2PError,),
+        )
 
     def _from_fetch(self, fetches: StoreFetches, wanted: _Wanted, cancel: Cancel) -> Source:
         fetch = fetches.join(wanted.content, wanted.name)
@@ -318,8 +325,8 @@ class Reader:
         # Another content of the store may have the same file, which is then not fetched.
         shared = None if store is None else store.pieces.find_file(entry, file.piece_bytes)
         if shared is not None and (fd := open_stored(shared)) is not None:
-            repair = partial(self._repair, wanted, file, fetch)
-            return StoredSource(fd, file, repair, on_leave=leave)
+            on_damage = partial(self._repair, wanted, file, fetch)
+            return StoredSource(fd, file, on_damage, on_leave=leave)
         arriving = ArrivingFile(download, entry.path)
         return ArrivingSource(arriving, fetch.done, partial(self._after_fetch, wanted), leave)
 

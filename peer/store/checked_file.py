@@ -1,18 +1,25 @@
-"""Reads a file piece by piece, and returns no byte of a piece whose hash is wrong."""
+"""Checks stored files while they are read, and repairs those that are damaged.
+
+A disk can rot, and a user can write through a hard link. So :class:`PublishedFile` reads a file
+piece by piece, and returns no byte of a piece whose hash is wrong. Everything that reads or copies
+from the store then follows one rule: it calls :func:`repair`, and :func:`with_repairs` limits how
+often.
+"""
 
 from __future__ import annotations
 
 import hashlib
+import logging
 import os
 from collections.abc import Callable
-from typing import Final
+from typing import Final, TypeVar
 
 from peer.content.manifest import FileEntry
 from peer.content.pieces import HASH_BYTES
 from peer.files.holes import is_hole, zero_hash
 from peer.files.open_files import fill
 from peer.tasks.parallel import in_parallel
-from tracker_raft.errors import Damaged, LocalError
+from tracker_raft.errors import Damaged, LocalError, P2PError
 from tracker_raft.support.structs import dataclass
 
 HEALS_MAX: Final = 3
@@ -20,6 +27,10 @@ HEALS_MAX: Final = 3
 BATCH_BYTES: Final = 8 * 1024 * 1024
 """What one thread reads between two reports of progress."""
 THREADS_MAX: Final = 4
+
+T = TypeVar("T")
+
+_log = logging.getLogger(__name__)
 
 
 class DamagedFile(Damaged):
@@ -106,3 +117,49 @@ class PublishedFile:
     def _hash(self, offset: int) -> bytes:
         start = offset // self.piece_bytes * HASH_BYTES
         return self.entry.hashes[start : start + HASH_BYTES]
+
+
+def with_repairs(
+    use: Callable[[], T],
+    mend: Callable[[P2PError], object],
+    *,
+    errors: tuple[type[P2PError], ...],
+    times: int = HEALS_MAX,
+) -> T:
+    """Return the result of ``use``. If it raises one of ``errors``, call ``mend`` and try again, up
+    to ``times`` times. After that the error passes through."""
+    for _ in range(times):
+        try:
+            return use()
+        except errors as error:
+            mend(error)
+    return use()
+
+
+def repair(
+    damage: P2PError,
+    *,
+    discard: Callable[[], object],
+    fetch_again: Callable[[], T],
+    warning: str,
+    obstacle: str = "",
+    failures: tuple[type[Exception], ...] = (),
+) -> T:
+    """Replace a damaged file of the store, and return the result of ``fetch_again``.
+
+    ``discard`` comes first. It lets the store hash the file again and remove it, because a fetch
+    skips the files that the store has.
+
+    An ``obstacle`` says why nothing can be fetched now. The file is then only discarded, and the
+    caller gets :class:`Damaged`. The caller also gets that error in place of the ``failures``, so
+    that the message still names the damage.
+    """
+    if obstacle:
+        discard()
+        raise Damaged(f"{damage}, and {obstacle}") from damage
+    _log.warning("%s", warning)
+    try:
+        discard()
+        return fetch_again()
+    except failures as error:
+        raise Damaged(f"{damage}, and was not fetched again: {error}") from error

@@ -1,17 +1,15 @@
-"""The agent of this machine, as other programs of its user see it.
+"""Finds the agent of this host, and asks it over its Unix socket.
 
-One long-lived process, ``p2p-cluster agent``, has a store of contents. Every fetch asks it first,
-so a content comes to this machine once, however many programs want it. Without an agent, or when it
-ends in the middle, a fetch goes on by itself.
+The *agent* is a long-lived process, ``p2p-cluster agent``, that keeps contents in a store. Other
+programs of its user ask it first, so a content comes to the host once. They speak HTTP over the
+socket, and the agent reports on a fetch with a stream of JSON *events*.
 
-In the order to read it:
+This package is only the client's end of that socket, so even the store may use it.
+:mod:`peer.fetching` decides when to ask the agent, and :mod:`peer.gateways.http` answers.
 
-* :mod:`location`: finds the agent of this user
-* :mod:`events`: what an agent says about a fetch. Pure
-* :mod:`connection`: asks it, over its Unix socket
-* :mod:`fetching`: a fetch through the agent: waits until its store has the content, then copies it
-* :mod:`reading`: a file of a content as a file object, which may still be arriving
-* :mod:`stored_file`: the same for a file that is in the store
-
-The other side is :mod:`peer.agent`. Nothing here imports it.
+Modules, in reading order
+-------------------------
+* :mod:`location` finds the socket, and checks that this user's agent listens there.
+* :mod:`events` encodes and decodes the events. It is pure, and both ends use it.
+* :mod:`connection` sends the requests, and turns each failure into one kind of error.
 """
