@@ -44,6 +44,7 @@ class PeerTransfers:
             options,
             dest=into,
             seed=True,
+            will_move=True,
             cancel=fetch.cancel,
             progress=fetch.report,
             on_start=fetch.began,

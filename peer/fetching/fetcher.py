@@ -76,7 +76,7 @@ class Fetcher:
             record = self.resolver.record_of(request, content)
         files, fetched = self._obtain(request.resolved(content, record, place(content, record)))
         if request.seed and files is not None:
-            self.sources.service.serve(files, request.on_withdrawn)
+            self.sources.service.serve(files, request.on_withdrawn, will_move=request.will_move)
         self.sources.counters.found(already_there=fetched.already_there)
         return replace(fetched, binding_age_s=found.age_s, tag_version=found.tag_version)
 

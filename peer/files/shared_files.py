@@ -177,3 +177,8 @@ class SharedFiles:
 
     def __repr__(self) -> str:
         return f"<SharedFiles {self.id.hex()[:8]} {self.manifest}>"
+
+
+class MovingFiles(SharedFiles):
+    """A complete content whose owner is about to move its files, and then serves them from the new
+    place. Reads are checked as usual, but the file monitor does not take the move for damage."""

@@ -660,3 +660,34 @@ def test_links_to_the_store(trackers: MachineClient, socket: Path, tmp_path: Pat
             with pytest.raises(BadRequest, match="another file system"):
                 peer.fetch("b", Path(elsewhere, "b"), link=True)
             assert len(agent.store.contents()) == 1  # it was not even fetched
+
+
+def test_the_move_into_the_store_does_not_look_like_damage(
+    trackers: MachineClient,
+    socket: Path,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """Broken: the file monitor misses the files that have just moved, and the agent leaves the
+    swarm when it has the whole content."""
+    made(tmp_path / "a")
+    with (
+        peer_of(trackers, agent=False) as giver,
+        running_agent(tmp_path / "store", trackers, socket, watch_s=3600) as agent,
+        peer_of(trackers, agent=str(socket)) as peer,
+    ):
+        monitor = agent.peer.sources.service.start().monitor
+        adopt, listed = agent.store.adopt, []
+
+        def adopt_and_look(content, name):
+            stored = adopt(content, name)
+            monitor._step(0.0)
+            listed.extend(one.peer for one in trackers.peers(content).peers)
+            return stored
+
+        monkeypatch.setattr(agent.store, "adopt", adopt_and_look)
+        giver.share(tmp_path / "a", "a")
+        assert peer.fetch("a", tmp_path / "copy").by_agent
+    assert agent.peer.id in listed
+    assert "no longer served" not in caplog.text

@@ -18,6 +18,7 @@ from typing import Protocol, runtime_checkable
 
 from peer.content.manifest import Manifest
 from peer.content.pieces import Run, Span
+from peer.files.shared_files import MovingFiles
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from tracker_raft.errors import Busy, Damaged, P2PError
@@ -98,7 +99,8 @@ class FileMonitor:
 
     def _files(self) -> Iterator[tuple[MonitoredContent, int]]:
         for key in list(self._contents):
-            if (content := self._contents.get(key)) is not None:
+            content = self._contents.get(key)
+            if content is not None and not isinstance(content, MovingFiles):
                 for file in range(len(content.manifest.files)):
                     if not self._is_served(content):
                         break

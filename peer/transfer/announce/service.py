@@ -16,7 +16,7 @@ from functools import partial
 
 from peer.files.open_files import OpenFiles
 from peer.files.scan import Scanned
-from peer.files.shared_files import Content, SharedFiles
+from peer.files.shared_files import Content, MovingFiles, SharedFiles
 from peer.limits import PeerLimits
 from peer.support.at_exit import close_at_exit
 from peer.tasks import Scope, interrupted_by
@@ -227,11 +227,14 @@ class SharingService:
             )
         return Address(host, 0)
 
-    def serve(self, scanned: Scanned, on_withdrawn: Withdrawn | None = None) -> SharedFiles:
+    def serve(
+        self, scanned: Scanned, on_withdrawn: Withdrawn | None = None, *, will_move: bool = False
+    ) -> SharedFiles:
         """Serve and announce a complete content. After an error it is not served, unless it was
-        before."""
+        before. With ``will_move`` the files are not monitored, and the caller must soon serve them
+        again or withdraw them."""
         self.start()  # fail before the manifest is encoded
-        content = SharedFiles(scanned, self._open_files)
+        content = (MovingFiles if will_move else SharedFiles)(scanned, self._open_files)
         self.serve_content(content, on_withdrawn)
         return content
 

@@ -39,6 +39,8 @@ class FetchRequest:
     offline: bool = False
     is_local: bool = False
     """It was resolved without a tracker, so the store comes first in any case."""
+    will_move: bool = False
+    """The caller moves the seeded files right after the fetch, as an agent does into its store."""
 
     def __post_init__(self) -> None:
         """An empty text usually comes from an unset variable, and must not widen the request."""
