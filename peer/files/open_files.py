@@ -10,10 +10,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from peer.limits import DEFAULT_TUNING
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import descriptors, syscalls
 
-OPEN_FILES_MAX = 128
 SHARE_OF_LIMIT = 8
 """A cache takes at most an eighth of the process's descriptors; others need some too."""
 
@@ -28,7 +28,7 @@ class OpenFiles:
         self, open_files_max: int | None = None, close: Callable[[int], None] = os.close
     ) -> None:
         self._close = close
-        wanted = OPEN_FILES_MAX if open_files_max is None else open_files_max
+        wanted = DEFAULT_TUNING.open_files_max if open_files_max is None else open_files_max
         self._max = min(wanted, descriptors.limit() // SHARE_OF_LIMIT)
         self._lock = threading.Lock()
         self._idle: OrderedDict[Hashable, int] = OrderedDict()

@@ -16,7 +16,7 @@ from unittest.mock import patch
 
 from peer import Peer, PeerLimits, Progress
 from peer.files.scan import SourceFile
-from peer.transfer.download import downloader
+from peer.limits import DEFAULT_TUNING
 from peer.transfer.swarm.brain import Swarm
 from tracker_raft.errors import P2PError
 
@@ -66,7 +66,7 @@ def fetch(peer: Peer, path: Path) -> None:
 
     patch.object(Swarm, "ban", note).start()
     # Whoever starts with the liar alone waits for the seeders.
-    patch.object(downloader, "GRACE_S", LIMITS.stall_timeout_s).start()
+    patch.dict(vars(DEFAULT_TUNING), grace_s=LIMITS.stall_timeout_s).start()
     try:
         fetched = peer.fetch(NAME, path, seed=True, progress=progress)
     except P2PError as error:

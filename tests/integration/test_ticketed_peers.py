@@ -167,7 +167,7 @@ def test_a_seeder_has_time_to_learn_of_a_new_tracker(
     """Broken: a fetch gives the only seeder up while that still waits for its trackers."""
     monkeypatch.setattr(reach, "back_off_s", lambda *_: 0.0)
     monkeypatch.setattr(downloader, "TICK_S", 0.001)
-    monkeypatch.setattr(downloader, "GRACE_S", 0.0)
+    tune(monkeypatch, grace_s=0.0)
     (tmp_path / "f").write_bytes(os.urandom(1000))
     with cluster.peer(cluster.user("ann")) as sharing, cluster.peer(cluster.user("bob")) as peer:
         sharing.share(tmp_path / "f", "n")
@@ -190,7 +190,7 @@ def test_a_seeder_that_goes_on_refusing_the_ticket_is_given_up(
 ) -> None:
     monkeypatch.setattr(reach, "back_off_s", lambda *_: 0.0)
     monkeypatch.setattr(downloader, "TICK_S", 0.001)
-    monkeypatch.setattr(downloader, "GRACE_S", 0.0)
+    tune(monkeypatch, grace_s=0.0)
     real, hours = KnownPeers.refuses_for_s, itertools.count(step=3600)
     monkeypatch.setattr(
         KnownPeers, "refuses_for_s", lambda peers, one, _: real(peers, one, next(hours))

@@ -32,7 +32,7 @@ from peer.files.store import Store
 from peer.limits import DEFAULT_TUNING, PEER_PROTOCOL_VERSION
 from peer.support import throttle
 from peer.transfer.announce.lease import PeerLease
-from peer.transfer.download import downloader, partial_service
+from peer.transfer.download import partial_service
 from peer.transfer.download.downloader import Download, NoSource
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.protocol import messages
@@ -304,7 +304,7 @@ def test_a_peer_that_lies_about_what_it_has_is_given_up_with_a_reason(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken if nobody can read why a peer was left alone."""
-    monkeypatch.setattr(downloader, "GRACE_S", 0.0)
+    tune(monkeypatch, grace_s=0.0)
     path = world.random_file(20)
     content = scanned_id(path)
 
@@ -334,7 +334,7 @@ def test_a_flood_of_news_bans(
     world: World, news: dict[str, object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken if a peer can keep another one busy with what it says it has."""
-    monkeypatch.setattr(downloader, "GRACE_S", 0.0)
+    tune(monkeypatch, grace_s=0.0)
     path = world.random_file(20)
     content = scanned_id(path)
     if news["content"] == b"c":

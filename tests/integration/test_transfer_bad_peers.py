@@ -14,6 +14,7 @@ from typing import Any
 import msgpack
 import pytest
 from peer_world import PIECE, QUICK, World, hurry_only, no_source, world_in
+from tuning import tune
 from waiting import LIMIT_S
 
 from peer.content.manifest import content_id
@@ -21,7 +22,6 @@ from peer.files.scan import SourceFile, scan
 from peer.files.shared_files import SharedFiles
 from peer.limits import DEFAULT_TUNING
 from peer.progress import Fetched
-from peer.transfer.download import downloader
 from peer.transfer.download.downloader import NoSource
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.messages import GetManifest, GetPieces, Have, Hello
@@ -42,7 +42,7 @@ def world(tmp_path: Path) -> Iterator[World]:
 @pytest.fixture(autouse=True)
 def no_grace(monkeypatch: pytest.MonkeyPatch) -> None:
     """A download that has given up every peer ends as soon as the trackers have named no other."""
-    monkeypatch.setattr(downloader, "GRACE_S", 0.0)
+    tune(monkeypatch, grace_s=0.0)
 
 
 def requests(connection: socket.socket) -> Requests:
@@ -133,7 +133,7 @@ def test_a_stalling_peer_costs_a_progress_deadline(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken if a peer that accepts requests and sends nothing holds a download for ever."""
-    monkeypatch.setattr(downloader, "GRACE_S", LIMIT_S)
+    tune(monkeypatch, grace_s=LIMIT_S)
     path = world.random_file(60)
     content = world.seed(path, "z")
     honest = world.seeders["z"].address

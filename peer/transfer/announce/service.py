@@ -105,7 +105,7 @@ class SharingService:
         self._watch_s = watch_s
         self.contents: dict[bytes, Content] = {}
         self._on_withdrawn: dict[bytes, Withdrawn] = {}
-        self._open_files = OpenFiles(limits.former.get("open_files_max"))
+        self._open_files = OpenFiles(limits.tuning.open_files_max)
         self._lock = threading.Lock()
         self._running: RunningService | None = None
         self._invited: InvitationListener | None = None

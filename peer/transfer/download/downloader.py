@@ -10,8 +10,8 @@ swarm and the tables. Pieces are not handled under it.
 
 Every wait has a limit. A peer that sends too little is disconnected, retried with back-off, and
 given up after some fruitless connections. A download without a byte of content for
-``stall_timeout_s`` fails and says what is missing; it fails after :data:`GRACE_S` if every known
-peer was given up and the trackers name no other.
+``stall_timeout_s`` fails and says what is missing; it fails after ``Tuning.grace_s`` if every
+known peer was given up and the trackers name no other.
 
 A download with a :class:`~peer.transfer.download.partial_service.PartialService` serves its pieces
 while it runs, and is announced with its first piece.
@@ -58,7 +58,6 @@ from peer.transfer.protocol import messages
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.peer_selection import (
-    FAR_PEERS_MIN,
     AnsweringFirst,
     NearFirst,
     PeerSelection,
@@ -83,8 +82,6 @@ TURN_S_MAX = 1.0
 suspended, and did not listen."""
 STALL_S = 1.0
 """A longer silence of all peers is a stall."""
-GRACE_S = 1.0
-"""A download fails after this time if every known peer was given up."""
 TROUBLES_SHOWN_MAX = 5
 LISTEN = "with --insecure, peers behind a router could connect to this machine"
 NO_PEER = (
@@ -187,13 +184,13 @@ class Download:
         self.arrived = threading.Condition(lock)
         """Notified when the manifest or a piece has arrived, and when the download has ended."""
         self.store: Store | None = None
-        self.swarm = Swarm(chance, sequential=options.sequential, former=limits.former)
+        self.swarm = Swarm(chance, sequential=options.sequential, tuning=limits.tuning)
         self.down, self.waiting = Throttle(limits.down_bytes_s), set[IdleConnection]()
         self._destination, self._options, self._limits = destination, options, limits
         self._manifest_bytes, self._may_read = trackers.manifest_bytes, trackers.may_read
         self._service = service or PartialService(content)
         self._neighbours, self._progress, self._source = neighbours, progress, source
-        far_min = limits.former.get("far_peers_min", FAR_PEERS_MIN)
+        far_min = self.swarm.tuning.far_peers_min
         selection = AnsweringFirst(NearFirst(selection or UcbSelection(chance), far_min))
         places = limits.fetch_peers_max
         self._peers = PeerTable(own, self.swarm, selection, places, chance, neighbours)
@@ -419,7 +416,7 @@ class Download:
                 durable=self._options.durable,
                 local=self._options.local,
                 free=self._options.free or free_bytes,
-                open_files_max=self._limits.former.get("open_files_max"),
+                open_files_max=self.swarm.tuning.open_files_max,
                 stopped=self._scope.cancel.is_set,
                 sparse=isinstance(self._source, Demand),
                 verify=self._options.verify,
@@ -599,8 +596,7 @@ class Download:
         if self._hopeless_since_s is None:
             self._hopeless_since_s = now_s
         asked_since = self._search.asked_at_s > self._hopeless_since_s
-        grace_s: float = self.swarm.former.get("grace_s", GRACE_S)
-        return asked_since and now_s - self._hopeless_since_s >= grace_s
+        return asked_since and now_s - self._hopeless_since_s >= self.swarm.tuning.grace_s
 
     def _moment(self) -> Progress:
         return Progress(
