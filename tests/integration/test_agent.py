@@ -32,6 +32,7 @@ from peer.cli.group import main
 from peer.gateways.host import HostAgent
 from peer.gateways.http import responses
 from peer.limits import DEFAULT_TUNING
+from peer.node import fetcher_of
 from peer.store import ContentStore
 from peer.store.file_times import STORED_NS
 from peer.support.agent_socket.connection import LocalAgent
@@ -691,3 +692,49 @@ def test_the_move_into_the_store_does_not_look_like_damage(
         assert peer.fetch("a", tmp_path / "copy").by_agent
     assert agent.peer.id in listed
     assert "no longer served" not in caplog.text
+
+
+def test_an_agent_fetches_without_the_public_method_of_its_peer(
+    trackers: MachineClient, socket: Path, tmp_path: Path
+) -> None:
+    """Broken: one fetch enters ``Peer.fetch`` twice, or a content whose files were all here counts
+    as a failed fetch."""
+    (tmp_path / "d").mkdir()
+    made(tmp_path / "d" / "kept", 1000)
+    made(tmp_path / "d" / "removed", 1000)
+    with (
+        peer_of(trackers, agent=False) as giver,
+        running_agent(tmp_path / "store", trackers, socket) as agent,
+        peer_of(trackers, agent=str(socket)) as peer,
+    ):
+        vars(agent.peer)["fetch"] = None
+        giver.share(tmp_path / "d", "whole")
+        giver.share(tmp_path / "d", "part", include="kept")
+        assert peer.fetch("whole", tmp_path / "whole").by_agent
+        assert peer.fetch("part", tmp_path / "part").by_agent
+        outcomes = agent.peer.sources.counters.outcomes
+        assert outcomes["complete"] == sum(outcomes.values()) == 2
+
+
+def test_listing_a_version_is_no_cancelled_fetch(trackers: MachineClient, tmp_path: Path) -> None:
+    """Broken: the metrics show a cancellation for each listing that succeeded."""
+    made(tmp_path / "a", 1000)
+    with peer_of(trackers, agent=False) as giver, peer_of(trackers, agent=False) as peer:
+        giver.share(tmp_path / "a", "a")
+        assert peer.list_files("a").size == 1000
+        outcomes = peer.sources.counters.outcomes
+        assert outcomes["complete"] == sum(outcomes.values()) == 1
+
+
+def test_the_released_internal_methods_of_a_peer_still_work(
+    trackers: MachineClient, tmp_path: Path
+) -> None:
+    """Broken: a program that calls them fails. The product no longer does, and would not notice."""
+    shared = made(tmp_path / "a", 1000)
+    with peer_of(trackers, agent=False) as giver, peer_of(trackers, agent=False) as peer:
+        content = giver.share(tmp_path / "a", "a").content
+        assert peer.index(content, None).file("").size == 1000
+        with peer.open_content(content, "", None, on_demand=True) as file:
+            assert file.read() == shared
+        assert peer.fetcher is fetcher_of(peer)
+        assert not giver.unlisted()
