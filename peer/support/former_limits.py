@@ -12,11 +12,9 @@ import functools
 import inspect
 import warnings
 from collections.abc import Callable, Mapping
-from types import MappingProxyType
 from typing import Any, TypeVar
 
 Former = Mapping[str, Any]
-NONE: Former = MappingProxyType({})
 NAMES = (
     "frame_bytes_max",
     "run_pieces_max",

@@ -64,7 +64,6 @@ from types import MappingProxyType
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.limits import DEFAULT_TUNING, Tuning
-from peer.support.former_limits import Former, resolve
 from peer.transfer.swarm.availability import Availability
 from peer.transfer.swarm.decisions import (
     LOOK_AGAIN_PIECES,
@@ -106,10 +105,8 @@ class Swarm:
         *,
         sequential: bool = False,
         tuning: Tuning = DEFAULT_TUNING,
-        former: Former | None = None,
     ) -> None:
-        self.former = former or {}
-        self.tuning = resolve(former or {}, tuning)
+        self.tuning = tuning
         self._random = random_source
         self._sequential = sequential
         self._pieces: PieceMap | None = None

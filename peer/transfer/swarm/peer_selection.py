@@ -20,7 +20,6 @@ from typing import Protocol
 from peer.limits import DEFAULT_TUNING
 from tracker_raft.support.structs import dataclass
 
-FAR_PEERS_MIN = DEFAULT_TUNING.far_peers_min
 FADE = 0.8
 """Weight of a measurement after one round. Rounds are ``rechoose_s`` apart, so half of it is gone
 after three of them."""
