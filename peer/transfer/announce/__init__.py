@@ -6,6 +6,6 @@
 * :mod:`lease`: keeps this peer listed.
 * :mod:`file_monitor`: withdraws shared files that have changed.
 * :mod:`tracker_location`: where the trackers are, and how this machine reaches them.
-* :mod:`copies`: counts complete copies at other peers.
+* :mod:`other_seeders`: counts complete copies at other peers.
 * :mod:`invited`: connects to peers that cannot connect to this one.
 """

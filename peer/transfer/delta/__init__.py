@@ -7,6 +7,11 @@
    :mod:`.parts`).
 4. It puts the piece together, and verifies it by its hash like any other.
 
-:mod:`.receiving` and :mod:`.sending` hold the state of each side. :mod:`.trend` says where outlines
-can be left out. The libraries for chunking, XOR and compression are imported at their first use.
+:mod:`.receiving` and :mod:`.sending` hold the state of each side, and :mod:`.exchange` carries the
+requests of one connection. :mod:`.trend` says where outlines can be left out.
+
+:mod:`.base` reads the files of a base. A seeder finds a base that it does not serve through
+:mod:`.host_store`, which looks among the :mod:`.pushed_files` and in the agent's store.
+
+The libraries for chunking, XOR and compression are imported at their first use.
 """

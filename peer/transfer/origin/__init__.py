@@ -7,6 +7,7 @@ reading it.
 * :mod:`fetching`: one fetch of a bound name, from the description to the manifest. Read it first.
   :mod:`given`: an origin that the caller brings, as the mirror of the Hub does.
 * :mod:`work`: the part of one download in that: learns what others read, and reads itself.
+  :mod:`interfaces` defines what it needs of that download.
 * :mod:`draft`: the manifest of a content whose hashes are still being found out. Pure.
 * :mod:`reading`: reads the parts that this peer has claimed; :mod:`claims`: keeps the claims;
   :mod:`checking`: compares complete files with their SHA-256.
@@ -17,5 +18,6 @@ reading it.
   :mod:`address`: keeps a signed address; :mod:`waking`: cancels a request;
   :mod:`credentials`: passwords and tokens of this user.
 * :mod:`replies`: compares the status, headers and body of a reply with each other.
+* :mod:`publishing`: serves and publishes a name once its files are read.
 * :mod:`lingering`: serves a complete content under the id of its draft.
 """
