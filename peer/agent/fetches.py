@@ -149,7 +149,7 @@ class Fetches:
         if self._store.find(fetch.content) is not None:
             return Fetched(self._store.directory, ContentId(fetch.content), 0, 0.0, 0)
         into = self._store.incoming(fetch.content)
-        return self._transfers.fetch(fetch, into, needs_pieces=partial(self._make_room, fetch))
+        return self._transfers.fetch(fetch, into, partial(self._make_room, fetch))
 
     def _check_right(self, content: bytes) -> None:
         """With identity, peers give a content only to those who may read a name of it. Raises
