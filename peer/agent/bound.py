@@ -18,6 +18,7 @@ from typing import Final
 from peer.agent.drafts import adopt_draft, drop_draft
 from peer.agent.interfaces import OriginPeer
 from peer.agent.placed_jobs import OnProgress, PlacedJobs
+from peer.agent.wakeups import Wakeups
 from peer.progress import Progress
 from peer.store import ContentStore
 from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
@@ -77,9 +78,11 @@ class BoundNames:
         peer: OriginPeer,
         scope: Scope,
         on_event: Callable[[str], object] = _log.info,
+        *,
+        wakeups: Wakeups | None = None,
     ) -> None:
         """``on_event`` gets lines for people."""
-        self.on_change: Callable[[], object] = lambda: None
+        self._wakeups = wakeups or Wakeups()
         self._store, self._peer, self._on_event = store, peer, on_event
         self._scope = scope = scope.child()
         self._reads = Jobs[str, BoundRead](
@@ -101,7 +104,7 @@ class BoundNames:
             self._place,
             at_once=AT_ONCE_MAX,
             again_s=PUBLISHED_S,
-            on_change=lambda: self.on_change(),  # the agent sets it later
+            on_change=self._wakeups.reconciler.set,
         )
 
     def assign(self, names: Collection[str]) -> None:

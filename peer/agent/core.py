@@ -65,14 +65,12 @@ class AgentCore:
         self._journal, self._commands = Journal(store.directory, store.disk), commands
         note_holder(store.directory, peer_id, store.disk)
         store.guard_by(TrackerGuard(store.directory, trackers, store.disk))
-        self.on_removed: Callable[[bytes], object] = lambda content: None
-        """The core calls this with each content that leaves the store. The store is locked then."""
         self._store, self._trackers, self._transfers = store, trackers, transfers
         self._paths, self._peer, self._on_event = paths, peer_id, on_event
         self._scope = scope.child()
         self.wakeups = Wakeups()
         """The parts use this to wake the agent's loops."""
-        self.serving = StoreServing(self._scope, store, transfers)
+        self.serving = StoreServing(self._scope, store, transfers, self.wakeups)
         self.fetches = Fetches(self._scope, store, trackers, transfers, self.serving, on_event)
         self.heartbeat = Heartbeat(
             self._scope, peer_id, trackers, labels or {}, store.limit_bytes, host=host, run=run
@@ -109,11 +107,7 @@ class AgentCore:
             on_revision=copies.seen,
             runs_none=steps.running.runs_none,
         )
-        store.on_removed = self._removed
-        serving.on_served = wakeups.copies.set
-        serving.on_obstacle = wakeups.reconciler.set
-        for origins in filter(None, (bound, repos)):
-            origins.on_change = wakeups.reconciler.set
+        store.watch_removals(self._removed)
         with suppress(LocalError):  # the reconciler reports a store that cannot be read
             heartbeat.store_bytes = store.used_bytes()
         Stalls(scope, self._peer, store, trackers, transfers, heartbeat, copies)
@@ -125,7 +119,6 @@ class AgentCore:
 
     def _removed(self, content: bytes) -> None:
         """The store calls this while it is locked, so nothing here may use the store."""
-        self.on_removed(content)
         self.serving.look([content])
         self.wakeups.reconciler.set()
 

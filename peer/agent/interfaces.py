@@ -93,10 +93,11 @@ class Transfers(Protocol):
 
 class Origins(Protocol):
     """Gets the placed names that have no version: those that are bound to an origin, or the
-    repositories of the Hub. No method blocks."""
+    repositories of the Hub. No method blocks.
 
-    on_change: Callable[[], object]
-    """Called when :meth:`reports`, :meth:`complete` or :meth:`contents` have another result."""
+    It wakes the reconciler when :meth:`reports`, :meth:`complete` or :meth:`contents` have another
+    result (:mod:`peer.agent.wakeups`).
+    """
 
     def assign(self, names: Collection[str]) -> None:
         """Get these names, and no others any more."""

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final
 
 from peer.agent.interfaces import Transfers
+from peer.agent.wakeups import Wakeups
 from peer.files.scan import Scanned
 from peer.store import ContentStore
 from peer.support.boundary import BOUNDARY
@@ -30,11 +31,10 @@ _log = logging.getLogger(__name__)
 class StoreServing:
     """A loop of ``scope``, which :meth:`look` wakes for the first time. Any thread."""
 
-    def __init__(self, scope: Scope, store: ContentStore, transfers: Transfers) -> None:
-        self.on_served: Callable[[], object] = lambda: None
-        """Called when other contents are served than before. It must not use the store."""
-        self.on_obstacle: Callable[[], object] = lambda: None
-        """The same for :meth:`obstacles`."""
+    def __init__(
+        self, scope: Scope, store: ContentStore, transfers: Transfers, wakeups: Wakeups
+    ) -> None:
+        self._wakeups = wakeups
         self._scope, self._store, self._transfers = scope, store, transfers
         self._changed = threading.Condition()
         self._served: set[bytes] = set()
@@ -74,7 +74,7 @@ class StoreServing:
                 self._served.discard(content)
                 self._due[content] = None
         self._loop.wake()
-        self.on_served()
+        self._wakeups.copies.set()
 
     def serve(self, scanned: Scanned, content: bytes) -> None:
         """Serve a content that has just arrived. Raises nothing: it is tried again."""
@@ -160,11 +160,11 @@ class StoreServing:
             if why is not None:
                 self._failed[content] = why
                 self._served.discard(content)
-        self.on_served()
+        self._wakeups.copies.set()
         if (why or "") != (before or "") and not self._scope.cancel.is_set():
             if why:
                 _log.warning("content %s: %s", content.hex()[:16], why)
-            self.on_obstacle()
+            self._wakeups.reconciler.set()
 
     def _update(self, content: bytes) -> None:
         try:

@@ -105,11 +105,10 @@ class HostAgent:
             # The ports close first. Then the handlers are woken, and the agent ends with them.
             scope = agent.scope.child()
             ends.callback(scope.cancel.set)
-            bound = BoundNames(store, peer, scope, on_event)
+            bound = BoundNames(store, peer, scope, on_event, wakeups=core.wakeups)
             ends.callback(bound.close)
             self._reader = reader = Reader(ReaderBackend(fetcher), scope, core.fetches)
             interface = Interface(peer, store, core.fetches, bound, reader, scope)
-            core.on_removed = self._removed
             if mirror is not None:
                 # Imported here: it loads urllib3, which other agents may never need.
                 from peer.gateways.hub.mirror import Mirror
@@ -123,12 +122,14 @@ class HostAgent:
                     fetches=core.fetches,
                     files=reader,
                     responder=interface.responder,
+                    wakeups=core.wakeups,
                     on_event=on_event,
                 )
                 ends.callback(self.mirror.close)
             if s3 is not None:
                 self.s3 = S3Gateway(s3, scope, reader, peer.trackers, interface.responder)
                 ends.callback(self.s3.close)
+            store.watch_removals(self._removed)
             agent.start(bound=bound, repos=None if self.mirror is None else self.mirror.preheat)
             ends.callback(HttpThread(scope, listener, interface.answer, limits=DATA).close)
             peer.add_pages(interface.answer_web)

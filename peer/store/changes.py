@@ -20,14 +20,12 @@ _log = logging.getLogger(__name__)
 class Changes:
     """The methods run inside :meth:`of`, except :meth:`take_out`. They raise :class:`OSError`."""
 
-    on_removed: Callable[[bytes], object]
-    """Called with each stored content that is removed or found damaged."""
-
     def __init__(self, layout: StoreLayout, inventory: Inventory, catalog: Catalog) -> None:
         self._layout, self._inventory, self._catalog = layout, inventory, catalog
         self._disk = layout.disk
         self._has_changed = False
-        self.on_removed = lambda content: None
+        self.watchers: list[Callable[[bytes], object]] = []
+        """Each is called with every stored content that is removed or found damaged."""
         self.freed_bytes = 0
         """Of all files that were removed."""
 
@@ -65,7 +63,7 @@ class Changes:
         try:
             self._layout.move_to_removed(entry)
             if entry == self._layout.stored(entry.content):
-                self.on_removed(entry.content)
+                self._notify(entry.content)
         finally:
             os.close(lock)
             self.note(entry.content)
@@ -137,7 +135,11 @@ class Changes:
             # Only once: whoever is told looks at the content, and so finds the damage again.
             for one in having:
                 if one.whole:
-                    self.on_removed(one.entry.content)
+                    self._notify(one.entry.content)
+
+    def _notify(self, content: bytes) -> None:
+        for watcher in self.watchers:
+            watcher(content)
 
     def _take_out(
         self, damaged: Mapping[bytes, StoredFile | None], unreadable: Iterable[bytes]
@@ -176,6 +178,6 @@ class Changes:
                 self._layout.move_to_incoming(entry)
             finally:
                 self.note(entry.content)
-            self.on_removed(entry.content)
+            self._notify(entry.content)
         if stored:
             self._layout.sync_stored()

@@ -95,15 +95,10 @@ class ContentStore:
     def _reading(self) -> AbstractContextManager[None]:
         return explained(f"read the store {self.directory}")
 
-    @property
-    def on_removed(self) -> Callable[[bytes], object]:
-        """Called with each stored content that this object removes or finds damaged. It must not
-        use the store."""
-        return self._changes.on_removed
-
-    @on_removed.setter
-    def on_removed(self, call: Callable[[bytes], object]) -> None:
-        self._changes.on_removed = call
+    def watch_removals(self, watcher: Callable[[bytes], object]) -> None:
+        """Call ``watcher`` with each stored content that this object removes or finds damaged,
+        after the earlier watchers. The store is locked then, so ``watcher`` must not use it."""
+        self._changes.watchers.append(watcher)
 
     def guard_by(self, guard: CopyGuard) -> None:
         """Evict only what ``guard`` releases. It is asked while the store is locked."""

@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 
 from peer.agent.fetches import Fetches
 from peer.agent.serving import StoreServing
+from peer.agent.wakeups import Wakeups
 from peer.files.destination import explained
 from peer.files.scan import Scanned
 from peer.gateways.access import Access
@@ -61,6 +62,7 @@ class Mirror:
         fetches: Fetches,
         files: Reader,
         responder: Responder,
+        wakeups: Wakeups,
         on_event: Callable[[str], object],
     ) -> None:
         bind, opened = options.bind, options.names
@@ -90,8 +92,8 @@ class Mirror:
                 sent=top / "sent",
                 on_event=on_event,
             )
-            self.preheat = Preheat(hub, hub_files, peer, scope, on_event)
-            private.on_removed = self.preheat.removed
+            self.preheat = Preheat(hub, hub_files, peer, scope, on_event, wakeups=wakeups)
+            private.watch_removals(self.preheat.removed)
             names = OwnNames(peer, files, answers)
             store_whole = partial(_store_whole, store, fetches)
             api = HubApi(

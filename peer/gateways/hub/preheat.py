@@ -12,6 +12,7 @@ from contextlib import ExitStack
 from typing import Final
 
 from peer.agent.placed_jobs import OnProgress, PlacedJobs
+from peer.agent.wakeups import Wakeups
 from peer.gateways.hub.fetch import FileFetch
 from peer.gateways.hub.files import HubFiles
 from peer.gateways.hub.listing import HubFile, HubRefusal, Repo, Revision
@@ -42,10 +43,16 @@ class Preheat:
     is here then stays protected. Any thread."""
 
     def __init__(
-        self, hub: Hub, files: HubFiles, peer: Peer, scope: Scope, on_event: Callable[[str], object]
+        self,
+        hub: Hub,
+        files: HubFiles,
+        peer: Peer,
+        scope: Scope,
+        on_event: Callable[[str], object],
+        *,
+        wakeups: Wakeups,
     ) -> None:
-        self.on_change: Callable[[], object] = lambda: None
-        """Called when what the methods return has changed."""
+        self._wakeups = wakeups
         self._hub, self._files, self._peer, self._on_event = hub, files, peer, on_event
         self._lock = threading.Lock()
         self._contents: dict[str, set[bytes]] = {}
@@ -56,7 +63,7 @@ class Preheat:
             self._attempt,
             at_once=REPOS_MAX,
             again_s=FOLLOW_S,
-            on_change=lambda: self.on_change(),  # the agent sets it later
+            on_change=self._wakeups.reconciler.set,
         )
 
     def assign(self, names: Collection[str]) -> None:
@@ -164,4 +171,4 @@ class Preheat:
             if name not in self._contents or contents <= self._contents[name]:
                 return
             self._contents[name] |= contents
-        self.on_change()
+        self._wakeups.reconciler.set()

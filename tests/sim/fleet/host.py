@@ -136,8 +136,8 @@ class Host:
                 run=self._starts,
                 commands=self.commands,
             )
-            origins = OriginReader(self, scope)
-            core.on_removed = origins.repos.removed
+            origins = OriginReader(self, scope, core.wakeups)
+            self.store.watch_removals(origins.repos.removed)
             core.start(origins.bound, origins.repos)
             Upkeep(self.store, scope, wall_s=lambda: self.fleet.wall_ns() / 10**9)
             self.core = core

@@ -60,11 +60,11 @@ class OriginReader:
 
     sources = SimpleNamespace(settings=SimpleNamespace(origins=()))
 
-    def __init__(self, host, scope):
+    def __init__(self, host, scope, wakeups):
         self._host, self._fleet, self.trackers = host, host.fleet, host.client
         self._cancel = scope.cancel
-        self.bound = bound.BoundNames(host.store, self, scope)
-        self.repos = Preheat(self, self, self, scope, on_event=lambda line: None)
+        self.bound = bound.BoundNames(host.store, self, scope, wakeups=wakeups)
+        self.repos = Preheat(self, self, self, scope, on_event=lambda line: None, wakeups=wakeups)
 
     def _pause(self, cancel):
         """Each request to an origin takes a moment."""

@@ -5,6 +5,7 @@ import threading
 from content_store_driver import put, random_file
 
 from peer.agent.serving import StoreServing
+from peer.agent.wakeups import Wakeups
 from peer.store import ContentStore
 from peer.tasks import Scope
 from tracker_raft.errors import NoTracker
@@ -30,6 +31,6 @@ def test_it_ends_while_no_tracker_answers(tmp_path):
     store, transfers = ContentStore(tmp_path / "store"), SilentTrackers()
     put(store, random_file(tmp_path / "a"), "a")
     with Scope() as scope:
-        StoreServing(scope, store, transfers).look()
+        StoreServing(scope, store, transfers, Wakeups()).look()
         assert transfers.waiting.wait(PATIENCE_S)
     assert transfers.was_interrupted

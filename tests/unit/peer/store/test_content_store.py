@@ -63,7 +63,7 @@ def test_the_limit_holds_and_kept_contents_stay(tmp_path: Path) -> None:
     """Broken if the store fills the disk, or removes what is pinned, placed or being read."""
     store = ContentStore(tmp_path / "store", limit_bytes=4 * PIECE)
     removed: list[bytes] = []
-    store.on_removed = removed.append
+    store.watch_removals(removed.append)
     pinned, placed, read, free = (
         put(store, random_file(tmp_path / name)) for name in ("pinned", "placed", "read", "free")
     )
@@ -151,7 +151,7 @@ def test_a_damaged_file_leaves_and_is_fetched_alone(store: ContentStore, tmp_pat
     trees = [scan(top, piece_bytes=PIECE) for top in (one, two)]
     first, second, third = (put(store, scanned) for scanned in (*trees, other))
     removed: list[bytes] = []
-    store.on_removed = removed.append
+    store.watch_removals(removed.append)
     assert store.verify(first) == []
     rot(next(path for path in stored_files(store) if path.stat().st_size == 2 * PIECE))
     assert store.verify(first) == ["shared"]

@@ -55,7 +55,7 @@ def test_damage_is_not_used_although_nothing_can_be_written(tmp_path, number):
     rot(Path(store.find(content).sources[0].path))
     disk.fail(number)
     removed = []
-    store.on_removed = removed.append
+    store.watch_removals(removed.append)
     assert store.verify(content) == [""]
     assert (store.find(content), store.make_durable(content)) == (None, False)
     assert store.verify(content) == [""]

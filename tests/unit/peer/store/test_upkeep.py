@@ -31,7 +31,7 @@ def test_what_was_verified_longest_ago_comes_next() -> None:
 def test_damage_is_found_in_the_background(tmp_path: Path) -> None:
     """Broken if a long-lived process serves and copies what the disk has damaged."""
     store, removed = ContentStore(tmp_path / "store"), list[bytes]()
-    store.on_removed = removed.append
+    store.watch_removals(removed.append)
     content = put(store, random_file(tmp_path / "file"))
     path = stored_files(store)[0]
     path.chmod(0o600)
