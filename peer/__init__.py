@@ -1,7 +1,15 @@
 """The piece-exchange peer: it shares files and directories, and fetches them from many peers at
 once.
 
-::
+To learn how it works, read these five files first:
+
+1. ``fetching/fetcher.py`` takes one request from its name to its destination.
+2. ``transfer/swarm/brain.py`` decides which piece to request from which peer.
+3. ``files/store.py`` verifies each piece, and then writes it.
+4. ``transfer/upload/seeder.py`` serves pieces to other peers.
+5. ``agent/plan.py`` decides what a host fetches, and when it switches to a new version.
+
+Programs use it like this::
 
     from peer import Peer, fetch, share
 
@@ -11,22 +19,23 @@ once.
 
 ``docs/library.md`` is the guide, and ``docs/python.md`` is the reference.
 
-The packages, in the order to read them. The docstring of each one lists its modules.
+Read the parts in this order, from the lowest layer up:
 
-* :mod:`peer.content`: manifests, pieces and ranges. Pure.
-* :mod:`peer.tasks`: scopes, loops and shared jobs, which own the threads.
-  :mod:`peer.support.http_thread` runs an HTTP port as such a task.
-* :mod:`peer.trackers`: the one interface to the trackers.
-* :mod:`peer.files`: the user's files, shared or being written by a download.
-* :mod:`peer.transfer`: moves pieces between peers, and from origins.
-* :mod:`peer.store`: the content-addressed store of a host, with its bindings and paths.
-* :mod:`peer.agent`: keeps in the store what the trackers assign to the host.
-* :mod:`peer.reading`: the verified reader behind ``peer.open`` and the gateways.
-* :mod:`peer.gateways`: HTTP, the Hugging Face mirror and fsspec.
-* :mod:`peer.node`: the composition root, :class:`Peer`. :mod:`peer.api` and :mod:`peer.following`
-  have the functions :func:`share`, :func:`fetch`, :func:`open`, :func:`path`, :func:`list_files`
-  and :func:`follow`; :mod:`peer.pushing` has :func:`push`.
-* :mod:`peer.cli`: the commands.
+* :mod:`.content` describes files as manifests, pieces and hashes.
+* :mod:`.limits` has the limits of a peer, and :mod:`.progress` has what a fetch reports.
+* :mod:`.tasks` owns the threads, and :mod:`.support` has other general tools.
+* :mod:`.trackers` is the one interface to the trackers.
+* :mod:`.files` reads the files that a user shares, and writes those that a download brings.
+* :mod:`.store` keeps the contents of a host, and gives each version a path.
+* :mod:`.transfer` moves pieces between peers, and from origins.
+* :mod:`.reading` reads verified parts of files for ``peer.open`` and the gateways.
+* :mod:`.fetching` resolves a name and chooses where its bytes come from.
+* :mod:`.agent` keeps on its host what the trackers assign, and carries out rollouts.
+* :mod:`.node` puts a :class:`Peer` together.
+* :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
+  destination at the newest version, and :mod:`.pushing` has :func:`push`.
+* :mod:`.gateways` serves files to HTTP, Hugging Face, S3 and fsspec clients.
+* :mod:`.cli` has the commands.
 """
 
 import logging

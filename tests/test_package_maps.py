@@ -121,3 +121,27 @@ def test_a_layers_contract_names_each_top_level_entry(package):
             layered.add(collection)
     omitted = sorted(entries(package) - layered)
     assert not omitted, f"add these to a layers contract in pyproject.toml: {omitted}"
+
+
+@pytest.mark.parametrize("package", ENTRIES_MAX)
+def test_a_root_docstring_names_five_files_that_exist(package):
+    """Broken: the first file that a newcomer looks for is not there."""
+    source = (ROOT / package / "__init__.py").read_text(encoding="utf-8")
+    files = re.findall(r"^\d\. ``(\S+)``", source, re.MULTILINE)
+    assert [(ROOT / package / name).is_file() for name in files] == [True] * 5
+
+
+@pytest.mark.parametrize("path", ["write", "fetch", "rollout"])
+def test_the_architecture_follows_functions_that_exist(path):
+    """Broken: the walk through the code names a function that was moved or renamed."""
+    page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
+    table = page.partition(f"## One {path}\n\n")[2].partition("\n\n")[0]
+    head, _, *steps = table.splitlines()
+    folder = "".join(re.findall(r"`(.+)`", head))
+    assert len(steps) >= 5
+    for step in steps:
+        function, file = re.findall(r"\| `(\S+)`", step)
+        module = (folder + file).removesuffix(".py").replace("/", ".")
+        pkgutil.resolve_name(f"{module}:{function}")  # raises if the name does not exist
+        source = (ROOT / folder / file).read_text(encoding="utf-8")
+        assert f"def {function.rpartition('.')[2]}(" in source, f"{file} only imports {function}"

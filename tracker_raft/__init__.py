@@ -1,5 +1,13 @@
 """A replicated tracker: which files there are, and which peers serve them, agreed on by Raft.
 
+To learn how it works, read these five files first:
+
+1. ``node.py`` puts one tracker together.
+2. ``machine/tracker_machine.py`` applies the log to the replicated state.
+3. ``raft/replica.py`` keeps that log equal on all trackers.
+4. ``server/requests.py`` takes a client's request to the replica.
+5. ``client/transport/requester.py`` sends a request, and repeats it when a tracker fails.
+
 Most programs need two names::
 
     from tracker_raft import Cluster, TrackerClient
@@ -22,30 +30,28 @@ the operation happened: :class:`Refused` (no), :class:`Unavailable` (no, but try
 :class:`OutcomeUnknown` (perhaps). The package ``peer`` moves the files. ``docs/library.md`` is the
 guide.
 
-The modules, in the order to read them:
+The core, in reading order:
 
-* :mod:`tracker_raft.errors`: all errors, divided by whether the operation happened
-* :mod:`tracker_raft.config`, :mod:`tracker_raft.settings`: limits and timing; settings of the user
-* :mod:`tracker_raft.support.switch_settings`: the commands that an agent runs for a switch. Pure
-* :mod:`tracker_raft.support.values`: sizes, rates, durations, hashes and labels as people type
-  them. Pure
-* :mod:`tracker_raft.support.arguments`, :mod:`tracker_raft.support.unused`: check the calls of the
-  public API
-* :mod:`tracker_raft.protocol.wire`: frames; :mod:`tracker_raft.protocol`: operations, replies and
-  log entries
-* :mod:`tracker_raft.machine`: the replicated state machine. Pure
-* :mod:`tracker_raft.raft`: consensus
-* :mod:`tracker_raft.server`: serves clients; :mod:`tracker_raft.node`: one tracker process
-* :mod:`tracker_raft.client`: ``TrackerClient``; :mod:`tracker_raft.cluster`: ``Cluster``
-* :mod:`tracker_raft.admin.backup`: backup, restore and recovery; :mod:`tracker_raft.cli`: the
-  commands
-* :mod:`tracker_raft.testing`: chaos testing
-* :mod:`tracker_raft.support.boundary`, :mod:`tracker_raft.versions`,
-  :mod:`tracker_raft.support.exports`, :mod:`tracker_raft.support.net`,
-  :mod:`tracker_raft.support.output`, :mod:`tracker_raft.support.structs`,
-  :mod:`tracker_raft.support.system`: used by all of them
+* :mod:`.protocol` declares the operations, their replies and the entries of the log.
+* :mod:`.machine` is the replicated state machine. Rollouts advance and halt there.
+* :mod:`.raft` elects a leader and commits writes.
+* :mod:`.server` serves the clients of one tracker, and :mod:`.node` runs it as a process.
+* :mod:`.client` has ``TrackerClient``, and :mod:`.cluster` has ``Cluster``.
 
-The package does not depend on ``peer``.
+All of them use these:
+
+* :mod:`.errors` has all errors, and :mod:`.versions` says which operations a cluster allows.
+* :mod:`.config` has limits and timing, and :mod:`.settings` reads the user's settings.
+* :mod:`.identity` has keys, certificates and roles.
+* :mod:`.support` has sockets, output and other general tools.
+
+These stand on the core:
+
+* :mod:`.cli` has the commands, and :mod:`.admin` has monitoring, diagnosis and backups.
+* :mod:`.testing` breaks a cluster on purpose, and checks what an application saw.
+
+:mod:`.commands` is a deprecated name. This package never imports ``peer``.
+``docs/internals/architecture.md`` follows one write, one fetch and one rollout through the code.
 """
 
 import logging
