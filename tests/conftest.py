@@ -20,6 +20,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from peer.files.hash_cache import ENVIRONMENT
+from peer.limits import DEFAULT_TUNING
 from tracker_raft.support.system import port_range
 from tracker_raft.testing.plugin import reserve_ports
 
@@ -125,8 +126,10 @@ def _constants_come_back():
             found.setdefault((target, name), getattr(target, name))
         change(patch, target, name, *value, **options)
 
+    tuning = dict(vars(DEFAULT_TUNING))
     with mock.patch.object(pytest.MonkeyPatch, "setattr", remembering):
         yield
+    vars(DEFAULT_TUNING).update(tuning)
     for (module, name), value in found.items():
         setattr(module, name, value)
 
