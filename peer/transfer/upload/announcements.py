@@ -98,22 +98,30 @@ class Announcements:
         with self._lock:
             served = self._served.setdefault(content.id, _Served())
             served.content, served.knows = content, knows
+            every = Ranges((0, content.manifest.pieces.count))
+            before = every if served.here is None else served.here
             served.here = here.copy() if here is not None else None
-            if served.unsent:  # they asked before it was added
-                unsent_runs = Ranges((0, content.manifest.pieces.count)) if here is None else here
-                served.unsent = {listener: unsent_runs.copy() for listener in served.unsent}
+            if served.unsent:  # they asked before it was added, or follow the copy before it
+                now = every if here is None else here
+                served.unsent = {
+                    listener: now.minus(before.minus(unsent))
+                    for listener, unsent in served.unsent.items()
+                }
                 self._fell_behind()
 
     def gained(self, content: bytes, first: int, count: int) -> None:
-        """Serve these pieces as well."""
+        """Serve these pieces as well. A piece that arrived twice is announced once, because a
+        listener bans a peer that announces more pieces than the content has."""
         with self._lock:
             served = self._served.get(content)
             if served is None or served.here is None:
                 return
+            new = [*served.here.gaps(first, first + count)]
             served.here.add(first, first + count)
             for unsent in served.unsent.values():
-                unsent.add(first, first + count)
-            if served.unsent:
+                for start, end in new:
+                    unsent.add(start, end)
+            if new and served.unsent:
                 self._fell_behind()
 
     def follows(self) -> None:
