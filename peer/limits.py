@@ -138,7 +138,7 @@ class Tuning:
     turns_max: int = 4
     """A seeder sends this many runs at a time on a fast uplink that is full."""
     turn_s: float = 0.2
-    """A run that ends within this time delays nobody much, and is never late."""
+    """A seeder never counts a run as late before this time has passed."""
     measures_uplink: bool = True
     """A seeder adapts the two numbers above to its uplink (:mod:`peer.transfer.upload.uplink`)."""
     lone_peer_skips_queue: bool = True

@@ -104,7 +104,7 @@ class AgentFetch:
             raise AgentFailed(
                 f"the store has lost or damaged these files {1 + HEALS_MAX} times"
             ) from error
-        if self._agent is None:  # nobody fetched anything
+        if self._agent is None:  # the store already had every byte
             done = {"kept": size}
         fetched = _fetched(done, wanted, size, time.monotonic() - started_s)
         return replace(fetched, verified_s=verified_s)

@@ -138,7 +138,7 @@ class Arrivals:
         return self._take_arrived(entry) or 0
 
     def _hold(self, entry: ContentDirectory) -> None:
-        """Nobody removes it until :meth:`give_up`."""
+        """Lock the content against eviction until :meth:`give_up`."""
         if (lock := entry.lock(exclusive=False)) is not None:
             self._fetches[entry.content] = lock
             self._room.note_use(entry.content)

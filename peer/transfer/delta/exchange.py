@@ -55,7 +55,7 @@ class Start(NamedTuple):
     delta: RunDelta | None = None
     """What to request without an outline."""
     stored: int = 0
-    """So many of its first pieces were found in the base and stored. Nothing is requested."""
+    """The number of leading pieces that were copied from the base without a request."""
 
 
 class DeltaExchange:

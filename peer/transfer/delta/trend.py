@@ -19,7 +19,7 @@ GUESSES_MAX: Final = 15
 """Between two outlines. These also keep the connection from being closed as idle."""
 RUNS_PER_GUESS: Final = 8
 MISSES_MAX: Final = 3
-"""After so many wrong guesses, a small patch no longer vouches for the next run."""
+"""After this many wrong guesses, the receiver stops omitting outlines because of small patches."""
 
 
 class Change(Enum):
