@@ -9,12 +9,16 @@ import subprocess
 import sys
 import tarfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 from waiting import succeeding, wait_until
+
+from tracker_raft.cluster.ports import LOOPBACK
+from tracker_raft.errors import LocalError
+from tracker_raft.support.system import port_range
 
 ROOT = Path(__file__).resolve().parents[2]
 LIMIT_S = 120
@@ -25,6 +29,34 @@ PROGRAMS_OF = ("b588d32f", "4a7ea541", "4ce05f42", "00919029")
 0.3.0 and 0.4.0."""
 DATA_OF = ("bdaa75d2", *PROGRAMS_OF)
 """What these commits stored opens whole. The first is 0.1.0."""
+
+
+def unpacked(commit: str, place: Path) -> Path:
+    """The packages of ``commit`` below ``place``. Tests share them and their bytecode."""
+    source = place / f"release-{commit}"
+    if not source.exists():
+        archive = subprocess.run(
+            ["git", "archive", commit, "tracker_raft", "peer"], cwd=ROOT, capture_output=True
+        )
+        if archive.returncode != 0:
+            problem = f"commit {commit} is not in this checkout: {archive.stderr.decode()}"
+            (pytest.fail if os.environ.get("CI") else pytest.skip)(problem)
+        with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
+            files.extractall(source, filter="data")
+    return source
+
+
+def own_base_port(trackers: int) -> int:
+    """A ``--base-port`` within ``P2P_PORTS``, which releases before 0.4.0 do not read.
+
+    Without it they choose among the ports of other workers. One of the two clusters then loses a
+    port while its trackers are stopped.
+    """
+    for port in port_range.chosen()[: -2 * trackers]:
+        with suppress(LocalError):
+            LOOPBACK.places(trackers, port)
+            return port
+    raise AssertionError(f"no {2 * trackers} free ports in a row in {port_range.chosen()}")
 
 
 @dataclass(frozen=True)
@@ -39,15 +71,8 @@ class Release:
 
     @classmethod
     def of(cls, commit: str, home: Path) -> Release:
-        archive = subprocess.run(
-            ["git", "archive", commit, "tracker_raft", "peer"], cwd=ROOT, capture_output=True
-        )
-        if archive.returncode != 0:
-            problem = f"commit {commit} is not in this checkout: {archive.stderr.decode()}"
-            (pytest.fail if os.environ.get("CI") else pytest.skip)(problem)
-        with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-            files.extractall(home / commit, filter="data")
-        return cls(home / commit, home)
+        """``home`` is the test's ``tmp_path``."""
+        return cls(unpacked(commit, home.parent), home)
 
     def _start(self, arguments, **streams) -> subprocess.Popen:
         own = {key: value for key, value in os.environ.items() if not key.startswith("P2P_")}
@@ -118,6 +143,8 @@ class Release:
 
     @contextmanager
     def cluster(self, directory: str, *options, trackers: int = 3) -> Iterator[None]:
+        if self.source != ROOT and not (self.home / directory).exists():
+            options += ("--base-port", own_base_port(trackers))
         self.run("up", trackers, "--detach", "--data-dir", directory, *options)
         try:
             yield
