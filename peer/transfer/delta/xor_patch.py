@@ -1,12 +1,16 @@
 """The patch for bytes that stayed in step with their reference. Pure.
 
 It lists the bytes of their XOR that are not zero, each with its distance from the one before.
-Zstandard sees only that list, so the work for an unchanged byte is one comparison.
+Zstandard sees only that list, so the work for eight unchanged bytes is one comparison.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
 
 MARK: Final = b"X"
 """The first byte of such a patch. No Zstandard frame begins with it."""
@@ -14,6 +18,7 @@ PLANES: Final = 4
 """The list has so many bytes for each change: three of the gap before it, and the XOR."""
 SIZE_MAX: Final = 1 << 24
 """Of the patched bytes, so that every gap fits."""
+WORD_BYTES: Final = 8
 
 
 def is_xor_patch(patch: bytes) -> bool:
@@ -27,15 +32,15 @@ def make_xor_patch(data: bytes | memoryview, reference: bytes) -> bytes | None:
     import numpy as np
     import zstandard
 
-    new, old = np.frombuffer(data, np.uint8), np.frombuffer(reference, np.uint8)
-    differs = new != old
-    if (count := int(np.count_nonzero(differs))) * PLANES > len(data):
+    words, xor = _xor_of_words(data, reference)
+    if (count := int(np.count_nonzero(xor))) * PLANES > len(data):
         return None
-    places = differs.nonzero()[0]
+    in_xor = (xor != 0).nonzero()[0]
+    places = in_xor if words is None else (words[in_xor >> 3] << 3) | (in_xor & 7)
     gaps = places.astype(">u4")
     gaps[1:] -= places[:-1].astype(np.uint32) + 1
     gap_bytes = gaps.view(np.uint8)
-    planes = (gap_bytes[1::4], gap_bytes[2::4], gap_bytes[3::4], new[places] ^ old[places])
+    planes = (gap_bytes[1::4], gap_bytes[2::4], gap_bytes[3::4], xor[in_xor])
     # Short matches are accidents here, and cost more than their bytes.
     parameters = zstandard.ZstdCompressionParameters(
         strategy=zstandard.STRATEGY_FAST, hash_log=8, min_match=7
@@ -45,6 +50,29 @@ def make_xor_patch(data: bytes | memoryview, reference: bytes) -> bytes | None:
     for plane in planes:  # a block for each, because a block has one Huffman code
         found += frame.compress(plane.tobytes()), frame.flush(zstandard.COMPRESSOBJ_FLUSH_BLOCK)
     return b"".join([*found, frame.flush()])
+
+
+def _xor_of_words(
+    data: bytes | memoryview, reference: bytes
+) -> tuple[NDArray[np.intp] | None, NDArray[np.uint8]]:
+    """The numbers of the words that differ, and the XOR of those words. If most of them differ, the
+    XOR covers all words, and the numbers are None.
+
+    Comparing bytes would need an array as large as the piece, at a page fault for each page.
+    """
+    import numpy as np
+
+    new, old = (np.frombuffer(_in_whole_words(one), np.uint64) for one in (data, reference))
+    differs = new != old
+    if 2 * np.count_nonzero(differs) > len(differs):
+        return None, (new ^ old).view(np.uint8)
+    words = differs.nonzero()[0]
+    return words, (new[words] ^ old[words]).view(np.uint8)
+
+
+def _in_whole_words(data: bytes | memoryview) -> bytes | memoryview:
+    padding = -len(data) % WORD_BYTES
+    return b"".join([data, bytes(padding)]) if padding else data
 
 
 def apply_xor_patch(patch: bytes, reference: bytes | memoryview) -> memoryview | None:

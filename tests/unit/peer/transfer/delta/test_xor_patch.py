@@ -36,6 +36,24 @@ def test_a_patch_leads_from_either_version_to_the_other(places):
     assert apply_xor_patch(patch, new) == OLD
 
 
+@pytest.mark.parametrize("step", [5, 41], ids=["most words change", "few words change"])
+@pytest.mark.parametrize("size", range(1000, 1009))
+def test_a_patch_covers_the_bytes_after_the_last_whole_word(size, step):
+    new = changed(range(size - 1, -1, -step))[:size]
+    assert apply_xor_patch(make_xor_patch(memoryview(new), OLD[:size]), OLD[:size]) == new
+
+
+def test_a_sparse_patch_is_made_in_less_memory_than_half_the_piece():
+    old, new = OLD * 20, changed(range(0, SIZE, 400)) * 20
+    make_xor_patch(new, old)  # imports numpy
+    tracemalloc.start()
+    try:
+        make_xor_patch(new, old)
+        assert tracemalloc.get_traced_memory()[1] < len(new) / 2
+    finally:
+        tracemalloc.stop()
+
+
 def test_the_format_is_the_documented_one():
     planes = bytes([0, 1, 0, 2, 7, 3, 1, 1])
     new = changed([7, 8 + 0x010203])
