@@ -122,7 +122,9 @@ class _Run:
                 return LATE
             self._pause(until_s - time.monotonic())
         if self.code in (-signal.SIGTERM, 128 + signal.SIGTERM):
-            time.sleep(SHUTDOWN_S)
+            until_s = time.monotonic() + SHUTDOWN_S
+            while not self.is_stopped and time.monotonic() < until_s:
+                self._pause(until_s - time.monotonic())
         return STOPPED if self.is_stopped and self.code != 0 else str(self.code)
 
     def _signal(self, *numbers: int) -> None:
