@@ -95,6 +95,15 @@ class Fetches:
             scope, "agent-fetch", limit=FETCHES_MAX, what="fetches"
         )
 
+    def check_right(self, content: bytes) -> None:
+        """With identity, peers give a content only to those who may read a name of it. Raises
+        :class:`NotFound` at once, where a download would look for peers for a while."""
+        if self._trackers.identity is not None:
+            try:
+                self._trackers.lookup(content)
+            except NotFound:
+                raise NotFound("the agent may read no name with this content id") from None
+
     def is_running(self, content: bytes) -> bool:
         return self._jobs.get(content) is not None
 
@@ -119,7 +128,7 @@ class Fetches:
 
     def _run(self, fetch: ContentFetch) -> Fetched:
         try:
-            self._check_right(fetch.content)
+            self.check_right(fetch.content)
             with self._serving.arriving(fetch.content):
                 fetched = self._fetch(fetch)
         except P2PError as error:
@@ -150,15 +159,6 @@ class Fetches:
             return Fetched(self._store.directory, ContentId(fetch.content), 0, 0.0, 0)
         into = self._store.incoming(fetch.content)
         return self._transfers.fetch(fetch, into, partial(self._make_room, fetch))
-
-    def _check_right(self, content: bytes) -> None:
-        """With identity, peers give a content only to those who may read a name of it. Raises
-        :class:`NotFound` at once, where a download would look for peers for a while."""
-        if self._trackers.identity is not None:
-            try:
-                self._trackers.lookup(content)
-            except NotFound:
-                raise NotFound("the agent may read no name with this content id") from None
 
     def _make_room(self, fetch: ContentFetch, manifest: Manifest) -> bool:
         """Reserve room for the files that the store lacks. Returns False if it lacks none, because

@@ -43,10 +43,6 @@ class ReaderBackend:
     def record_of(self, content: bytes) -> FileRecord | None:
         return self._resolver.resolve(FetchRequest(content.hex(), DownloadOptions())).record
 
-    def check_right(self, content: bytes) -> None:
-        if self._sources.trackers.identity is not None:
-            self._sources.trackers.lookup(content)
-
     def manifest(self, request: FetchRequest) -> Manifest:
         return self._fetcher.list_files(request)
 

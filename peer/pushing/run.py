@@ -137,8 +137,6 @@ class Push:
         """All agents, as the trackers last listed them."""
         self._about_local: dict[str, Any] = {}
         """What this machine's agent says about itself, if it answers."""
-        self._local = ""
-        """Its peer id."""
         self._base: LeftBase | None = None
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
@@ -172,7 +170,6 @@ class Push:
             self._patiently(lambda: checks.check_empty(self._peer, request, listing))
             checks.check_room(expected(self._agents, request.on), request, listing)
         self._about_local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
-        self._local = str(self._about_local.get("peer", ""))
         served = self._peer.bytes_served
         file, change = self._serve(listing, version, on_hashed)
         placed: set[str] = set()
@@ -363,6 +360,11 @@ class Push:
                     raise NotPushed(error.message) from None
             if remedy is Remedy.WAIT:
                 self._cancel.wait(POLL_S)
+
+    @property
+    def _local(self) -> str:
+        """The peer id of this machine's agent; empty if none answers."""
+        return str(self._about_local.get("peer", ""))
 
     def _apart(self) -> str:
         """This machine's agent gets a copy only if the other agents are too few."""

@@ -44,10 +44,6 @@ class Backend(Protocol):
     def record_of(self, content: bytes) -> FileRecord | None:
         """Return a version that has this content, or None if no name has it."""
 
-    def check_right(self, content: bytes) -> None:
-        """Raise :class:`~tracker_raft.errors.NotFound` if peers would refuse the content. With
-        identity, they give it only to those who may read one of its names."""
-
     def manifest(self, request: FetchRequest) -> Manifest:
         """Get the manifest from the store or from peers."""
 
@@ -70,6 +66,7 @@ class StoreFetches(Protocol):
     """The running fetches of an agent. :class:`peer.agent.fetches.Fetches` implements and documents
     these methods."""
 
+    def check_right(self, content: bytes) -> None: ...
     def is_running(self, content: bytes) -> bool: ...
     def get(self, content: bytes) -> StoreFetch | None: ...
     def join(self, content: bytes, name: str) -> StoreFetch: ...

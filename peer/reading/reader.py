@@ -196,10 +196,8 @@ class Reader:
         return FetchRequest(content.hex(), DownloadOptions(), cancel=self._cancel, offline=offline)
 
     def _check_right(self, content: bytes) -> None:
-        """An agent raises :class:`NotFound` at once for a content that peers would refuse. A
-        download would look for other peers for a while."""
         if self._fetches is not None:
-            self._backend.check_right(content)
+            self._fetches.check_right(content)
 
     def _is_fetched(self, content: bytes) -> bool:
         return self._fetches is not None and self._fetches.is_running(content)
