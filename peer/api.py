@@ -85,6 +85,7 @@ def share(
         name: The name to publish. The default is the last segment of the path. ``NAME@vN`` or
             ``NAME@TAG`` serves an existing version again, if the path has the same files.
         replace: Publish a new version if the name already has other files.
+            The retention policy may then drop an old version.
         follow_links: Publish the targets of symbolic links instead of the links.
         rehash: Hash every file again, and ignore the hash cache.
         include: Take only the matching files of a directory. One pattern or a list, such as

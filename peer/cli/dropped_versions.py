@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import P2PError
+from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import first_few
@@ -27,6 +28,22 @@ def announcing_dropped(client: TrackerClient, name: str) -> Iterator[None]:
         echo(
             f"the trackers dropped {count}: {first_few(dropped)}. Tagged versions stay; "
             f"{quoted_command('retention')} shows the policy",
+            err=True,
+        )
+
+
+def announce_retention(client: TrackerClient, records: Sequence[FileRecord]) -> None:
+    """Print the names of a batch that have had more versions than the trackers keep. Listing the
+    dropped versions would take two calls for each name."""
+    try:
+        kept = client.retention(deadline_s=ASK_S).versions_kept or VERSIONS_KEPT_MAX
+    except P2PError:
+        return
+    if names := [record.name for record in records if record.version > kept]:
+        newest = "the newest version" if kept == 1 else f"the newest {kept} versions"
+        echo(
+            f"the trackers keep only {newest} of {first_few(names)}, and drop older ones. Tagged "
+            f"versions stay; {quoted_command('retention')} shows the policy",
             err=True,
         )
 

@@ -18,7 +18,7 @@ from peer.cli.checks import (
     checked,
 )
 from peer.cli.display import ProgressDisplay, print_fetched, progress
-from peer.cli.dropped_versions import announcing_dropped
+from peer.cli.dropped_versions import announce_retention, announcing_dropped
 from peer.cli.options import (
     agent_option,
     deadline_option,
@@ -176,6 +176,8 @@ def share(
                     raise
                 # The message of the tracker is for every client; this command can name its option.
                 raise Conflict(f"{error} (share --replace)") from error
+        if replace and each:
+            announce_retention(peer.client, [one.record for one in shared])
         served.expect(len(shared))
         try:
             _print_shared(shared, peer.id, as_json, each=each)

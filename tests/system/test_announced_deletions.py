@@ -56,3 +56,8 @@ def test_get_follow_and_share_say_what_they_delete(own_machine):
         (copy / "kept").write_text("two")
         said = stderr_of("share", copy, "--name", "m", "--replace", event="address")
         assert "the trackers dropped 1 old version: m@v1." in said
+
+        peer.share_each(copy, "each/")
+        (copy / "kept").write_text("three")
+        said = stderr_of("share", copy, "--each", "--prefix", "each/", "--replace", event="address")
+        assert "the trackers keep only the newest version of each/kept, and drop older" in said

@@ -54,6 +54,7 @@ class PublishingCalls:
             manifest_bytes: The size of the encoded manifest.
             piece_bytes: The size of a piece.
             replace: Publish a new version if the name has another content id.
+                The retention policy may then drop an old version.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
             owner: Deprecated. The record shows it, and it grants nothing.
