@@ -148,6 +148,10 @@ def connect_first(
                 family, place = waiting.pop(0)
                 try:
                     made = socket.socket(family, socket.SOCK_STREAM)
+                except OSError as error:
+                    problem = error
+                    continue
+                try:
                     trying[made.fileno()] = made
                     made.setblocking(False)
                     prepare(made, place)
