@@ -37,7 +37,7 @@ agents:
   # The directory on each node. It holds data/store, data/paths (the placed names) and home (the
   # node's key).
   hostPath: /var/lib/p2p-cluster
-  # The size of each node's store.
+  # The size of each node's store. null: the free space of its disk.
   limit: 200G
   # Labels of all agents, for 'place --on': {site: berlin}
   labels: {}

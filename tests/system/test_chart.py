@@ -180,3 +180,35 @@ def test_a_switch_command_arrives_as_it_was_written():
         "switch_timeout": "5m",
         "switch": {"team/a@stable": {"command": False}},
     }
+
+
+def agent_of(values):
+    (agent,) = objects(values)["DaemonSet/p2p-agent"]["spec"]["template"]["spec"]["containers"]
+    return agent
+
+
+def test_a_long_numeric_tag_keeps_its_digits():
+    """Broken: Helm reads the number as a float, and the pods pull the tag 2.0261227e+07."""
+    assert agent_of({"image": {"tag": 20261227}})["image"].endswith(":20261227")
+
+
+def test_optional_values_may_be_null():
+    """Broken: the chart does not render, or every agent refuses its empty --limit."""
+    unset = {"podAnnotations": None}
+    agent = agent_of({"trackers": unset, "agents": {**unset, "limit": None}})
+    assert not [one for one in agent["args"] if one.startswith("--limit")]
+
+
+def test_values_that_the_pods_need_may_not_be_null():
+    """Broken: the chart renders the image "%!s(<nil>)", or backups that never start."""
+    needed = {
+        "image": ["repository"],
+        "trackers": ["storage"],
+        "agents": ["hostPath"],
+        "backup": ["every", "keep", "storage"],
+    }
+    values = {section: dict.fromkeys(keys) for section, keys in needed.items()}
+    done = helm("template", "p2p", values={**values, "trust": None})
+    assert done.returncode != 0
+    for name in ("trust", *needed, *(key for keys in needed.values() for key in keys)):
+        assert name in done.stderr

@@ -1,7 +1,7 @@
 {{- $agents := .Values.agents }}
 {{- $gateways := include "p2p.gateways" . | fromJson }}
 {{- $settings := include "p2p.settings" . }}
-{{- $annotations := deepCopy $agents.podAnnotations }}
+{{- $annotations := deepCopy ($agents.podAnnotations | default dict) }}
 {{- if $settings }}
 {{- $_ := set $annotations "checksum/settings" (sha256sum $settings) }}
 apiVersion: v1
@@ -103,7 +103,9 @@ spec:
           args:
             - agent
             - --store=/data/store
-            - --limit={{ $agents.limit }}
+            {{- with $agents.limit }}
+            - --limit={{ . }}
+            {{- end }}
             - --paths=/data/paths
             - --readable-by=all
             - --listen=[$(POD_IP)]:7100

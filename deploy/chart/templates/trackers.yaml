@@ -61,7 +61,7 @@ spec:
   template:
     metadata:
       labels: {app: p2p-tracker}
-      annotations: {{ merge (dict "kubectl.kubernetes.io/default-container" "tracker") .Values.trackers.podAnnotations | toJson }}
+      annotations: {{ merge (dict "kubectl.kubernetes.io/default-container" "tracker") (.Values.trackers.podAnnotations | default dict) | toJson }}
     spec:
       # SIGTERM transfers leadership, then the tracker stops.
       terminationGracePeriodSeconds: 30
