@@ -244,6 +244,23 @@ def test_without_the_hub_its_own_refs_are_preferred_and_sizes_need_the_tree(worl
     assert host.ask(f"{HUB}?blobs=true").status == 503
 
 
+def test_without_the_hub_a_branch_has_one_commit_in_all_answers(world):
+    def answers():
+        (row,) = paths_info(host, "org/model", {"paths": ["config.json"], "expand": True}).json()
+        rows = host.ask(f"{HUB}/tree/main?expand=true").json()
+        sizes = {row["size"], *(one["size"] for one in rows if one["path"] == "config.json")}
+        (main,) = host.ask(f"{HUB}/refs").json()["branches"]
+        return sizes, {main["targetCommit"], host.ask(f"{HUB}?blobs=true").json()["sha"]}
+
+    host, longer = world.host(), b'{"layers": 2}'
+    assert answers() == ({2}, {world.commit})
+    commit = world.hub.push("org/model", {**FILES, "config.json": longer})
+    host.read("config.json")
+    world.hub.status = 503
+    assert host.ask("/org/model/resolve/main/config.json").data == longer
+    assert answers() == ({len(longer)}, {commit})
+
+
 @pytest.mark.parametrize("closed", ["private", "gated"])
 def test_without_the_hub_nothing_is_derived_for_another_token(world, closed):
     world.hub.push("org/closed", FILES, token="ann", **{closed: True})

@@ -140,8 +140,9 @@ class HubApi:
     def _relayed_or_derived(
         self, request: Request, route: Route, query: Query, find: Callable[[], Revision]
     ) -> Response:
+        about = None if route.repo is None or route.call == AUTH else (route.repo, route.revision)
         try:
-            relayed = self._relayed(request, query)
+            relayed = self._relayed(request, query, about)
         except Unavailable:
             revision = find()
             known = derived(route, query, revision, partial(self._known_tree, revision))
@@ -156,14 +157,16 @@ class HubApi:
         except Unavailable:
             return None
 
-    def _relayed(self, request: Request, query: Query) -> Response:
+    def _relayed(
+        self, request: Request, query: Query, about: tuple[Repo, str] | None = None
+    ) -> Response:
         target, form = request.target, b""
         if request.method == "POST":
             if not query.all("paths") and not query.beyond("paths", "expand"):
                 return as_json([])  # a form cannot have an empty list
             target, form = target.partition("?")[0], query.encoded().encode()
         authorization = request.headers.get("authorization", "")
-        return as_page(request, *self._hub.relay(target, authorization, form))
+        return as_page(request, *self._hub.relay(target, authorization, form, about))
 
     # -- files ------------------------------------------------------------------------------------
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import field
 from typing import Any, Final
 from urllib.parse import quote
@@ -130,6 +131,14 @@ def is_restricted(info: Mapping[str, Any], *, with_token: bool) -> bool:
     """Whether a repository is private or gated. What was seen with a token is, unless the Hub
     denies both."""
     return any(info.get(key, with_token) for key in ("private", "gated"))
+
+
+def commit_named_in(reply: Any) -> str:
+    """The commit in a reply to ``revision``, or that of ``main`` in one to ``refs``; else empty."""
+    with suppress(AttributeError, KeyError, TypeError):
+        branches = {one["name"]: one["targetCommit"] for one in reply.get("branches", ())}
+        return str(branches.get("main") or reply["sha"])
+    return ""
 
 
 def without_xet(value: Any) -> Any:

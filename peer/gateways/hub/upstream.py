@@ -31,6 +31,7 @@ from peer.gateways.hub.listing import (
     Repo,
     Revision,
     Tree,
+    commit_named_in,
     is_restricted,
 )
 from peer.tasks import Cancel, Job, Jobs, Scope, interrupted_by, result_of, wait_for
@@ -135,8 +136,7 @@ class Hub:
         self._session.close()
 
     def revision(self, repo: Repo, revision: str, authorization: str) -> Revision:
-        def key(of: str) -> str:
-            return f"{repo.api}/revision/{quote(of, '')}"
+        key = partial(_revision_key, repo)
 
         def ask() -> Any:
             try:
@@ -237,17 +237,36 @@ class Hub:
         self._of_files.keep(key, authorization, answer, BRANCH_S)
         return _file_of(answer, revision, path)
 
-    def relay(self, target: str, authorization: str, form: bytes = b"") -> tuple[Any, str]:
-        """Any other question: its JSON reply, and the query of the next page."""
+    def relay(
+        self,
+        target: str,
+        authorization: str,
+        form: bytes = b"",
+        about: tuple[Repo, str] | None = None,
+    ) -> tuple[Any, str]:
+        """Any other question: its JSON reply, and the query of the next page. ``about``: the
+        repository and revision that it describes. A kept reply is not used once that revision is
+        known to have moved, because the files would come from another commit."""
         key = f"relay {target} {form.hex()}"
+        commit = "" if about is None else self._known_commit(*about, authorization)
+        fitting = self._answers.recall(f"commits of {key}", authorization) if commit else None
 
         def ask() -> Any:
             reply = self._json(target, authorization, form)
             self._answers.keep(key, reply, authorization)
+            if about is not None:
+                commits = [one for one in (commit, commit_named_in(reply[0])) if one]
+                self._answers.keep(f"commits of {key}", commits, authorization)
             return reply
 
-        reply, query = self._answer(key, authorization, ask, is_urgent=True)
+        has_moved = commit not in fitting if fitting else False
+        reply, query = self._answer(key, authorization, ask, fresh=has_moved, is_urgent=True)
         return reply, query
+
+    def _known_commit(self, repo: Repo, revision: str, authorization: str) -> str:
+        """What :meth:`revision` last got from the Hub; empty if nothing."""
+        known = self._answers.recall(_revision_key(repo, revision), authorization)
+        return "" if known is None else str(known[0]["sha"])
 
     def origin(self, revision: Revision, file: HubFile) -> HttpOrigin:
         """Shares the connections of this object: do not close it."""
@@ -429,6 +448,10 @@ def refusal_of(error: P2PError) -> HubRefusal | Unavailable:
         text = f"the Hub answers {error.status}: {cause}".removesuffix(": ")
         return HubRefusal(text, error.status, reason, hub_text=hub_text)
     return Unavailable(error.message, retry_after_s=error.retry_after_s)
+
+
+def _revision_key(repo: Repo, revision: str) -> str:
+    return f"{repo.api}/revision/{quote(revision, '')}"
 
 
 def _scope(revision: Revision) -> str:
