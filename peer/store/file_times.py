@@ -50,7 +50,9 @@ def date_after(replacements: Iterable[tuple[str, str]], disk: Disk) -> bool:
     """Each pair has the path of an old file, and of the stored file that is about to replace it.
     The new one gets a later second than the old one, unless it has that already or is the same
     file. Returns whether a time has changed. Raises :class:`OSError`."""
-    has_changed = False
+    # An old file may be the new one of another pair, as when files are renumbered. Its earlier
+    # time counts then, or each pair would add a second.
+    earlier_ns: dict[tuple[int, int], int] = {}
     for old_path, new_path in replacements:
         try:
             old, new = disk.stat(old_path), disk.stat(new_path)
@@ -60,10 +62,13 @@ def date_after(replacements: Iterable[tuple[str, str]], disk: Disk) -> bool:
             continue  # a new mark would hide a write
         if os.path.samestat(old, new) or old.st_size == new.st_size == 0:
             continue
-        old_ns = old.st_mtime_ns
+        old_ns = earlier_ns.get((old.st_dev, old.st_ino), old.st_mtime_ns)
         if not is_marked(old_ns):  # a user's file does not move a shared one far into the future
             old_ns = min(old_ns, disk.now_ns())
-        if new.st_mtime_ns // SECOND_NS <= old_ns // SECOND_NS:
-            mark(new_path, disk, earliest_s=old_ns // SECOND_NS + 1)
-            has_changed = True
-    return has_changed
+        old_s, new_s = old_ns // SECOND_NS, new.st_mtime_ns // SECOND_NS
+        shown_s = old.st_mtime_ns // SECOND_NS  # readers see it until the file is replaced
+        if new_s <= old_s or new_s == shown_s:
+            wanted_s = max(disk.now_ns() // SECOND_NS, old_s + 1, new_s)
+            mark(new_path, disk, earliest_s=wanted_s + 1 if wanted_s == shown_s else wanted_s)
+            earlier_ns.setdefault((new.st_dev, new.st_ino), new.st_mtime_ns)
+    return bool(earlier_ns)

@@ -72,6 +72,20 @@ def test_each_change_is_later_and_nothing_is_hashed(
         source.check(Path(source.path).stat())
 
 
+@pytest.mark.parametrize("step", [1, -1])
+def test_renumbered_files_look_newer_but_are_not_dated_far_ahead(store, tmp_path, step):
+    names, contents = [f"{number:02}" for number in range(20)], []
+    for shift in (0, step):
+        (top := tmp_path / f"shifted by {shift}").mkdir()
+        for number, name in enumerate(names):
+            (top / name).write_text(f"sample {number + shift:03}")
+        contents.append(put(store, scan(top, piece_bytes=PIECE)))
+    paths = VersionPaths(store)
+    _, new = map(paths.use, contents)
+    paths.date_after(contents[1], contents[0])
+    assert {seconds(new / name) for name in names} <= {NOW_S + 1, NOW_S + 2}
+
+
 def test_a_write_is_noticed_after_a_restart_although_the_file_was_to_be_dated(store):
     one, two, paths = version(store, 1), version(store, 2), VersionPaths(store)
     old, new = paths.use(one) / "weights", paths.use(two) / "weights"
