@@ -16,11 +16,12 @@ from peer.agent.plan import is_staged
 from peer.agent.previous import previous_version
 from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
+from peer.files.local_copy import OTHERS_POLL_S
 from peer.files.scan import Scanned
-from peer.progress import Fetched
+from peer.progress import Fetched, Progress
 from peer.store import ContentStore
 from peer.store.under_way import watched
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.downloader import Cancelled, DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.protocol.commands import FileRecord
 
@@ -34,6 +35,7 @@ class PeerTransfers:
     def fetch(
         self, fetch: ContentFetch, into: Path, needs_pieces: Callable[[Manifest], bool]
     ) -> Fetched:
+        self._wait_for_base(fetch)
         options = DownloadOptions(
             local=self._store.pieces,
             previous=previous_version(self._store, fetch.name),
@@ -50,6 +52,13 @@ class PeerTransfers:
             on_start=fetch.began,
         )
         return self._fetcher.fetch(request)
+
+    def _wait_for_base(self, fetch: ContentFetch) -> None:
+        """Wait while a push on this machine copies the same content into the store."""
+        while self._store.bases.is_being_added(fetch.content):
+            fetch.report(Progress(0, 0, 0, 0.0, "waiting"))
+            if fetch.cancel.wait(OTHERS_POLL_S):
+                raise Cancelled("cancelled before anything was fetched")
 
     def serve(self, scanned: Scanned, on_withdrawn: Callable[[str], object]) -> None:
         self._peer.serve(scanned, on_withdrawn)

@@ -92,7 +92,7 @@ class Arrivals:
                 return None
         self._check_present(entry, manifest, new, progress)
         with self._changes.of(content):
-            if self._layout.stored(content).exists() or (entry.exists() and not entry.is_base()):
+            if self.is_taken(content):
                 return set()  # the agent has come first
             if not self._room.make_spare(new, limit_bytes, evict_bases=False):
                 return None
@@ -103,6 +103,12 @@ class Arrivals:
             self._hold(entry)
             present = self._inventory.present(new.by_key)
             return {*{key: n for n, key in enumerate(keys) if key not in present}.values()}
+
+    def is_taken(self, content: bytes) -> bool:
+        """Whether the content is stored, or a fetch has its place, even one without a manifest."""
+        entry = self._layout.incoming(content)
+        is_fetched = self._disk.exists(entry.path) and not entry.is_base()
+        return is_fetched or self._layout.stored(content).exists()
 
     def take_base(self, content: bytes) -> None:
         """Move the copied files to the others. The content stays incoming."""
@@ -155,9 +161,13 @@ class Arrivals:
                 self._disk.chmod(source, 0o700 if file.executable else 0o600)
                 self._disk.rename(source, target)
 
-    def give_up(self, content: bytes) -> None:
+    def unlock(self, content: bytes) -> None:
+        """Let the content be evicted again."""
         if (lock := self._fetches.pop(content, None)) is not None:
             os.close(lock)
+
+    def give_up(self, content: bytes) -> None:
+        self.unlock(content)
         entry = self._layout.incoming(content)
         if self._is_empty(entry):  # nothing has arrived, not even the manifest
             with self._changes.of():

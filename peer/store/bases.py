@@ -7,7 +7,8 @@ Rules
 * It is a reflink or a copy, and hashed. It shares no inode with the files of the user.
 * It takes only spare room, or that of other bases. It is the first to be evicted.
 * It is marked before any of its data is written, so what a kill leaves goes like any other base.
-* A fetch of the same content takes over its files, and ends it as a base.
+* A fetch of the same content takes over its files, and ends it as a base. It must wait while the
+  base :meth:`~Bases.is_being_added`, because both use one place. An earlier fetch prevents a base.
 """
 
 from __future__ import annotations
@@ -86,8 +87,8 @@ class Bases:
             progress(0)
 
         with explained(f"keep a base in the store {self._layout.top}"):
-            if self._layout.stored(content).exists() or (entry.exists() and not entry.is_base()):
-                return True  # the agent has it, or fetches it
+            if self._arrivals.is_taken(content):
+                return True
             try:
                 lacking = self._arrivals.reserve_base(
                     content, manifest, name, progress, self._limit_bytes(), evict_bases=evict_bases
@@ -99,8 +100,14 @@ class Bases:
                 self._arrivals.give_up(content)
                 self._drop(lambda one: one.entry == entry)
                 raise
-            self._arrivals.give_up(content)
+            self._arrivals.unlock(content)
             return lacking is not None
+
+    def is_being_added(self, content: bytes) -> bool:
+        """Whether a push, in any process, is in :meth:`add` for this content."""
+        with explained(f"read the store {self._layout.top}"):
+            entry = self._layout.incoming(content)
+            return entry.is_base() and entry.exists() and entry.is_used()
 
     def prune(self, name: str, keep: Container[bytes]) -> None:
         """Remove the bases of ``name`` except ``keep``, and the oldest above :data:`BASES_MAX`."""

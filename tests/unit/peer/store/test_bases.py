@@ -4,16 +4,23 @@ from __future__ import annotations
 
 import errno
 import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from content_store_driver import put, random_file, stored_files
 from store_driver import PIECE, make_tree
+from waiting import LIMIT_S
 
+from peer.agent.fetches import ContentFetch
+from peer.agent.transfers import PeerTransfers
 from peer.content.manifest import content_id
 from peer.files.scan import scan
 from peer.store import ContentStore, bases, copying, room
 from peer.store.disk import Disk
+from peer.tasks import Cancel
 from peer.transfer.delta.base import Base
 from tracker_raft.errors import Damaged, LocalError
 
@@ -148,3 +155,35 @@ def test_a_base_is_hashed_after_a_restart(store, tmp_path, monkeypatch, intact):
         os.utime(file.path, ns=(file.mtime_ns, file.mtime_ns))
     monkeypatch.setattr(Disk, "boot_id", lambda _: b"another boot")
     assert bool(ContentStore(store.directory).bases.find(content)) is intact
+
+
+def test_a_fetch_that_waits_for_its_manifest_keeps_its_place(store, tmp_path):
+    scanned = random_file(tmp_path / "1")
+    place = store.incoming(id_of(scanned))
+    assert ContentStore(store.directory).bases.add(scanned, "m")
+    assert not [*place.parent.iterdir(), *stored_files(store)]
+
+
+def test_an_agent_fetches_only_after_the_push_has_moved_its_files(tmp_path, monkeypatch):
+    """Broken if a rollout fails on the machine of the push, because the destination exists."""
+    store, scanned = ContentStore(tmp_path / "store"), make_tree(tmp_path / "source")
+    fetch, copy_out = ContentFetch(id_of(scanned), "m", work=None), bases.copy_out
+    fetch.cancel, copied, may_move = Cancel(), threading.Event(), threading.Event()
+
+    def copy_and_pause(*arguments, **named):
+        copy_out(*arguments, **named)
+        copied.set()
+        may_move.wait(LIMIT_S)
+
+    monkeypatch.setattr(bases, "copy_out", copy_and_pause)
+    monkeypatch.setattr(fetch, "report", lambda _: may_move.set())
+    fetcher = SimpleNamespace(fetch=lambda request: request.dest.exists())
+    into = store.directory / "incoming" / fetch.content.hex() / "content"
+    with ThreadPoolExecutor() as pool:
+        added = pool.submit(ContentStore(store.directory).bases.add, scanned, "m")
+        assert copied.wait(LIMIT_S) and into.exists()
+        met_files = PeerTransfers(None, fetcher, store).fetch(fetch, into, lambda _: True)
+        may_move.set()
+        assert added.result() and not met_files
+    assert store.room_for(fetch.content, scanned.manifest) == 0
+    assert store.adopt(fetch.content)
