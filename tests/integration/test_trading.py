@@ -490,6 +490,22 @@ def test_a_request_that_would_wait_is_given_back(
         assert two.ask(GetPieces(content, 7, 1, queue=True))["bytes"] == 512 * 1024
 
 
+def test_a_request_that_cannot_be_given_back_is_answered_in_time(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken if the fetches from a slow seeder fail, because they get no byte in its queue."""
+    fix_uplink(monkeypatch, runs=1, late_s=3600.0)
+    path = world.random_file(2)
+    content = world.seed(path, limits=dataclasses.replace(QUICK, progress_timeout_s=0.02))
+    seeder = world.seeders["seeder"]
+    with Asker(seeder.address, peer="other"):
+        (sending,) = seeder._sessions
+        assert seeder.may_send(sending, size=1)
+        with Asker(seeder.address) as asker:
+            size = asker.ask(GetPieces(content, 0, 1))["bytes"]
+            assert asker.payload(size) == path.read_bytes()[:PIECE]
+
+
 def test_each_run_for_a_crowd_proposes_a_piece_that_was_not_sent(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

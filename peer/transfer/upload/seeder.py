@@ -26,6 +26,7 @@ page cache to the socket without passing through this process.
 from __future__ import annotations
 
 import logging
+import math
 import secrets
 import socket
 import threading
@@ -242,9 +243,10 @@ class Seeder:
 
     @contextmanager
     def turn(self, upload: UploadConnection, size: int) -> Iterator[None]:
-        """Inside the ``with`` the connection may send ``size`` bytes; waits for that."""
+        """Inside the ``with`` the connection may send ``size`` bytes; waits for that. The
+        receiver gets no byte meanwhile, so the wait ends well before it would disconnect."""
         try:
-            if not self.may_send(upload, size):
+            if not self.may_send(upload, size, self.limits.progress_timeout_s / 2):
                 self.wait_turn(upload)
                 self.may_send(upload, size)  # starts the clock of its run
             yield
@@ -261,14 +263,14 @@ class Seeder:
         with self._turn_lock:
             self._send_queue.sent(upload, size, time.monotonic())
 
-    def may_send(self, upload: UploadConnection, size: int) -> bool:
+    def may_send(self, upload: UploadConnection, size: int, patience_s: float = math.inf) -> bool:
         """Whether it is the turn of the connection now; otherwise it is in the queue."""
         with self._turn_lock:
             upload.may_go.clear()
             may_skip = self._tuning.lone_peer_skips_queue and not upload.in_crowd
             peer = upload.peer if may_skip else ""
             return self._send_queue.ask(
-                upload, time.monotonic(), _share_of(upload), peer, size=size
+                upload, time.monotonic(), _share_of(upload), peer, size=size, patience_s=patience_s
             )
 
     def wait_turn(self, upload: UploadConnection) -> None:

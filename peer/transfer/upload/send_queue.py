@@ -14,10 +14,13 @@ Rules, each tested in ``tests/unit/peer/transfer/upload/test_send_queue.py``:
 * Of an owner with more than its part of the places, only that part counts for others. So they need
   not wait until its runs end, which takes long if it reads slowly.
 * A late run no longer counts: its receiver is slower than the link, which has room for others.
+* A connection whose patience has ended sends at once, because its receiver would take a longer
+  silence for a dead peer.
 """
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from typing import Generic, NamedTuple, TypeVar
 
@@ -34,6 +37,7 @@ class _Request(NamedTuple):
     owner: str
     peer: str
     size: int
+    until_s: float
 
 
 class _Clocks(NamedTuple):
@@ -60,15 +64,22 @@ class SendQueue(Generic[Holder]):
         """The owner of each holder that waits, in their order of arrival."""
 
     def ask(
-        self, holder: Holder, now_s: float, owner: str = "", peer: str = "", *, size: int = 0
+        self,
+        holder: Holder,
+        now_s: float,
+        owner: str = "",
+        peer: str = "",
+        *,
+        size: int = 0,
+        patience_s: float = math.inf,
     ) -> bool:
         """Whether ``holder`` may send ``size`` bytes now; otherwise it waits for :meth:`next`.
         ``owner``: who is at the other end. ``peer``: its name; empty: it takes turns even if it is
-        alone."""
+        alone. ``patience_s``: it waits no longer than this."""
         if not self._sending and now_s - self._now.real_s > FORGET_S:
             self._uplink = Uplink()
         self._advance(now_s)
-        self._requests[holder] = _Request(owner=owner, peer=peer, size=size)
+        self._requests[holder] = _Request(owner, peer, size, until_s=now_s + patience_s)
         has_turn = holder in self._sending or self.is_alone(holder)
         if has_turn or (not self.waiting and self._room(owner, self._counted())):
             self.waiting.pop(holder, None)
@@ -82,10 +93,12 @@ class SendQueue(Generic[Holder]):
         if not self.waiting:
             return None
         self._advance(now_s)
-        busy = self._counted()
-        holder = min(self.waiting, key=lambda one: busy[self.waiting[one]])  # the first of these
-        if not self._room(self.waiting[holder], busy) and not self.is_alone(holder):
-            return None
+        holder = min(self.waiting, key=lambda one: self._requests[one].until_s)
+        if now_s < self._requests[holder].until_s:
+            busy = self._counted()
+            holder = min(self.waiting, key=lambda one: busy[self.waiting[one]])  # the first one
+            if not self._room(self.waiting[holder], busy) and not self.is_alone(holder):
+                return None
         del self.waiting[holder]
         self._sending[holder] = self._now
         return holder
@@ -105,10 +118,12 @@ class SendQueue(Generic[Holder]):
         self._requests.pop(holder, None)
 
     def wait_s(self, now_s: float) -> float:
-        """Time until a place becomes free without any run ending."""
+        """Time until another holder may send without any run ending."""
         self._advance(now_s)
         left_s = map(self._late_in_s, self._sending)
-        return min((one for one in left_s if one > 0.0), default=0.0) + 0.001
+        free_s = min((one for one in left_s if one > 0.0), default=0.0)
+        until_s = min((self._requests[one].until_s for one in self.waiting), default=math.inf)
+        return min(free_s, max(until_s - now_s, 0.0)) + 0.001
 
     def is_alone(self, holder: Holder) -> bool:
         """Whether all that send or wait are connections of the holder's peer."""

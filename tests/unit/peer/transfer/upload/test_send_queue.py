@@ -102,3 +102,13 @@ def test_runs_to_one_peer_do_not_wait_until_another_asks() -> None:
     assert queue.next(0.0) is None
     queue.leave(20)
     assert queue.next(0.0) == 0
+
+
+def test_a_connection_sends_when_its_patience_has_ended() -> None:
+    """Broken if the receivers of a slow seeder disconnect, and lose their place again and again."""
+    queue: SendQueue[str] = SendQueue()
+    assert [queue.ask(name, 0.0) for name in "abc"] == [True, True, False]
+    assert not queue.ask("d", 0.1, patience_s=0.2)
+    assert queue.next(0.29) is None
+    assert queue.wait_s(0.29) < 0.02
+    assert [queue.next(0.31), queue.next(0.31)] == ["d", None]
