@@ -2,6 +2,7 @@
 
 * :mod:`service`: the seeder, the lease and the file monitor together; read it first.
 * :mod:`publishing`: publishes names for served contents.
+* :mod:`equal_copies`: serves a content that several shares hold.
 * :mod:`trackers`: asks for the peers of a content, and for the right to read it.
 * :mod:`lease`: keeps this peer listed.
 * :mod:`file_monitor`: withdraws shared files that have changed.

@@ -6,7 +6,7 @@ is withdrawn.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import field, replace
 from pathlib import Path
 from typing import Any, Self
@@ -18,12 +18,13 @@ from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft.config import Address
-from tracker_raft.errors import Conflict
+from tracker_raft.errors import BadRequest, Conflict, P2PError
 from tracker_raft.protocol.commands import (
     ContentId,
     FileRecord,
     NewFile,
     check_new_name,
+    check_tag,
     split_reference,
 )
 from tracker_raft.support import deprecated
@@ -68,9 +69,23 @@ class Shared:
         return _SharedContent(self.record.content)
 
     def close(self) -> None:
-        """Stop serving this content and leave its swarm. The peer keeps serving its other contents,
-        and the name stays published. Idempotent."""
+        """End this share. The name stays published, and every other share of the peer stays served,
+        even one with equal bytes. Idempotent."""
         self._withdraw(self.record.content)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the share as plain values that ``json.dumps`` accepts."""
+        return {
+            "name": self.name,
+            "version": self.record.version,
+            "content": self.record.content.hex(),
+            "size": self.record.size,
+            "path": str(self.path),
+            "address": str(self.address),
+        }
+
+    def __repr__(self) -> str:
+        return f"<Shared {self.record.versioned} from {str(self.path)!r} at {self.address}>"
 
     def __reduce__(self) -> tuple[Any, ...]:
         # In another process there is nothing to close.
@@ -115,29 +130,54 @@ def publish_one(
     version: FileRecord | None = None,
     replace: bool,
     on_withdrawn: Withdrawn | None,
+    holder: Hashable = None,
+    tag: str | None = None,
+    meta: Mapping[str, Any] | None = None,
 ) -> FileRecord:
-    """Serve and publish one content. After an error it is neither, unless the outcome is unknown.
+    """Serve and publish one content. After an error it is neither, unless the outcome is unknown
+    or only the tag has failed.
 
     ``version``: an existing version that the content must match; else :class:`Conflict`.
+    ``holder``: see :meth:`SharingService.serve`. ``tag`` moves to the version. ``meta`` is the
+    metadata of a new version.
     """
+    if tag is not None:
+        check_tag(tag)
     if version is not None:
+        if meta:
+            raise BadRequest(
+                f"{version.versioned} exists, and its metadata cannot change; nothing was shared. "
+                f"Omit the metadata, or give the name {version.name} for a new version"
+            )
         check_holds(version, scanned)
-        serving.serve(scanned, on_withdrawn)
-        return version
-    content = serving.serve(scanned, on_withdrawn)
+    content = serving.serve(scanned, on_withdrawn, holder=holder)
+    described: dict[str, Any] = {} if meta is None else {"meta": meta}
     try:
-        published = trackers.publish(
-            name,
-            content=content.id,
-            size=content.manifest.size,
-            manifest_bytes=len(content.encoded),
-            piece_bytes=content.manifest.piece_bytes,
-            replace=replace,
-        )
+        if version is None:
+            version = trackers.publish(
+                name,
+                content=content.id,
+                size=content.manifest.size,
+                manifest_bytes=len(content.encoded),
+                piece_bytes=content.manifest.piece_bytes,
+                replace=replace,
+                **described,
+            ).file
+        if tag is not None:
+            _move_tag(trackers, version, tag)
     except BaseException:
-        serving.withdraw(content.id)
+        serving.release(content.id, holder)
         raise
-    return published.file
+    return version
+
+
+def _move_tag(trackers: Trackers, version: FileRecord, tag: str) -> None:
+    try:
+        trackers.tag(version.name, tag, version.version)
+    except P2PError as error:
+        error.message += f"; {version.versioned} is published, but this call does not serve it"
+        error.args = (error.message,)
+        raise
 
 
 def publish_each(
@@ -148,12 +188,14 @@ def publish_each(
     *,
     replace: bool,
     on_withdrawn: Withdrawn | None,
+    holder: Hashable = None,
 ) -> list[FileRecord]:
-    """Serve each file of a directory, and publish all of them or none in one operation."""
+    """Serve each file of a directory, and publish all of them or none in one operation. The holder
+    of each file is the pair of ``holder`` and the file's name."""
     named, offered = _named(prefix, tree), list[SharedFiles]()
     try:
-        for _, scanned in named:
-            offered.append(serving.serve(scanned, on_withdrawn))
+        for name, scanned in named:
+            offered.append(serving.serve(scanned, on_withdrawn, holder=(holder, name)))
         files = [
             NewFile(
                 name,
@@ -167,8 +209,8 @@ def publish_each(
         ]
         return [published.file for published in trackers.publish_many(files)]
     except BaseException:
-        for content in offered:
-            serving.withdraw(content.id)
+        for (name, _), content in zip(named, offered, strict=False):
+            serving.release(content.id, (holder, name))
         raise
 
 

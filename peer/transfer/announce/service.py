@@ -9,9 +9,11 @@ import contextlib
 import errno
 import ipaddress
 import logging
+import os
 import re
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
+from dataclasses import field
 from functools import partial
 
 from peer.files.open_files import OpenFiles
@@ -21,6 +23,7 @@ from peer.limits import PeerLimits
 from peer.support.at_exit import close_at_exit
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
+from peer.transfer.announce.equal_copies import combined
 from peer.transfer.announce.file_monitor import FileMonitor
 from peer.transfer.announce.invited import InvitationListener
 from peer.transfer.announce.lease import PeerLease
@@ -57,6 +60,15 @@ class RunningService:
     """What other peers connect to."""
     lease: PeerLease | None = None
     monitor: FileMonitor | None = None
+    process: int = field(default_factory=os.getpid)
+
+
+@dataclass(frozen=True, slots=True)
+class _Hold:
+    """The files from which one holder serves a content."""
+
+    content: Content
+    on_withdrawn: Withdrawn | None
 
 
 class SharingService:
@@ -104,7 +116,8 @@ class SharingService:
         self._lease_s = lease_s
         self._watch_s = watch_s
         self.contents: dict[bytes, Content] = {}
-        self._on_withdrawn: dict[bytes, Withdrawn] = {}
+        self._holds: dict[bytes, dict[Hashable, _Hold]] = {}
+        self._holding = threading.RLock()
         self._open_files = OpenFiles(limits.tuning.open_files_max)
         self._lock = threading.Lock()
         self._running: RunningService | None = None
@@ -228,50 +241,101 @@ class SharingService:
         return Address(host, 0)
 
     def serve(
-        self, scanned: Scanned, on_withdrawn: Withdrawn | None = None, *, will_move: bool = False
+        self,
+        scanned: Scanned,
+        on_withdrawn: Withdrawn | None = None,
+        *,
+        will_move: bool = False,
+        holder: Hashable = None,
     ) -> SharedFiles:
         """Serve and announce a complete content. After an error it is not served, unless it was
         before. With ``will_move`` the files are not monitored, and the caller must soon serve them
-        again or withdraw them."""
+        again or withdraw them.
+
+        The content is served until each ``holder`` has called :meth:`release`. None stands for the
+        peer itself. A holder that serves a content again replaces its own earlier files.
+        """
         self.start()  # fail before the manifest is encoded
         content = (MovingFiles if will_move else SharedFiles)(scanned, self._open_files)
-        self.serve_content(content, on_withdrawn)
+        self.serve_content(content, on_withdrawn, holder)
         return content
 
-    def serve_content(self, content: Content, on_withdrawn: Withdrawn | None = None) -> None:
+    def serve_content(
+        self, content: Content, on_withdrawn: Withdrawn | None = None, holder: Hashable = None
+    ) -> None:
         """As :meth:`serve`, for a complete content of any kind."""
         lease = self.start().lease
-        known = self.contents.get(content.id)
-        self.contents[content.id] = content
-        if isinstance(known, SharedFiles):
-            known.release()
-        if on_withdrawn is not None:
-            self._on_withdrawn[content.id] = on_withdrawn
+        with self._holding:
+            holds = self._holds.setdefault(content.id, {})
+            before = holds.pop(holder, None)
+            if on_withdrawn is None and before is not None:
+                on_withdrawn = before.on_withdrawn
+            holds[holder] = _Hold(content, on_withdrawn)
+            self._serve_held(content.id)
         try:
             if lease is not None:
                 lease.join(content.id, complete=True)
         except BaseException:
-            if known is None:
-                self.withdraw(content.id)
+            if before is None:
+                self.release(content.id, holder)
             raise
 
+    def release(self, content: bytes, holder: Hashable) -> None:
+        """End the hold of ``holder``, and stop serving the content if that was the last one.
+        Idempotent. In a forked process it ends nothing of the parent."""
+        if self.is_inherited:
+            return
+        with self._holding:
+            if self._holds.get(content, {}).pop(holder, None) is None:
+                return
+            is_served = self._serve_held(content)
+        if not is_served:
+            self._leave(content)
+
     def withdraw(self, content: bytes, reason: str = "") -> None:
-        """Stop serving a content. The caller that shared it gets the ``reason``."""
-        on_withdrawn = self._on_withdrawn.pop(content, None)
-        if (served := self.contents.pop(content, None)) is None or self._running is None:
+        """Stop serving a content, whoever holds it. Each holder gets the ``reason``."""
+        with self._holding:
+            if not (holds := self._holds.pop(content, None)):
+                return
+            self._serve_held(content)
+        self._leave(content)
+        if not reason:
+            return
+        reason += self._if_last(content)
+        listeners = [hold.on_withdrawn for hold in holds.values() if hold.on_withdrawn is not None]
+        if not listeners:
+            _log.warning("content %s is no longer served: %s", content.hex()[:8], reason)
+        for number, listener in enumerate(listeners):
+            if listener not in listeners[:number]:
+                listener(reason)
+
+    def _serve_held(self, content: bytes) -> bool:
+        """Serve the files of the present holders, and return whether there are any."""
+        known = self.contents.get(content)
+        if holds := self._holds.get(content):
+            self.contents[content] = combined([hold.content for hold in holds.values()])
+        else:
+            self._holds.pop(content, None)
+            self.contents.pop(content, None)
+        if isinstance(known, SharedFiles):
+            known.release()
+        return bool(holds)
+
+    def _leave(self, content: bytes) -> None:
+        if self._running is None:
             return
         # A download may have added it too, and it may have listeners.
         self._running.seeder.remove(content)
-        if isinstance(served, SharedFiles):
-            served.release()
-        if self._running.lease is not None:
-            self._running.lease.leave(content)
-        if reason:
-            reason += self._if_last(content)
-        if on_withdrawn is not None and reason:
-            on_withdrawn(reason)
-        elif reason:
-            _log.warning("content %s is no longer served: %s", content.hex()[:8], reason)
+        if (lease := self._running.lease) is not None:
+            lease.leave(content)
+            if content in self.contents:  # another thread has shared it meanwhile
+                with contextlib.suppress(P2PError):
+                    lease.join(content, complete=True)
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether the service runs in the process from which this one was forked."""
+        return self._running is not None and self._running.process != os.getpid()
 
     def _if_last(self, content: bytes) -> str:
         """A note if no other peer has a complete copy, as far as the trackers know."""

@@ -1,0 +1,49 @@
+"""Serves one content from several places that hold equal bytes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, suppress
+
+from peer.content.pieces import Span
+from peer.files.shared_files import Content, SharedFiles
+from tracker_raft.errors import Damaged
+
+
+class EqualCopies(SharedFiles):
+    """Reads each file from the first copy in which it is unchanged. So the content is damaged only
+    when one of its files has changed in every copy."""
+
+    def __init__(self, copies: Sequence[SharedFiles]) -> None:
+        super().__init__(copies[0].scanned, copies[0]._open_files)
+        self._copies = copies
+
+    def _intact(self, file: int) -> SharedFiles:
+        for copy in self._copies[:-1]:
+            with suppress(Damaged):
+                copy.check(file)
+                return copy
+        self._copies[-1].check(file)
+        return self._copies[-1]
+
+    def check(self, file: int) -> None:
+        self._intact(file)
+
+    def open(self, file: int) -> AbstractContextManager[int]:  # type: ignore[override]
+        return self._intact(file).open(file)
+
+    def read(self, span: Span, view: memoryview) -> None:
+        self._intact(span.file).read(span, view)
+
+    def renew(self, file: int, stopped: Callable[[], bool]) -> bool:
+        return any(copy.renew(file, stopped) for copy in self._copies)
+
+    def release(self) -> None:
+        for copy in self._copies:
+            copy.release()
+
+
+def combined(held: Sequence[Content]) -> Content:
+    """Return what serves a content from all of these copies. It prefers the last one."""
+    copies = [one for one in reversed(held) if isinstance(one, SharedFiles)]
+    return EqualCopies(copies) if len(copies) > 1 else held[-1]
