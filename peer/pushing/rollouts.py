@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from difflib import get_close_matches
 
 from peer.pushing.request import NotPushed, PushRequest
 from tracker_raft.client import TrackerClient
@@ -22,9 +23,14 @@ def check_placed(client: TrackerClient, request: PushRequest) -> None:
             return
     others = first_few([*dict.fromkeys(one.name for one in placed)])
     unmoved = f" (it does not move {others})" if others else ""
+    tags = [tag for one in placed if isinstance(tag := split_reference(one.name)[1], str)]
+    cure = f"Run {place_command(request)} first, or push without --wait"
+    for typed in request.tags:
+        if near := get_close_matches(typed, tags, 1, cutoff=0.75):
+            cure = f"Did you mean the tag {near[0]!r} instead of {typed!r}?"
     raise NotPushed(
         f"this push moves no placed name{unmoved}, so it has no rollout to wait for; nothing was "
-        f"published. Run {place_command(request)} first, or push without --wait"
+        f"published. {cure}"
     )
 
 

@@ -44,9 +44,9 @@ def test_a_page_can_be_iterated_twice():
 
 
 @pytest.mark.parametrize("page", [Page((), more=False), PeerPage((), total=0)])
-def test_an_empty_page_stays_true_as_in_earlier_releases(page):
+def test_an_empty_page_is_false(page):
     assert list(page) == []
-    assert page
+    assert not page
 
 
 def test_every_class_in_a_signature_of_the_client_can_be_imported_from_the_package():

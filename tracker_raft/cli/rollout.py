@@ -109,7 +109,13 @@ def rollout(
         if not as_json:
             echo(f"{repo_url(name)}: {text}", err=True)
 
-    with TrackerClient(settings=cluster_meant(trackers)) as client, _placed_instead(client, name):
+    options = [word for host in hosts for word in ("--skip", host)]
+    options += ["--retry"] * retry + ["--undo"] * undo + ["--wait"] * (waits and not undo)
+    options += ["--timeout", f"{timeout_s:g}s"] if timeout_s else []
+    with (
+        TrackerClient(settings=cluster_meant(trackers)) as client,
+        _placed_instead(client, name, options),
+    ):
         for host in hosts:
             count = client.skip_host(name, host, deadline_s=_step_s(client, limit))
             more.setdefault("skipped", []).extend([host] if count else [])
@@ -162,7 +168,7 @@ def _check_steering(name: str, hosts: Sequence[str], *, retry: bool, undo: bool)
 
 
 @contextmanager
-def _placed_instead(client: TrackerClient, name: str) -> Iterator[None]:
+def _placed_instead(client: TrackerClient, name: str, options: Sequence[str]) -> Iterator[None]:
     """If another reference of the name is placed, the error gives the command for that one."""
     try:
         yield
@@ -175,7 +181,7 @@ def _placed_instead(client: TrackerClient, name: str) -> Iterator[None]:
             raise
         raise NotFound(
             f"{repo_url(name)} is not placed, but {repo_url(others[0])} is: run "
-            f"{quoted_command('rollout', repo_url(others[0]))}"
+            f"{quoted_command('rollout', repo_url(others[0]), *options)}"
         ) from None
 
 

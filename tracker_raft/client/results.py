@@ -16,11 +16,12 @@ from tracker_raft.protocol.commands import (
     SwitchState,
 )
 from tracker_raft.support import deprecated
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Published:
+class Published(AsJson):
     """The result of a publish. ``created`` is False if the name already had this content."""
 
     file: FileRecord
@@ -30,7 +31,7 @@ class Published:
 
 
 @dataclass(frozen=True, slots=True)
-class Tagged:
+class Tagged(AsJson):
     """The result of setting a tag. ``file`` is the version that the tag now refers to."""
 
     file: FileRecord
@@ -43,7 +44,7 @@ class Tagged:
     unsourced_after_s="unseeded_after_s", remove_unsourced_after_s="remove_unseeded_after_s"
 )
 @dataclass(frozen=True, slots=True)
-class RetentionPolicy:
+class RetentionPolicy(AsJson):
     """Which versions the cluster keeps, and for how long."""
 
     versions_kept: int
@@ -60,7 +61,7 @@ class RetentionPolicy:
 
 
 @dataclass(frozen=True, slots=True)
-class Placement:
+class Placement(AsJson):
     """Which hosts should have a name."""
 
     name: str
@@ -82,7 +83,7 @@ class Placement:
 
 
 @dataclass(frozen=True, slots=True)
-class AgentRecord:
+class AgentRecord(AsJson):
     """One agent as the trackers know it."""
 
     peer: str
@@ -101,7 +102,7 @@ class AgentRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class Turn:
+class Turn(AsJson):
     """How far one agent is with its turn to switch a name."""
 
     paced: bool = False
@@ -128,7 +129,7 @@ class Turn:
 
 
 @dataclass(frozen=True, slots=True)
-class SwitchFailure:
+class SwitchFailure(AsJson):
     """A host that failed to switch to a version."""
 
     peer: str
@@ -139,7 +140,7 @@ class SwitchFailure:
 
 
 @dataclass(frozen=True, slots=True)
-class Switches:
+class Switches(AsJson):
     """How many hosts are queued, switch or have failed to switch a placed name."""
 
     name: str
@@ -164,7 +165,7 @@ _NO_TURN = Turn()
 
 
 @dataclass(frozen=True, slots=True)
-class Assignment:
+class Assignment(AsJson):
     """A name that an agent should have."""
 
     name: str
@@ -180,7 +181,7 @@ class Assignment:
 
 
 @dataclass(frozen=True, slots=True)
-class Assignments:
+class Assignments(AsJson):
     """All that one agent should have."""
 
     revision: str
@@ -196,7 +197,7 @@ class Assignments:
 
 
 @dataclass(frozen=True, slots=True)
-class RolloutHost:
+class RolloutHost(AsJson):
     """How far one agent is with a name."""
 
     peer: str
@@ -229,7 +230,7 @@ class RolloutHost:
 
 
 @dataclass(frozen=True, slots=True)
-class Rollout:
+class Rollout(AsJson):
     """How far all agents are that should have a name."""
 
     name: str
@@ -251,6 +252,11 @@ class Rollout:
     undo: int = 0
     """The version to go back to: the last good one, or the one before it if the reference names
     that; 0: none."""
+
+    def __repr__(self) -> str:
+        version = "no version" if self.file is None else f"v{self.file.version}"
+        done = f"{self.count(RolloutState.HAS)} of {len(self.hosts)} hosts have it"
+        return f"<Rollout {self.name!r} at {version}: {self.obstacle or done}>"
 
     def count(self, state: RolloutState) -> int:
         return sum(host.state is state for host in self.hosts)
@@ -293,7 +299,7 @@ class Rollout:
 
 
 @dataclass(frozen=True, slots=True)
-class Undone:
+class Undone(AsJson):
     """The result of undoing a rollout."""
 
     name: str
@@ -315,11 +321,11 @@ def _failed_to_switch(one: SwitchFailure | RolloutHost) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Page:
+class Page(AsJson):
     """One page of a listing, by name. ``more``: further pages follow.
 
     Iterating gives the ``files`` of this page only; :meth:`TrackerClient.files` reads all pages.
-    An empty page is true, so test and count ``page.files``.
+    ``len()`` counts them, and an empty page is false.
     """
 
     files: tuple[FileRecord, ...]
@@ -330,12 +336,19 @@ class Page:
     def __iter__(self) -> Iterator[FileRecord]:
         return iter(self.files)
 
+    def __len__(self) -> int:
+        return len(self.files)
+
+    def __repr__(self) -> str:
+        return f"<Page of {len(self.files)} files, more={self.more}, index={self.index}>"
+
 
 @dataclass(frozen=True, slots=True)
-class PeerPage:
+class PeerPage(AsJson):
     """Some of the ``total`` peers of a content.
 
-    Iterating gives the ``peers`` of this page only. An empty page is true, so test ``page.total``.
+    Iterating gives the ``peers`` of this page only. ``len()`` counts them, and an empty page is
+    false.
     """
 
     peers: tuple[PeerRecord, ...]
@@ -344,9 +357,15 @@ class PeerPage:
     def __iter__(self) -> Iterator[PeerRecord]:
         return iter(self.peers)
 
+    def __len__(self) -> int:
+        return len(self.peers)
+
+    def __repr__(self) -> str:
+        return f"<PeerPage with {len(self.peers)} of {self.total} peers>"
+
 
 @dataclass(frozen=True, slots=True)
-class KeyState:
+class KeyState(AsJson):
     """A key that has or had a certificate, or was revoked."""
 
     key: str
@@ -370,7 +389,7 @@ class KeyState:
 
 
 @dataclass(frozen=True, slots=True)
-class AuthorityState:
+class AuthorityState(AsJson):
     """The authorities of a cluster, and how far their replacement is."""
 
     id: str
@@ -389,7 +408,7 @@ class AuthorityState:
 
 
 @dataclass(frozen=True, slots=True)
-class AuditedChange:
+class AuditedChange(AsJson):
     """One change of the cluster, and who made it."""
 
     at: tuple[int, int]
@@ -411,7 +430,7 @@ class AuditedChange:
 
 
 @dataclass(frozen=True, slots=True)
-class NamespaceState:
+class NamespaceState(AsJson):
     """A namespace that somebody created."""
 
     name: str
@@ -422,7 +441,7 @@ class NamespaceState:
 
 
 @dataclass(frozen=True, slots=True)
-class NamespaceMember:
+class NamespaceMember(AsJson):
     """A key with a role in a namespace."""
 
     key: str
@@ -432,7 +451,7 @@ class NamespaceMember:
 
 
 @dataclass(frozen=True, slots=True)
-class Quota:
+class Quota(AsJson):
     """How much of the cluster a key may use. 0: no limit."""
 
     names: int
@@ -445,7 +464,7 @@ class Quota:
 
 
 @dataclass(frozen=True, slots=True)
-class QuotaUse:
+class QuotaUse(AsJson):
     """What a key uses, and what it may use."""
 
     names: int
@@ -457,7 +476,7 @@ class QuotaUse:
 
 
 @dataclass(frozen=True, slots=True)
-class UserState:
+class UserState(AsJson):
     """The keys whose certificates have the same name."""
 
     name: str
@@ -467,7 +486,7 @@ class UserState:
 
 
 @dataclass(frozen=True, slots=True)
-class RequestedRole:
+class RequestedRole(AsJson):
     """A request for a role in a namespace."""
 
     namespace: str
@@ -483,7 +502,7 @@ class RequestedRole:
 
 
 @dataclass(frozen=True, slots=True)
-class OriginState:
+class OriginState(AsJson):
     """A name that is bound to an origin and not published yet."""
 
     name: str
@@ -511,7 +530,7 @@ class OriginState:
 
 
 @dataclass(frozen=True, slots=True)
-class OriginUpdate:
+class OriginUpdate(AsJson):
     """The state of an origin, and the parts that changed."""
 
     origin: OriginState
@@ -526,7 +545,7 @@ class OriginUpdate:
 
 
 @dataclass(frozen=True, slots=True)
-class PartClaim:
+class PartClaim(AsJson):
     """The right to read a part."""
 
     part: int
@@ -542,7 +561,7 @@ class PartClaim:
 
 
 @dataclass(frozen=True, slots=True)
-class OpenJoinLine:
+class OpenJoinLine(AsJson):
     """A join line that can still be used."""
 
     id: bytes

@@ -29,18 +29,21 @@ configured one). Besides the errors in its own description it may raise:
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import logging
 import os
 import random as random_module
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import Any, Self
+from pathlib import Path
+from typing import Any, Protocol, Self, runtime_checkable
 
 from tracker_raft.client.calls import leadership
 from tracker_raft.client.calls.authorities import AuthorityCalls
 from tracker_raft.client.calls.copies import CopyCalls
 from tracker_raft.client.calls.decode import (
+    LevelOrWord,
     address_of,
     count_of,
     files_of,
@@ -67,6 +70,7 @@ from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.waiting import WaitingCalls
 from tracker_raft.client.calls.watch import Watch
 from tracker_raft.client.colon_names import colon_hint
+from tracker_raft.client.references import Reference, check_prefix, record_of, reference_of
 from tracker_raft.client.results import Page, PeerPage
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
@@ -76,13 +80,14 @@ from tracker_raft.client.trust.addresses import keep_learned
 from tracker_raft.client.trust.renewing import CertificateRenewal
 from tracker_raft.client.trust.signed_writes import Write
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.errors import BadRequest, NotFound
+from tracker_raft.errors import BadArgument, BadRequest, NotFound
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.tickets import Tickets
 from tracker_raft.protocol import commands
+from tracker_raft.protocol.changes import place_of
 from tracker_raft.protocol.commands import FileRecord, Level, Operation, content_bytes
 from tracker_raft.protocol.fields import parse_content_hex
-from tracker_raft.settings import Settings, addresses_among, trackers_meant
+from tracker_raft.settings import NO_IDENTITY, Settings, addresses_among, trackers_meant
 from tracker_raft.support.arguments import (
     Duration,
     checked_methods,
@@ -95,9 +100,23 @@ FILES_PAGE = 500
 """Names per page of :meth:`TrackerClient.files`. They have up to 1 KiB each, so together half the
 limit of a frame."""
 
+_CONNECTED = {"identity", "tickets", "_clock", "_requester", "_signed", "_push_signer", "_renewal"}
+"""The attributes that an unpickled client makes anew."""
+
 _log = logging.getLogger(__name__)
 
 FileList = list[FileRecord]  # inside the class, ``list`` is a method
+
+
+@runtime_checkable
+class HasTrackers(Protocol):
+    """A :class:`~tracker_raft.Cluster`, which this layer cannot import."""
+
+    @property
+    def endpoints(self) -> Sequence[str]: ...
+
+    @property
+    def identity(self) -> Credentials | None: ...
 
 
 @checked_methods
@@ -115,17 +134,18 @@ class TrackerClient(
     CopyCalls,
     StagingCalls,
     SteeringCalls,
+    shows="lookup versions files list remove tag untag watch peers place unplace placements agents "
+    "rollout wait_for_rollout retry_rollout skip_host undo_rollout keep copies status close",
 ):
     """A client of a tracker cluster. It fails over to any live tracker.
 
     Applications use these calls::
 
-        publish(name, content=...)   record a version of a name
         lookup(reference)            find NAME, NAME@TAG, NAME@vN or a content id
         versions(name)               list the versions of a name
         files(prefix)                iterate over all names
-        tag(name, tag, version)      point a tag at a version
-        untag(name, tag)             remove a tag
+        tag(reference, tag)          point a tag at a version
+        untag(reference)             remove a tag
         remove(name)                 remove a name or one version
         watch(prefix)                iterate over changes as they happen
         peers(reference)             list the peers that serve a version
@@ -133,8 +153,11 @@ class TrackerClient(
         wait_for_rollout(reference)  wait until those hosts have it
         status()                     read the state of a tracker
 
-    ``docs/library.md`` is the guide. ``docs/python.md`` sorts the other methods, most of which are
-    for operators, agents and peers.
+    A reference is ``NAME``, ``NAME@TAG``, ``NAME@vN``, a :class:`FileRecord`, or a result that has
+    a ``record``. ``docs/library.md`` is the guide. ``help()`` and ``dir()`` leave out the methods
+    for operators, agents and peers, which ``docs/python.md`` lists.
+
+    A pickled client holds the addresses and the directory of its credentials, and no key.
 
     Use the client in a ``with`` statement, or call :meth:`close`. It connects on the first call,
     and any thread may use it. Times, sizes and rates may be text as in ``p2p.toml``, and labels may
@@ -147,11 +170,12 @@ class TrackerClient(
     Args:
         trackers: A list of addresses, such as ``["10.0.0.1:7000"]``. One live tracker is enough.
             None uses the settings. The client logs and ignores invalid addresses, unless all are
-            invalid.
+            invalid. A :class:`Cluster` gives its addresses and its identity.
         identity: The directory with the credentials, or ``"none"`` to connect without them. None
             uses the settings. The client uses a :class:`Credentials` object with any trackers.
         settings: The :class:`Settings` that supply missing arguments. The default reads the
             environment and ``p2p.toml``.
+        deadline_s: The default time for a call with its retries, such as ``"30s"``.
         config: Time-outs and retries, as :class:`ClientConfig`.
         random: The source of random back-off times, for tests.
         clock: A monotonic clock in seconds, for tests.
@@ -167,18 +191,31 @@ class TrackerClient(
         ...     print(client.lookup("models/a").version)
     """
 
+    config: ClientConfig
+    identity: Credentials | None
+    tickets: Tickets | None
+
     def __init__(
         self,
-        trackers: Sequence[str | Address] | None = None,
+        trackers: Sequence[str | Address] | HasTrackers | None = None,
         *,
         identity: str | os.PathLike[str] | Credentials | None = None,
         settings: Settings | None = None,
+        deadline_s: Duration | None = None,
         config: ClientConfig | None = None,
         random: random_module.Random | None = None,
         clock: Clock = time.monotonic,
     ) -> None:
         cooperative.check_patches()
         self.config = config or ClientConfig()
+        if deadline_s is not None:
+            self.config = dataclasses.replace(self.config, deadline_s=in_seconds(deadline_s))
+        if isinstance(trackers, HasTrackers):
+            identity = identity or trackers.identity or NO_IDENTITY
+            trackers = trackers.endpoints
+        elif trackers is not None and not isinstance(trackers, Iterable):
+            kind = type(trackers).__name__
+            raise BadArgument(f"trackers is of type {kind}, expected addresses or a Cluster")
         self._clock = clock
         meant = settings or Settings.load()
         if isinstance(identity, str | os.PathLike):
@@ -193,7 +230,7 @@ class TrackerClient(
         signer = None if self.identity is None else PushSigner(self.identity, self.call)
         self._signed = self._push_signer = signer
         self._renewal = None
-        self.tickets: Tickets | None = None
+        self.tickets = None
         """What :meth:`join`, :meth:`renew` and :meth:`peers` learned about tickets
         (:mod:`tracker_raft.identity.tickets`); None: this client has no certificate."""
         if self.identity is not None:
@@ -209,9 +246,9 @@ class TrackerClient(
 
     def lookup(
         self,
-        name_or_content: str | bytes,
+        name_or_content: Reference | bytes,
         *,
-        level: Level = Level.LINEARIZABLE,
+        level: LevelOrWord = Level.LINEARIZABLE,
         deadline_s: Duration | None = None,
     ) -> FileRecord:
         """Find one version by its reference or content id.
@@ -220,7 +257,7 @@ class TrackerClient(
         with that id.
 
         Args:
-            name_or_content: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id.
+            name_or_content: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id.
             level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
@@ -236,6 +273,8 @@ class TrackerClient(
         Example:
             >>> record = client.lookup("models/a@stable")
         """
+        if not isinstance(name_or_content, bytes | bytearray | memoryview):
+            name_or_content = reference_of(name_or_content)
         operation = lookup_of(name_or_content)
         try:
             reply = self.call(operation, level=level, deadline_s=deadline_s)
@@ -262,7 +301,7 @@ class TrackerClient(
         self,
         content: bytes | str,
         *,
-        level: Level = Level.LINEARIZABLE,
+        level: LevelOrWord = Level.LINEARIZABLE,
         deadline_s: Duration | None = None,
     ) -> FileList:
         """Every name and version with ``content``, by name, newest version first.
@@ -279,7 +318,7 @@ class TrackerClient(
         *,
         after: str = "",
         limit: int = 100,
-        level: Level = Level.LINEARIZABLE,
+        level: LevelOrWord = Level.LINEARIZABLE,
         deadline_s: Duration | None = None,
     ) -> Page:
         """List one page of names in byte order. :meth:`files` reads all pages.
@@ -302,6 +341,7 @@ class TrackerClient(
         Example:
             >>> page = client.list("models/", limit=10)
         """
+        check_prefix(prefix)
         operation = commands.List(prefix, after, limit)
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return read_reply(
@@ -312,7 +352,7 @@ class TrackerClient(
         self,
         prefix: str = "",
         *,
-        level: Level = Level.LINEARIZABLE,
+        level: LevelOrWord = Level.LINEARIZABLE,
         deadline_s: Duration | None = None,
     ) -> Iterator[FileRecord]:
         """Iterate over all names that start with a prefix.
@@ -335,17 +375,20 @@ class TrackerClient(
         Example:
             >>> names = [file.name for file in client.files("models/")]
         """
+        check_prefix(prefix)
         call = partial(self.call, level=level, deadline_s=deadline_s)
         make = partial(commands.List, prefix, limit=FILES_PAGE)
         read = FileRecord.from_wire
         for _, page in pages(call, make, "files", read, lambda one: (one.name,)):
             yield from page
 
-    def remove(self, name: str, *, deadline_s: Duration | None = None) -> tuple[FileRecord, ...]:
+    def remove(
+        self, name: Reference, *, deadline_s: Duration | None = None
+    ) -> tuple[FileRecord, ...]:
         """Remove a name with all its versions, or remove one version.
 
         Args:
-            name: ``NAME`` or ``NAME@vN``.
+            name: ``NAME``, ``NAME@vN`` or a record.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
 
@@ -361,14 +404,16 @@ class TrackerClient(
         Example:
             >>> removed = client.remove("models/a@v3")
         """
+        name = reference_of(name)
         operation = commands.Remove(name)
         reply = self._write(operation, deadline_s)
         return read_reply(operation, reply, lambda body: files_of(body, "removed"))
 
     def watch(
         self,
-        prefix: str = "",
+        prefix: Reference = "",
         *,
+        place: Sequence[int] | None = None,
         from_index: int | None = None,
         from_position: int = 0,
         idle_s: Duration | None = None,
@@ -377,11 +422,12 @@ class TrackerClient(
         """Iterate over the changes of names as they happen, in log order.
 
         Args:
-            prefix: Take only names that start with this text.
+            prefix: Take only names that start with this text. ``NAME@TAG``, ``NAME@vN`` and a
+                record take only the changes of that tag or version.
+            place: Continue from the ``place`` of an earlier watch, or the ``next`` of a change.
             from_index: The log index to start from. None starts now. The ``index`` of a listing
                 plus 1 gives all changes after that listing.
-            from_position: The position within that index. The ``place`` of a watch has both
-                numbers.
+            from_position: The position within that index.
             idle_s: End after this time without a change. None never ends.
             deadline_s: Fail when no tracker has answered for this time.
 
@@ -399,10 +445,17 @@ class TrackerClient(
             ...     for change in changes:
             ...         print(change)
         """
+        prefix = reference_of(prefix)
+        if place is not None:
+            if from_index is not None or from_position:
+                raise BadArgument("place and from_index or from_position are given; omit one")
+            from_index, from_position = place_of(place)
         if from_index is None:
             if from_position:
                 raise BadRequest(f"from_position is {from_position} without a from_index")
-            from_index = self.list(prefix, limit=1, deadline_s=deadline_s).index + 1
+            from_index = (
+                self.list(prefix.partition("@")[0], limit=1, deadline_s=deadline_s).index + 1
+            )
         return Watch(
             self._requester.sibling(),
             prefix,
@@ -477,11 +530,11 @@ class TrackerClient(
 
     def peers(
         self,
-        content: bytes | str,
+        content: Reference | bytes,
         *,
         limit: int = 50,
         skip: int = 0,
-        level: Level | None = None,
+        level: LevelOrWord | None = None,
         deadline_s: Duration | None = None,
     ) -> PeerPage:
         """List the peers that serve a version, complete ones first.
@@ -489,8 +542,8 @@ class TrackerClient(
         With a certificate, this also gets a ticket for the content when one is due.
 
         Args:
-            content: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. An unknown id has no
-                peers.
+            content: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. An unknown id
+                has no peers.
             limit: The size of the page, from 1 to 200.
             skip: Rotate the list, so that callers with different values get different peers.
             level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
@@ -510,6 +563,10 @@ class TrackerClient(
             >>> addresses = [one.address for one in client.peers("models/a@stable")]
         """
         call: Callable[..., Reply] = partial(self.call, deadline_s=deadline_s)
+        if isinstance(content, os.PathLike):
+            content = os.fsdecode(content)
+        elif not isinstance(content, str | bytes | bytearray | memoryview):
+            content, level = record_of(content).content, level or Level.LINEARIZABLE
         if isinstance(content, str) and parse_content_hex(content) is None:
             # The look-up and the listing share one deadline.
             call = partial(self._call, deadline=self._deadline(deadline_s))
@@ -576,11 +633,11 @@ class TrackerClient(
         self,
         operation: Operation,
         *,
-        level: Level | None = None,
+        level: LevelOrWord | None = None,
         deadline_s: Duration | None = None,
     ) -> Reply:
         """Run any operation. ``level`` is for reads (None: linearizable)."""
-        return self._call(operation, self._deadline(deadline_s), level)
+        return self._call(operation, self._deadline(deadline_s), Level(level) if level else None)
 
     def _call(self, operation: Operation, deadline: Deadline, level: Level | None) -> Reply:
         reply = self._requester.call(operation, deadline, level)
@@ -624,6 +681,20 @@ class TrackerClient(
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Keep what another process needs to connect. It reads the key from the directory."""
+        state = {key: one for key, one in vars(self).items() if key not in _CONNECTED}
+        directory = NO_IDENTITY if self.identity is None else self.identity.directory.absolute()
+        return state | {"_trackers": self.configured, "_directory": directory}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        trackers, directory = state.pop("_trackers"), state.pop("_directory")
+        identity = directory if directory == NO_IDENTITY else Credentials(Path(directory))
+        TrackerClient.__init__(
+            self, trackers, identity=identity, settings=Settings(), config=state["config"]
+        )
+        vars(self).update(state)
 
     def __repr__(self) -> str:
         return f"<TrackerClient endpoint={self.endpoint} of {len(self.endpoints)} seen={self.seen}>"

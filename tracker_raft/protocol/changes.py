@@ -11,6 +11,7 @@ from typing import Any
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import INTEGER_MAX, FileRecord, check_int, check_text
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 PUBLISHED = "published"
@@ -43,7 +44,7 @@ def place_of(value: object) -> Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class Change(AsJson):
     """The effect of one operation on one name."""
 
     index: int

@@ -281,7 +281,12 @@ def _list_of(item: _Form) -> _Form:
             try:
                 found.append(item.read(one))
             except _Mismatch:
-                raise _Mismatch(f"a list with {_shown(one)}") from None
+                shown = _shown(one)
+                if isinstance(one, FunctionType):
+                    shown = f"the function {one.__name__}"
+                elif shown.startswith("of type"):
+                    shown = f"an item {shown}"
+                raise _Mismatch(f"a list with {shown}") from None
         return items if all(map(operator.is_, found, items)) else tuple(found)
 
     return _Form(f"a list (each item: {item.expected})", read)

@@ -96,8 +96,8 @@ class Names:
     def _is_alone(self, found: Resolved) -> bool:
         asked, is_alone = self._alone.get(found.asked, (None, False))
         if asked is not found:
-            is_alone = False
-            if not found.is_local:
+            is_alone = "@" in found.asked and not found.is_local  # no name begins so
+            if not found.is_local and not is_alone:
                 with suppress(P2PError):
                     below = self.peer.client.list(f"{found.asked}/", limit=1, deadline_s=BELOW_S)
                     is_alone = not below.files
@@ -163,6 +163,8 @@ class Names:
 
     def _names_below(self, path: str) -> list[Info]:
         prefix, found = f"{path}/" if path else "", dict[str, Info]()
+        if "@" in prefix:  # no name begins so
+            return []
         for record in self.peer.host.as_linked(self.peer.client.files(prefix)):
             name = prefix + record.name.removeprefix(prefix).partition("/")[0]
             if name == record.name:

@@ -58,7 +58,7 @@ def _may_begin_name(text: str) -> bool:
         check_text("prefix", text, NAME_BYTES_MAX)
     except BadRequest:
         return False
-    return True
+    return "@" not in text
 
 
 class Bucket:
@@ -249,12 +249,15 @@ class Bucket:
         if not _may_begin_name(prefix):
             return
         after = after[:NAME_BYTES_MAX]
-        while after and not _may_begin_name(after):  # the trackers refuse such a marker
+        while after and not _may_begin_name(
+            after.replace("@", "")
+        ):  # the trackers refuse such a marker
             after = after[:-1]
         if after.startswith(prefix):
             after = prefix + after[len(prefix) :].partition("/")[0]
             for end in range(max(len(prefix), 1), len(after) + 1):
-                if after[end : end + 1] < "/":  # the keys of the name 'a' follow 'a.txt'
+                # The keys of the name 'a' follow 'a.txt'.
+                if after[end : end + 1] < "/" and "@" not in after[:end]:
                     first = self._trackers.list(after[:end], limit=1).files
                     yield from (one for one in first if one.name == after[:end])
         while True:

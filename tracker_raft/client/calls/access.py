@@ -22,13 +22,14 @@ from tracker_raft.protocol.commands import AccessRole
 from tracker_raft.support.arguments import (
     Duration,
 )
+from tracker_raft.support.shown import Shown
 
 KEYS_PAGE = 500
 JOIN_LINE_S = 900.0
 """For how long a join line is valid by default."""
 
 
-class AccessCalls:
+class AccessCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for operators of a cluster with
     identity."""
 

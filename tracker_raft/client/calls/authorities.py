@@ -16,6 +16,7 @@ from tracker_raft.protocol.rollover import RotateMode
 from tracker_raft.support.arguments import (
     Duration,
 )
+from tracker_raft.support.shown import Shown
 
 ROTATE_S = 60.0
 ASK_S = 2.0
@@ -26,7 +27,7 @@ NOTICE_S = 3.0
 Progress = Callable[[str], None]
 
 
-class AuthorityCalls:
+class AuthorityCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for the authorities."""
 
     call: Callable[..., Reply]

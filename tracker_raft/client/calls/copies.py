@@ -11,6 +11,7 @@ from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import check_advance, pages
 from tracker_raft.client.calls.placements import ordered_selector, rollout_host
+from tracker_raft.client.references import Reference, check_prefix, reference_of
 from tracker_raft.client.results import AgentRecord, RolloutHost
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import NotFound
@@ -22,13 +23,15 @@ from tracker_raft.support.arguments import (
     Size,
     in_bytes,
 )
+from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.shown import Shown
 from tracker_raft.support.structs import dataclass
 
 PAGE = 500
 
 
 @dataclass(frozen=True, slots=True)
-class VersionCopies:
+class VersionCopies(AsJson):
     """Who holds one version, verified and synced to disk."""
 
     file: FileRecord
@@ -62,7 +65,7 @@ class VersionCopies:
 
 
 @dataclass(frozen=True, slots=True)
-class MissingCopies:
+class MissingCopies(AsJson):
     """A kept version with fewer copies than wanted."""
 
     name: str
@@ -72,7 +75,7 @@ class MissingCopies:
 
 
 @dataclass(frozen=True, slots=True)
-class HeldCopies:
+class HeldCopies(AsJson):
     """The copies of one agent, as the trackers count them."""
 
     revision: int
@@ -83,7 +86,7 @@ class HeldCopies:
 
 
 @dataclass(frozen=True, slots=True)
-class Draining:
+class Draining(AsJson):
     """How far a drain is."""
 
     host: str
@@ -100,7 +103,7 @@ class Draining:
         return bool(self.agents) and not self.needed and not self.unknown
 
 
-class CopyCalls:
+class CopyCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for copies. They need cluster
     version 4: until all trackers run release 0.3.0, writes are refused."""
 
@@ -109,7 +112,7 @@ class CopyCalls:
 
     def keep(
         self,
-        name: str,
+        name: Reference,
         copies: int = 2,
         on: Selector = OMITTED,
         *,
@@ -145,15 +148,16 @@ class CopyCalls:
         Example:
             >>> kept = client.keep("models/a@v3", 3, on={"zone": "a"})
         """
+        name = reference_of(name)
         selector = ordered_selector(narrowing("on", on, "for any agents"))
         operation = commands.KeepVersion(name, copies, selector, apart, or_fewer)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
 
-    def copies(self, name: str, *, deadline_s: Duration | None = None) -> VersionCopies:
+    def copies(self, name: Reference, *, deadline_s: Duration | None = None) -> VersionCopies:
         """Read which agents keep a version.
 
         Args:
-            name: ``NAME``, ``NAME@TAG`` or ``NAME@vN``.
+            name: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a record.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
 
@@ -168,6 +172,7 @@ class CopyCalls:
         Example:
             >>> print(client.copies("models/a@stable"))
         """
+        name = reference_of(name)
         operation = commands.ReadCopies(name)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
 
@@ -175,6 +180,7 @@ class CopyCalls:
         self, prefix: str = "", *, deadline_s: Duration | None = None
     ) -> Iterator[MissingCopies]:
         """The kept versions with too few copies. ``deadline_s`` applies to each page."""
+        check_prefix(prefix)
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadMissingCopies, prefix, limit=PAGE)
         for _, page in pages(call, make, "versions", _missing, _key_of):

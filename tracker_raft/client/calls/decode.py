@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeAlias, TypeVar
 
 from tracker_raft.client.results import PeerPage
 from tracker_raft.client.transport.call import Reply
@@ -15,6 +15,7 @@ from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
     INTEGER_MAX,
     FileRecord,
+    Level,
     Operation,
     PeerRecord,
     check_bool,
@@ -28,6 +29,9 @@ from tracker_raft.support.arguments import (
 )
 
 T = TypeVar("T")
+
+
+LevelOrWord: TypeAlias = Level | Literal["linearizable", "session", "local"]
 
 
 def address_of(tracker: str | Address) -> Address:

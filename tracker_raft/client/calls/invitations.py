@@ -15,6 +15,7 @@ from tracker_raft.protocol import commands
 from tracker_raft.support.arguments import (
     Duration,
 )
+from tracker_raft.support.shown import Shown
 
 ASK_S = 1.0
 """Time for one tracker to accept an invitation."""
@@ -68,7 +69,7 @@ class InvitationStream:
         return f"<InvitationStream of {self.peer}>"
 
 
-class InvitingCalls:
+class InvitingCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for unreachable peers."""
 
     config: ClientConfig

@@ -31,6 +31,8 @@ from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.support.arguments import (
     Duration,
 )
+from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.shown import Shown
 from tracker_raft.support.structs import dataclass
 
 CHANGE_S = 60.0
@@ -44,7 +46,7 @@ Progress = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True)
-class MemberState:
+class MemberState(AsJson):
     """One member, as reported by the leader."""
 
     node: str
@@ -57,7 +59,7 @@ class MemberState:
     """Log entries that it has not acknowledged."""
 
 
-class MemberCalls:
+class MemberCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for members."""
 
     _requester: Requester

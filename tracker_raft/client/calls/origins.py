@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, read_reply
+from tracker_raft.client.calls.decode import LevelOrWord, bytes_of, count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.results import OriginState, OriginUpdate, PartClaim
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import Level, check_name, content_bytes
+from tracker_raft.protocol.commands import check_name, content_bytes
 from tracker_raft.protocol.fields import CONTENT_ID_BYTES
 from tracker_raft.protocol.hashed_files import hashed_name
 from tracker_raft.protocol.origins import READERS
@@ -22,12 +22,13 @@ from tracker_raft.support.arguments import (
     in_bytes,
     in_bytes_s,
 )
+from tracker_raft.support.shown import Shown
 from tracker_raft.support.values import digest_of
 
 PAGE = 500
 
 
-class OriginCalls:
+class OriginCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for origins."""
 
     call: Callable[..., Reply]
@@ -80,7 +81,11 @@ class OriginCalls:
         self.call(commands.UnbindOrigin(name), deadline_s=deadline_s)
 
     def origins(
-        self, prefix: str = "", *, level: Level | None = None, deadline_s: Duration | None = None
+        self,
+        prefix: str = "",
+        *,
+        level: LevelOrWord | None = None,
+        deadline_s: Duration | None = None,
     ) -> Iterator[OriginState]:
         """The names that are bound and not published. ``deadline_s`` applies to each page."""
         call = partial(self.call, level=level, deadline_s=deadline_s)
@@ -101,7 +106,7 @@ class OriginCalls:
         name: str,
         after: int = 0,
         *,
-        level: Level | None = None,
+        level: LevelOrWord | None = None,
         deadline_s: Duration | None = None,
     ) -> OriginUpdate:
         """The origin of a name, and which pieces were read after revision ``after``. Raises

@@ -10,6 +10,7 @@ from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, r
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.turns import failure_of, turn_of
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import (
     AgentRecord,
     Assignment,
@@ -38,6 +39,7 @@ from tracker_raft.support.arguments import (
     in_bytes,
     in_seconds,
 )
+from tracker_raft.support.shown import Shown
 from tracker_raft.support.values import labels_of
 from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
@@ -47,7 +49,7 @@ SILENCE_S = 5.0
 the time."""
 
 
-class PlacementCalls:
+class PlacementCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for placements and agents.
 
     They raise :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster runs a
@@ -60,7 +62,7 @@ class PlacementCalls:
 
     def place(
         self,
-        name: str,
+        name: Reference,
         on: Selector = OMITTED,
         copies: int | None = None,
         ttl_s: Duration | None = None,
@@ -75,7 +77,7 @@ class PlacementCalls:
         The placement replaces an earlier one with the same reference and labels.
 
         Args:
-            name: ``NAME``, ``NAME@TAG`` or ``NAME@vN``.
+            name: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a record.
             on: Labels that the agents must have, as ``{"gpu": "h200"}`` or ``"gpu=h200,zone=a"``.
                 Omit it for all agents.
             copies: How many of the matching agents keep it. None means all.
@@ -103,6 +105,7 @@ class PlacementCalls:
         Example:
             >>> placed = client.place("models/a@stable", on={"gpu": "h200"}, ttl_s="7d")
         """
+        name = reference_of(name)
         ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
         if copies == 0:
             raise BadRequest("copies is 0, expected 1 or more, or None for all agents")
@@ -139,7 +142,7 @@ class PlacementCalls:
             raise turns_too_early("a tracker runs an older release") from None
 
     def unplace(
-        self, name: str, on: Selector = OMITTED, *, deadline_s: Duration | None = None
+        self, name: Reference, on: Selector = OMITTED, *, deadline_s: Duration | None = None
     ) -> None:
         """End placements of a reference. Agents may then evict its version when they need room.
 
@@ -162,6 +165,7 @@ class PlacementCalls:
         Example:
             >>> client.unplace("models/a@stable", on={"gpu": "h200"})
         """
+        name = reference_of(name)
         if on == "" and on is not OMITTED:
             placed = self.placements(name.partition("@")[0], deadline_s=deadline_s)
             if not any(one.name == name and one.on for one in placed):
@@ -175,7 +179,7 @@ class PlacementCalls:
         """Iterate over the placements.
 
         Args:
-            prefix: Take only names that start with this text.
+            prefix: Take only references that start with this text.
             deadline_s: The time for each page of the answer. None uses the default of the client.
 
         Returns:
@@ -189,9 +193,9 @@ class PlacementCalls:
             >>> placed = [one.name for one in client.placements("models/")]
         """
         call = partial(self.call, deadline_s=deadline_s)
-        make = partial(commands.ReadPlacements, prefix, limit=PAGE)
+        make = partial(commands.ReadPlacements, prefix.partition("@")[0], limit=PAGE)
         for _, page in pages(call, make, "placements", _placement, _key_of):
-            yield from page
+            yield from (one for one in page if one.name.startswith(prefix))
 
     def agents(self, *, deadline_s: Duration | None = None) -> Iterator[AgentRecord]:
         """Iterate over the agents, including those that left within the last hour.
@@ -214,7 +218,7 @@ class PlacementCalls:
         for _, page in pages(call, make, "agents", _agent, _peer_of):
             yield from page
 
-    def rollout(self, name: str, *, deadline_s: Duration | None = None) -> Rollout:
+    def rollout(self, name: Reference, *, deadline_s: Duration | None = None) -> Rollout:
         """Read how far the hosts of a placed reference are.
 
         Args:
@@ -232,6 +236,7 @@ class PlacementCalls:
         Example:
             >>> print(client.rollout("models/a@stable").is_complete)
         """
+        name = reference_of(name)
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadRollout, name, limit=PAGE)
         hosts: list[RolloutHost] = []

@@ -5,19 +5,29 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from tracker_raft.client.calls.decode import count_of, files_of, flag_of, milliseconds, read_reply
+from tracker_raft.client.calls.decode import (
+    LevelOrWord,
+    count_of,
+    files_of,
+    flag_of,
+    milliseconds,
+    read_reply,
+)
+from tracker_raft.client.references import Reference, name_of, reference_of
 from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply
+from tracker_raft.errors import BadArgument
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord, Level
+from tracker_raft.protocol.commands import FileRecord, Level, split_reference
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
     Duration,
 )
+from tracker_raft.support.shown import Shown
 
 
-class RetentionCalls:
+class RetentionCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for versions, tags and retention.
 
     They raise :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster runs a
@@ -25,19 +35,20 @@ class RetentionCalls:
     """
 
     call: Callable[..., Reply]
+    lookup: Callable[..., FileRecord]
     _write: Callable[..., Reply]
 
     def versions(
         self,
-        name: str,
+        name: Reference,
         *,
-        level: Level = Level.LINEARIZABLE,
+        level: LevelOrWord = Level.LINEARIZABLE,
         deadline_s: Duration | None = None,
     ) -> tuple[FileRecord, ...]:
         """List the versions that the trackers keep of a name.
 
         Args:
-            name: The name, without a tag or version.
+            name: The name, or any reference or record of it.
             level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
@@ -54,15 +65,15 @@ class RetentionCalls:
         Example:
             >>> numbers = [one.version for one in client.versions("models/a")]
         """
-        operation = commands.Versions(name)
+        operation = commands.Versions(name_of(name))
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return read_reply(operation, reply, files_of)
 
     def tag(
         self,
-        name: str,
+        name: Reference,
         tag: str,
-        version: int,
+        version: int | None = None,
         *,
         expected: int | None = None,
         deadline_s: Duration | None = None,
@@ -70,9 +81,10 @@ class RetentionCalls:
         """Point a tag at a version. Repeating the call changes nothing.
 
         Args:
-            name: The name, without a tag or version.
+            name: ``NAME@vN``, a record, or ``NAME@TAG`` for the version that this other tag points
+                at now. A name alone needs ``version``.
             tag: The tag.
-            version: The number of the version.
+            version: The number of the version, if ``name`` does not give it.
             expected: Move the tag only if it points at this version now. 0 requires a new tag, and
                 None checks nothing.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
@@ -90,9 +102,17 @@ class RetentionCalls:
             OutcomeUnknown: The reply was lost, so the change may have happened.
 
         Example:
-            >>> tagged = client.tag("models/a", "stable", 3, expected=2)
+            >>> tagged = client.tag("models/a@v3", "stable", expected=2)
         """
-        operation = commands.Tag(name, tag, version, expected)
+        name = reference_of(name)
+        bare, which = split_reference(name)
+        if which is None and version is None:
+            raise BadArgument(f"{name!r} names no version; pass '{name}@vN' or a record")
+        if which is not None and version not in (None, which):
+            raise BadArgument(f"{name!r} and version={version} both name a version; omit one")
+        if isinstance(which, str):
+            which = self.lookup(name, deadline_s=deadline_s).version
+        operation = commands.Tag(bare, tag, which or version or 0, expected)
         with explaining_older_trackers(operation):
             reply = self._write(operation, deadline_s)
 
@@ -104,8 +124,8 @@ class RetentionCalls:
 
     def untag(
         self,
-        name: str,
-        tag: str,
+        name: Reference,
+        tag: str | None = None,
         *,
         expected: int | None = None,
         deadline_s: Duration | None = None,
@@ -113,8 +133,9 @@ class RetentionCalls:
         """Remove a tag. Its version stays.
 
         Args:
-            name: The name, without a tag or version.
-            tag: The tag.
+            name: ``NAME@TAG``, or ``NAME`` with ``tag``. With ``NAME@vN`` or a record, the tag must
+                point at that version.
+            tag: The tag, if ``name`` does not give it.
             expected: Remove the tag only if it points at this version. None checks nothing.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
@@ -130,14 +151,26 @@ class RetentionCalls:
             OutcomeUnknown: The reply was lost, so the change may have happened.
 
         Example:
-            >>> record = client.untag("models/a", "canary")
+            >>> record = client.untag("models/a@canary")
         """
-        operation = commands.Untag(name, tag, expected)
+        name = reference_of(name)
+        bare, which = split_reference(name)
+        if isinstance(which, str):
+            if tag not in (None, which):
+                raise BadArgument(f"{name!r} and tag={tag!r} both name a tag; omit one")
+            tag = which
+        elif which is not None:
+            if expected not in (None, which):
+                raise BadArgument(f"{name!r} and expected={expected} both name a version; omit one")
+            expected = which
+        if tag is None:
+            raise BadArgument(f"{name!r} names no tag; pass '{bare}@TAG'")
+        operation = commands.Untag(bare, tag, expected)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: FileRecord.from_wire(body["file"]))
 
     def retention(
-        self, *, level: Level = Level.LINEARIZABLE, deadline_s: Duration | None = None
+        self, *, level: LevelOrWord = Level.LINEARIZABLE, deadline_s: Duration | None = None
     ) -> RetentionPolicy:
         """The retention policy of the cluster."""
         operation = commands.Retention()

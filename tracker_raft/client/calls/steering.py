@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.decode import count_of, read_reply
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import PeerPage, Published, Rollout, Tagged, Undone
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.undo import check_movable, no_way_back
@@ -15,13 +16,14 @@ from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.shown import Shown
 from tracker_raft.versions import OLDEST, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 COPIES: Final = 2
 """For a version that is published again, if nobody has asked for a number of its copies."""
 
 
-class SteeringCalls:
+class SteeringCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` that skip a host and undo a
     rollout. They need cluster version 6."""
 
@@ -37,7 +39,7 @@ class SteeringCalls:
     tag: Callable[..., Tagged]
     tag_warning: Callable[..., str]
 
-    def skip_host(self, name: str, host: str, *, deadline_s: Duration | None = None) -> int:
+    def skip_host(self, name: Reference, host: str, *, deadline_s: Duration | None = None) -> int:
         """Let the rollouts of a reference go past a host, until that host works again.
 
         The host no longer counts against the limit, and its failures halt nothing. If it had halted
@@ -63,6 +65,7 @@ class SteeringCalls:
         Example:
             >>> agents = client.skip_host("models/a@stable", "gpu3")
         """
+        name = reference_of(name)
         operation = commands.SkipHost(name, host)
         try:
             reply = self.call(operation, deadline_s=deadline_s)
@@ -73,7 +76,7 @@ class SteeringCalls:
             ) from None
         return read_reply(operation, reply, lambda body: count_of(body, "skipped"))
 
-    def undo_rollout(self, name: str, *, deadline_s: Duration | None = None) -> Undone:
+    def undo_rollout(self, name: Reference, *, deadline_s: Duration | None = None) -> Undone:
         """Point a placed reference at its last good version again.
 
         If the reference names that version already, it goes to the good version before it. A tag is
@@ -98,6 +101,7 @@ class SteeringCalls:
         Example:
             >>> undone = client.undo_rollout("models/a@stable")
         """
+        name = reference_of(name)
         check_movable(name)
         found = self.rollout(name, deadline_s=deadline_s)
         if not found.undo:

@@ -8,6 +8,7 @@ from typing import Any
 
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import Switches, SwitchFailure, Turn
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import UnknownOperation
@@ -17,9 +18,10 @@ from tracker_raft.protocol.turns import SwitchState, TurnStep, turns_too_early
 from tracker_raft.support.arguments import (
     Duration,
 )
+from tracker_raft.support.shown import Shown
 
 
-class TurnCalls:
+class TurnCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for turns. They need cluster
     version 5."""
 
@@ -79,7 +81,7 @@ class TurnCalls:
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: turn_of(body["turn"]))
 
-    def retry_rollout(self, name: str, *, deadline_s: Duration | None = None) -> int:
+    def retry_rollout(self, name: Reference, *, deadline_s: Duration | None = None) -> int:
         """Let the hosts whose switch failed try again. This ends a halt.
 
         Args:
@@ -99,6 +101,7 @@ class TurnCalls:
         Example:
             >>> hosts = client.retry_rollout("models/a@stable")
         """
+        name = reference_of(name)
         operation = commands.RetryRollout(name)
         try:
             reply = self.call(operation, deadline_s=deadline_s)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from tracker_raft.client.calls.placements import PlacementCalls
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import Rollout
 from tracker_raft.client.rollout_wait import RolloutFailed, Wait
 from tracker_raft.client.transport.deadline import Clock, Deadline
@@ -26,14 +27,14 @@ OUTAGE_S: Final = 300.0
 """A wait without a time limit gives up when no tracker has answered for so long."""
 
 
-class WaitingCalls(PlacementCalls):
+class WaitingCalls(PlacementCalls, shows=""):
     """The method of :class:`~tracker_raft.client.TrackerClient` that waits for a rollout."""
 
     _clock: Clock
 
     def wait_for_rollout(
         self,
-        name: str,
+        name: Reference,
         *,
         version: int | None = None,
         progress: Callable[[Rollout], object] | None = None,
@@ -63,6 +64,7 @@ class WaitingCalls(PlacementCalls):
         Example:
             >>> rollout = client.wait_for_rollout("models/a@stable", deadline_s="30m")
         """
+        name = reference_of(name)
         if version is not None:
             check_int("version", version, 1, VERSION_MAX)
         limit = None if deadline_s is None else Deadline(in_seconds(deadline_s), self._clock)

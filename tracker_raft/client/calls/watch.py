@@ -17,7 +17,14 @@ from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import ClientConfig
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.changes import Change, Place, place_of
+from tracker_raft.protocol.changes import (
+    REMOVED,
+    UNTAGGED,
+    VERSION_REMOVED,
+    Change,
+    Place,
+    place_of,
+)
 
 CHANGES_MAX: Final = 500
 """Changes in one reply. They have up to 1 KiB each, so together half the limit of a frame."""
@@ -55,6 +62,7 @@ class Watch:
         clock: Clock,
     ) -> None:
         self.prefix = prefix
+        self._subject = Subject(prefix) if "@" in prefix else None
         self._place = place
         self._requester = requester
         self._config = config
@@ -94,7 +102,8 @@ class Watch:
     def _request(self, wait_s: float) -> commands.WatchChanges:
         index, position = self._place
         wait_ms = math.ceil(wait_s * 1000)
-        return commands.WatchChanges(index, position, self.prefix, CHANGES_MAX, wait_ms)
+        prefix = self.prefix if self._subject is None else self._subject.name
+        return commands.WatchChanges(index, position, prefix, CHANGES_MAX, wait_ms)
 
     def _poll(self, wait_s: float) -> None:
         """Receive the next changes; there may be none."""
@@ -109,7 +118,8 @@ class Watch:
         for change in changes:
             # Ignore changes before the requested position: they would be repeats.
             if change.place >= self._place:
-                self._told.append(change)
+                if self._subject is None or self._subject.is_changed_by(change):
+                    self._told.append(change)
                 self._place = change.next
         self._place = max(self._place, place)
 
@@ -130,6 +140,34 @@ class Watch:
     def __repr__(self) -> str:
         index, position = self.place
         return f"<Watch {self.prefix!r} from {index}.{position} closed={self._closed}>"
+
+
+class Subject:
+    """The one tag or version that a watch is about."""
+
+    def __init__(self, reference: str) -> None:
+        self.name, which = commands.split_reference(reference)
+        self._tag = which if isinstance(which, str) else None
+        self._version = None if isinstance(which, str) else which
+        """0: the tag does not exist. None: no change has shown its version yet."""
+
+    def is_changed_by(self, change: Change) -> bool:
+        """Call it with each change in order. A removal counts while the version is unknown."""
+        file = change.file
+        if file.name != self.name:
+            return False
+        if self._tag is None:
+            touched = file.version, change.dropped, *change.also_dropped
+            return change.kind == REMOVED or self._version in touched
+        if change.kind in (REMOVED, VERSION_REMOVED):
+            is_lost = change.kind == REMOVED or self._version in (None, file.version)
+            if change.kind == REMOVED or self._version == file.version:
+                self._version = 0
+            return is_lost
+        if change.tag != self._tag:
+            return False
+        self._version = 0 if change.kind == UNTAGGED else file.version
+        return True
 
 
 def _changes(body: dict[str, Any]) -> tuple[list[Change], Place]:

@@ -1,0 +1,90 @@
+"""The client takes each form of a reference, and its results follow Python's conventions."""
+
+import json
+import pickle
+import rlcompleter
+from types import SimpleNamespace
+
+import pytest
+
+from tracker_raft import BadRequest, Cluster, Conflict, TrackerClient
+from tracker_raft.testing import placeholder
+
+
+@pytest.fixture(scope="module")
+def client():
+    with Cluster.up(1, secure=True) as cluster, TrackerClient(cluster, deadline_s="1m") as client:
+        yield client
+
+
+def published(client, name, count):
+    return [client.publish(name, replace=True, **placeholder(f"{n}")).file for n in range(count)]
+
+
+def test_calls_take_references_and_records(client):
+    first, second = published(client, "a", 2)
+    assert client.tag("a@v1", "stable").file.version == 1
+    assert client.tag("a@stable", "old").file.version == 1
+    assert client.tag(SimpleNamespace(record=second), "stable").before == 1
+    assert client.lookup(first).version == 1
+    assert len(client.versions("a@stable")) == len(client.versions(first)) == 2
+    assert client.place(first).name == "a@v1"
+    assert [one.name for one in client.placements("a@v1")] == [client.rollout(first).name]
+    client.unplace(first)
+    with pytest.raises(Conflict):
+        client.untag(first, "stable")
+    assert client.untag("a@stable").version == 2
+    assert [one.version for one in client.remove(second)] == [2]
+
+
+@pytest.mark.parametrize(
+    ("call", "cure"),
+    [
+        (lambda client: [*client.files("a@stable")], "lookup"),
+        (lambda client: client.list("a@v1"), "lookup"),
+        (lambda client: client.tag("a", "stable"), "a@vN"),
+        (lambda client: client.tag("a@v1", "stable", 2), "omit one"),
+        (lambda client: client.untag("a"), "a@TAG"),
+        (lambda client: client.peers(SimpleNamespace(record=None)), "names no version"),
+    ],
+)
+def test_a_reference_that_cannot_work_is_refused_with_the_cure(client, call, cure):
+    with pytest.raises(BadRequest, match=cure):
+        call(client)
+
+
+def test_a_watch_of_a_tag_gives_its_changes_and_resumes_from_its_place(client):
+    with client.watch("w@stable") as watch:
+        first, second = published(client, "w", 2)
+        client.tag(published(client, "w2", 1)[0], "stable")
+        client.tag(first, "other")
+        client.tag(second, "stable")
+        client.remove(first)
+        client.remove("w")
+        change = next(watch)
+    assert (change.kind, change.file.versioned) == ("tagged", "w@v2")
+    assert json.loads(json.dumps(change.to_dict()))["tag"] == "stable"
+    with client.watch("w@stable", place=change.place) as watch:
+        assert [next(watch).kind, next(watch).kind] == ["tagged", "removed"]
+
+
+def test_an_empty_page_is_false(client):
+    (record,) = published(client, "p", 1)
+    assert not client.list("none/")
+    assert not client.peers(record, level="local")
+    assert len(client.list("p")) == 1
+
+
+def test_a_pickled_client_connects_again_and_holds_no_key(client):
+    published(client, "k", 1)
+    data = pickle.dumps(client)
+    assert b"PRIVATE" not in data
+    with pickle.loads(data) as copy:
+        assert (copy.lookup("k").version, copy.config.deadline_s) == (1, 60)
+
+
+def test_completion_shows_the_calls_of_applications(client):
+    words = rlcompleter.Completer({"c": client}).attr_matches("c.re")
+    assert {"c.remove(", "c.retry_rollout("} <= set(words)
+    assert "c.report_agent(" not in words
+    assert len([name for name in dir(client) if name[0] != "_"]) < 26
