@@ -79,7 +79,7 @@ def test_a_pickled_client_connects_again_and_holds_no_key(client):
     published(client, "k", 1)
     data = pickle.dumps(client)
     assert b"PRIVATE" not in data
-    with pickle.loads(data) as copy:
+    with pickle.loads(data) as copy:  # noqa: S301
         assert (copy.lookup("k").version, copy.config.deadline_s) == (1, 60)
 
 

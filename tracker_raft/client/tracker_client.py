@@ -37,7 +37,7 @@ import random as random_module
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, Self, runtime_checkable
+from typing import Any, Protocol, Self, TypeAlias, cast, runtime_checkable
 
 from tracker_raft.client.calls import leadership
 from tracker_raft.client.calls.authorities import AuthorityCalls
@@ -70,7 +70,7 @@ from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.waiting import WaitingCalls
 from tracker_raft.client.calls.watch import Watch
 from tracker_raft.client.colon_names import colon_hint
-from tracker_raft.client.references import Reference, check_prefix, record_of, reference_of
+from tracker_raft.client.references import Reference, check_prefix, reference_of
 from tracker_raft.client.results import Page, PeerPage
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
@@ -117,6 +117,9 @@ class HasTrackers(Protocol):
 
     @property
     def identity(self) -> Credentials | None: ...
+
+
+AddressesOrCluster: TypeAlias = Sequence[str | Address] | HasTrackers
 
 
 @checked_methods
@@ -197,7 +200,7 @@ class TrackerClient(
 
     def __init__(
         self,
-        trackers: Sequence[str | Address] | HasTrackers | None = None,
+        trackers: AddressesOrCluster | None = None,
         *,
         identity: str | os.PathLike[str] | Credentials | None = None,
         settings: Settings | None = None,
@@ -210,12 +213,12 @@ class TrackerClient(
         self.config = config or ClientConfig()
         if deadline_s is not None:
             self.config = dataclasses.replace(self.config, deadline_s=in_seconds(deadline_s))
+        if not isinstance(cast(object, trackers), Iterable | HasTrackers | None):
+            kind = type(trackers).__name__
+            raise BadArgument(f"trackers is of type {kind}, expected addresses or a Cluster")
         if isinstance(trackers, HasTrackers):
             identity = identity or trackers.identity or NO_IDENTITY
             trackers = trackers.endpoints
-        elif trackers is not None and not isinstance(trackers, Iterable):
-            kind = type(trackers).__name__
-            raise BadArgument(f"trackers is of type {kind}, expected addresses or a Cluster")
         self._clock = clock
         meant = settings or Settings.load()
         if isinstance(identity, str | os.PathLike):
@@ -563,10 +566,8 @@ class TrackerClient(
             >>> addresses = [one.address for one in client.peers("models/a@stable")]
         """
         call: Callable[..., Reply] = partial(self.call, deadline_s=deadline_s)
-        if isinstance(content, os.PathLike):
-            content = os.fsdecode(content)
-        elif not isinstance(content, str | bytes | bytearray | memoryview):
-            content, level = record_of(content).content, level or Level.LINEARIZABLE
+        if not isinstance(content, bytes | bytearray | memoryview):
+            content = reference_of(content)
         if isinstance(content, str) and parse_content_hex(content) is None:
             # The look-up and the listing share one deadline.
             call = partial(self._call, deadline=self._deadline(deadline_s))
