@@ -16,6 +16,9 @@ These modules keep the public API strict and compatible:
   :mod:`.switch_settings` parses the settings of switch commands.
 * :mod:`.exports` imports a public name at its first use.
 * :mod:`.deprecated` keeps former names working, and :mod:`.former_modules` former module paths.
+* :mod:`.shown` chooses the names that ``help()`` shows, and :mod:`.as_json` turns results into
+  JSON.
+* :mod:`.awaiting` lets asyncio await the blocking calls.
 
 The others are small helpers:
 
