@@ -24,6 +24,7 @@ from peer.files import destination
 from peer.files.open_files import sync_path
 from peer.files.removal import directories_below, files_below, make_writable, remove
 from tracker_raft.errors import LocalError
+from tracker_raft.support.system import forks
 
 NO_LOCKS = (errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.EINVAL)
 """Errors of file systems without flock."""
@@ -75,7 +76,7 @@ class Partial:
         while self._fd < 0:
             self._check_owner()
             try:
-                fd = self._open()
+                fd = forks.uninherited(self._open)
             except (NotADirectoryError, IsADirectoryError):
                 remove(self._part)  # an old content that this one has replaced
                 if destination.exists(self._part):
@@ -90,7 +91,7 @@ class Partial:
                         self._fd = fd
             finally:
                 if self._fd < 0:
-                    os.close(fd)
+                    forks.close(fd)
 
     def _flock(self, fd: int) -> None:
         try:
@@ -286,7 +287,7 @@ class Partial:
 
     def unlock(self) -> None:
         if self._fd >= 0:
-            os.close(self._fd)
+            forks.close(self._fd)
             self._fd = -1
 
     def __repr__(self) -> str:
@@ -296,7 +297,9 @@ class Partial:
 def remove_left(part: Path) -> None:
     """Remove a partial that a killed fetch has left, unless a running one holds it."""
     try:
-        fd = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        fd = forks.uninherited(
+            lambda: os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        )
     except OSError:
         return
     try:
@@ -311,7 +314,9 @@ def remove_left(part: Path) -> None:
 def is_held(part: Path) -> bool:
     """Whether a running fetch holds it. False on file systems without locks."""
     try:
-        fd = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        fd = forks.uninherited(
+            lambda: os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        )
     except OSError:
         return False
     try:

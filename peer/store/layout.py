@@ -49,6 +49,7 @@ from peer.store.disk import DISK, Disk
 from peer.store.file_times import mark
 from tracker_raft.errors import LocalError
 from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import forks
 from tracker_raft.support.system.own_files import require_own_directory
 
 FORMAT = 1
@@ -185,7 +186,9 @@ class ContentDirectory:
         manifest, or for an exclusive lock if anybody else has one."""
         while True:
             try:
-                fd = self.disk.open(self.manifest, os.O_RDONLY | os.O_NOFOLLOW)
+                fd = forks.uninherited(
+                    lambda: self.disk.open(self.manifest, os.O_RDONLY | os.O_NOFOLLOW)
+                )
             except FileNotFoundError:
                 return None
             try:
@@ -203,7 +206,7 @@ class ContentDirectory:
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
         """One thread of one process at a time; others that come here wait."""
-        fd = self.disk.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+        fd = forks.uninherited(lambda: self.disk.open(self.path, os.O_RDONLY | os.O_DIRECTORY))
         try:
             fcntl.flock(fd, fcntl.LOCK_EX)
             yield
@@ -281,7 +284,7 @@ class StoreLayout:
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
         """Nobody else, in any thread or process, changes the store meanwhile."""
-        fd = self.disk.open_lock(self._lock)
+        fd = forks.uninherited(lambda: self.disk.open_lock(self._lock))
         try:
             fcntl.flock(fd, fcntl.LOCK_EX)
             yield
@@ -291,7 +294,7 @@ class StoreLayout:
     def wait_for_changes(self) -> None:
         """Return when the change that is under way has ended. Writes nothing."""
         with contextlib.suppress(FileNotFoundError):  # nobody has changed it yet
-            fd = self.disk.open(self._lock, os.O_RDONLY)
+            fd = forks.uninherited(lambda: self.disk.open(self._lock, os.O_RDONLY))
             try:
                 fcntl.flock(fd, fcntl.LOCK_SH)
             finally:

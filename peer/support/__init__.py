@@ -6,5 +6,6 @@
 * :mod:`.boundary` keeps an unexpected exception within one connection or one step.
 * :mod:`.collector` closes what the garbage collector finds, and :mod:`.at_exit` closes what a
   program leaves open when it ends.
+* :mod:`.lifetime` closes a dropped peer, and builds an inherited one again in a forked child.
 * :mod:`.former_limits` keeps the deprecated fields of :class:`~peer.limits.PeerLimits` working.
 """

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from tracker_raft.errors import LocalError
+from tracker_raft.support.system import forks
 from tracker_raft.support.system.own_files import (
     is_locked,
     make_directories,
@@ -62,7 +63,7 @@ def _record(directory: Path, tracker: SingleTracker, stack: ExitStack) -> None:
     # The file gets its final name only when it is locked and complete.
     new = directory / f"{os.urandom(8).hex()}.new"
     path = new.with_suffix(".json")
-    descriptor = open_own(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+    descriptor = forks.register(open_own(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
     stack.callback(os.close, descriptor)
     stack.callback(_remove, new, path)
     fcntl.flock(descriptor, fcntl.LOCK_EX)

@@ -24,6 +24,7 @@ from typing import Final, NamedTuple
 
 from peer.store.disk import Disk
 from tracker_raft.errors import LocalError
+from tracker_raft.support.system import forks
 from tracker_raft.support.system.own_files import require_own_directory
 from tracker_raft.support.system.user_dirs import user_runtime, user_state
 
@@ -75,7 +76,9 @@ class BindingFiles:
     def locked(self) -> Iterator[None]:
         """Nobody else changes a file meanwhile. Once the directory exists, this needs no write."""
         self._disk.make_directories(self._directory, sync=True)
-        fd = self._disk.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
+        fd = forks.uninherited(
+            lambda: self._disk.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
+        )
         try:
             fcntl.flock(fd, fcntl.LOCK_EX)
             yield

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from tracker_raft.settings import NO_AGENT
+from tracker_raft.support.system import forks
 from tracker_raft.support.system.syscalls import listening_user
 from tracker_raft.support.system.user_dirs import user_runtime
 
@@ -48,7 +49,7 @@ def find_socket(named: str | None) -> Path | None:
 
 def connect(place: Path, answer_s: float = math.inf) -> socket.socket:
     """Raises :class:`OSError`, also if another user listens there."""
-    connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    connection = forks.new_socket(socket.AF_UNIX)
     try:
         connection.settimeout(min(answer_s, ANSWER_S))
         connection.connect(os.fspath(place))

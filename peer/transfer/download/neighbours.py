@@ -26,6 +26,7 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.support.net.dialling import is_number
+from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.syscalls import listening_user
 
@@ -117,7 +118,7 @@ class Neighbours:
 
     def _listen(self) -> bool:
         """Take the turn, if it is free."""
-        listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        listener = forks.new_socket(socket.AF_UNIX)
         try:
             listener.bind(self._name)
             listener.listen(WAITING_MAX)
@@ -137,7 +138,7 @@ class Neighbours:
         """Connect to the holder. Raises :class:`OSError`, and :class:`ValueError` or
         :class:`BadRequest` for an invalid answer."""
         with contextlib.ExitStack() as ends:
-            holder = ends.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
+            holder = ends.enter_context(forks.new_socket(socket.AF_UNIX))
             holder.settimeout(ANSWER_S)
             holder.connect(self._name)
             if listening_user(holder) != os.getuid():
@@ -159,6 +160,7 @@ class Neighbours:
         try:
             with self._scope.cancel.waking(partial(shut, listener)):
                 one, _ = listener.accept()
+                forks.register(one)
             one.setblocking(False)
             with self._lock:
                 for gone in [other for other in self._waiting if not _is_open(other)]:

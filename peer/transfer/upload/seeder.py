@@ -64,7 +64,7 @@ from tracker_raft.support.net.admission import (
     source_of,
 )
 from tracker_raft.support.net.tcp import GONE
-from tracker_raft.support.system import descriptors
+from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
@@ -342,6 +342,7 @@ class Seeder:
         try:
             with self._scope.cancel.waking(partial(shut, self._listener)):
                 connection, remote = self._listener.accept()
+                forks.register(connection)
             self._accept_failures = 0
             self._admit(in_the_clear(connection), str(remote[0]))
         except OSError as error:
@@ -441,7 +442,7 @@ def _listen(bind: Address) -> socket.socket:
         family, kind, protocol, _, place = socket.getaddrinfo(
             bind.host, bind.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )[0]
-        listener = socket.socket(family, kind, protocol)
+        listener = forks.new_socket(family, kind, protocol)
     except (OSError, UnicodeError) as error:  # the second: no name could look like this
         raise LocalError(f"cannot listen on {bind}: {error}. {LISTEN_CURE}") from error
     try:

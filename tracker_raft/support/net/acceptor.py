@@ -35,6 +35,7 @@ from tracker_raft.support.net.local_users import LocalUsers
 from tracker_raft.support.net.tcp import GONE, TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.support.net.tls import TlsTransport, explain
 from tracker_raft.support.output.rare_log import RareLog
+from tracker_raft.support.system import forks
 from tracker_raft.support.system.descriptors import SHORT, Spare
 
 log = logging.getLogger(__name__)
@@ -173,6 +174,7 @@ class Acceptor:
         for _ in range(count):
             try:
                 connection, remote = listener.accept()
+                forks.register(connection)
             except OSError as error:
                 if error.errno in SHORT:
                     self._out_of(listener, error)

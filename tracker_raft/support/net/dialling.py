@@ -20,6 +20,7 @@ from typing import Any
 
 from tracker_raft.config import Address
 from tracker_raft.support.net.waking import shut_down_by
+from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import Cancel
 
@@ -147,7 +148,7 @@ def connect_first(
             if waiting:
                 family, place = waiting.pop(0)
                 try:
-                    made = socket.socket(family, socket.SOCK_STREAM)
+                    made = forks.new_socket(family)
                 except OSError as error:
                     problem = error
                     continue

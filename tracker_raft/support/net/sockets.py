@@ -15,6 +15,7 @@ from tracker_raft.config import Address
 from tracker_raft.support.net import dialling
 from tracker_raft.support.net.tcp import prompt
 from tracker_raft.support.net.tls import TlsTransport
+from tracker_raft.support.system import forks
 
 Made = TypeVar("Made", bound=asyncio.BufferedProtocol)
 
@@ -48,7 +49,7 @@ async def listeners(address: Address, *, backlog: int = 128) -> list[socket.sock
 
 
 def _listener(family: int, kind: int, protocol: int, place: Any, backlog: int) -> socket.socket:
-    listener = socket.socket(family, kind, protocol)
+    listener = forks.new_socket(family, kind, protocol)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
@@ -72,7 +73,7 @@ async def connect(
     loop = asyncio.get_running_loop()
     problem = OSError(f"{address} has no address")
     for family, target in await _resolve(address):
-        endpoint = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        endpoint = forks.new_socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         try:
             endpoint.setblocking(False)
             prompt(endpoint)

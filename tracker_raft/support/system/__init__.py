@@ -10,6 +10,7 @@
 * :mod:`cancel`: the token that cancels blocking work
 * :mod:`real_time`: clocks that freezegun and time-machine do not change
 * :mod:`locks`: waits for the lock of a file
+* :mod:`forks`: keeps locks, ports and connections out of forked children
 * :mod:`port_range`: the ports that a cluster on this machine may choose
 * :mod:`this_machine`: its name, and what tells one start of it from the next
 * :mod:`process_start`: when a process started; :mod:`write_watch`: notices writes to a file

@@ -1,0 +1,113 @@
+"""Keeps locks, ports and connections out of forked children.
+
+A child inherits every descriptor, so it would hold a lock or a port after its parent has closed it
+or has died. The child therefore replaces each registered descriptor with a socket that is connected
+to nothing. The number stays taken, so an inherited object can neither close another file nor shut
+down a connection of the parent. Do not register a descriptor that a subprocess should inherit.
+
+Nobody has to report a close: the child compares each descriptor with what was registered. This
+module takes no lock, so a signal handler or a finalizer may fork at any point.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import socket
+import stat
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TypeVar
+
+from tracker_raft.support.system import real_time as time
+
+_Made = TypeVar("_Made", int, socket.socket)
+
+_ATTEMPTS = 50
+_PAUSE_S = 0.002
+
+_registered: dict[int, tuple[int, int, int]] = {}
+_forking: set[int] = set()
+"""The threads that are inside of a fork."""
+_forks = 0
+
+
+def uninherited(make: Callable[[], _Made]) -> _Made:
+    """Return the descriptor or socket that ``make`` opens, and keep it out of forked children.
+
+    If a fork comes before the registration, this closes the result and calls ``make`` again. Lock,
+    bind or connect it only afterwards.
+    """
+    for _ in range(_ATTEMPTS):
+        before = _forks
+        made = register(make())
+        if not _forking and before == _forks:
+            return made
+        if isinstance(made, int):
+            close(made)
+        else:
+            made.close()
+        time.sleep(_PAUSE_S)
+    return register(make())  # the fork may be waiting for a lock of the caller
+
+
+def new_socket(family: int, kind: int = socket.SOCK_STREAM, protocol: int = 0) -> socket.socket:
+    """Return a socket that forked children do not inherit."""
+    return uninherited(lambda: socket.socket(family, kind, protocol))
+
+
+def register(made: _Made) -> _Made:
+    """Keep a descriptor out of the children of later forks, and return it. Use it where a second
+    opening is impossible, as for an accepted connection."""
+    fd = made if isinstance(made, int) else made.fileno()
+    with suppress(OSError):  # its owner meets the same error at the next step
+        if isinstance(made, int):
+            # Files ignore this flag. It tells this opening from a later one with the same number.
+            os.set_blocking(fd, False)
+        _registered[fd] = _identity(fd)
+    return made
+
+
+def close(fd: int) -> None:
+    """Close a registered file that the program itself may open next."""
+    with suppress(OSError):
+        fcntl.flock(fd, fcntl.LOCK_UN)  # a child that was just forked may still have it
+    _registered.pop(fd, None)
+    os.close(fd)
+
+
+def _identity(fd: int) -> tuple[int, int, int]:
+    status = os.fstat(fd)
+    flags = 0 if stat.S_ISSOCK(status.st_mode) else fcntl.fcntl(fd, fcntl.F_GETFL)
+    return status.st_dev, status.st_ino, flags
+
+
+def _before() -> None:
+    _forking.add(threading.get_ident())
+
+
+def _in_parent() -> None:
+    global _forks
+    _forks += 1
+    _forking.discard(threading.get_ident())
+
+
+def _in_child() -> None:
+    _forking.clear()
+    while _registered:
+        fd, identity = _registered.popitem()
+        with suppress(OSError):  # it was closed
+            if _identity(fd) == identity:
+                _replace(fd)
+
+
+def _replace(fd: int) -> None:
+    os.close(fd)  # first, so that this works at the limit of open files
+    dead = socket.socket(socket.AF_UNIX).detach()
+    if dead != fd:
+        os.dup2(dead, fd, inheritable=False)
+        os.close(dead)
+
+
+os.register_at_fork(before=_before, after_in_parent=_in_parent, after_in_child=_in_child)
