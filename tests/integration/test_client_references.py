@@ -1,5 +1,6 @@
 """The client takes each form of a reference, and its results follow Python's conventions."""
 
+import asyncio
 import json
 import pickle
 import rlcompleter
@@ -66,6 +67,16 @@ def test_a_watch_of_a_tag_gives_its_changes_and_resumes_from_its_place(client):
     assert json.loads(json.dumps(change.to_dict()))["tag"] == "stable"
     with client.watch("w@stable", place=change.place) as watch:
         assert [next(watch).kind, next(watch).kind] == ["tagged", "removed"]
+
+
+def test_a_watch_works_with_async_for(client):
+    async def first():
+        async with client.watch("x@v2") as watch:
+            published(client, "x", 2)
+            async for change in watch:
+                return change.file.version
+
+    assert asyncio.run(first()) == 2
 
 
 def test_an_empty_page_is_false(client):

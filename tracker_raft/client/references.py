@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from typing import Protocol, TypeAlias
 
 from tracker_raft.errors import BadArgument, BadRequest
@@ -33,8 +32,10 @@ def record_of(given: object) -> FileRecord:
 
 def reference_of(given: Reference) -> str:
     """Return the reference as text. A record stands for its ``NAME@vN``."""
-    if isinstance(given, str | os.PathLike):
-        return os.fsdecode(given)
+    if isinstance(given, str):
+        return given
+    if hasattr(given, "__fspath__"):  # a name may be built as a path
+        return str(given.__fspath__())
     return record_of(given).versioned
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import os
 from collections.abc import Callable, Mapping
 from datetime import date, timedelta
 from enum import Enum
@@ -69,8 +68,8 @@ def json_ready(value: object) -> Any:
         return bytes(value).hex()
     if callable(convert := getattr(value, "to_dict", None)):
         return convert()
-    if isinstance(value, os.PathLike):
-        return os.fsdecode(value)
+    if hasattr(value, "__fspath__"):
+        return json_ready(value.__fspath__())
     if isinstance(value, date):
         return value.isoformat()
     if isinstance(value, timedelta):

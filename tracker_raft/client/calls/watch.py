@@ -25,6 +25,7 @@ from tracker_raft.protocol.changes import (
     Place,
     place_of,
 )
+from tracker_raft.support.awaiting import AsyncIteration
 
 CHANGES_MAX: Final = 500
 """Changes in one reply. They have up to 1 KiB each, so together half the limit of a frame."""
@@ -33,7 +34,7 @@ SILENCE_S: Final = 0.5
 because a waiting watch is usually silent, and there may be thousands."""
 
 
-class Watch:
+class Watch(AsyncIteration[Change]):
     """Changes in log order, each exactly once, also across failovers.
 
     The iteration ends after :meth:`close`, or after ``idle_s`` without a change. It may raise:
@@ -48,6 +49,8 @@ class Watch:
 
     Except after ``Compacted``, the iteration can be continued without a gap or a repeat. One thread
     iterates; any thread may call :meth:`close`.
+
+    Under asyncio, use ``async with`` and ``async for``. A cancelled step loses no change.
     """
 
     def __init__(
@@ -98,6 +101,9 @@ class Watch:
                     raise StopIteration from None
                 raise
         return self._told.popleft()
+
+    def _put_back(self, item: Change) -> None:
+        self._told.appendleft(item)  # so that ``place`` does not pass it
 
     def _request(self, wait_s: float) -> commands.WatchChanges:
         index, position = self._place
