@@ -75,6 +75,7 @@ def test_a_watch_works_with_async_for(client):
             published(client, "x", 2)
             async for change in watch:
                 return change.file.version
+        return None
 
     assert asyncio.run(first()) == 2
 

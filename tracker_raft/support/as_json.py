@@ -1,4 +1,4 @@
-"""Turns results into data for ``json.dumps`` and for web frameworks. Pure."""
+"""Turns results into data for ``json.dumps`` and for web frameworks."""
 
 from __future__ import annotations
 
