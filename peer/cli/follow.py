@@ -41,8 +41,11 @@ TRACKERS_DEADLINE_S = 60.0
     Fetch NAME, then each new version as soon as it is published, until Ctrl-C. NAME@TAG follows
     the tag.
 
-    Each version replaces PATH in one step, so readers always find one whole version. Other files in
-    PATH are deleted. If NAME is not published yet, the command waits. Failed fetches are reported
+    Each version replaces PATH in one step, so readers always find one whole version. Your own files
+    in PATH stay; the version's files then change one by one. If a version needs the path of such a
+    file, the file is renamed with the suffix .kept.
+
+    If NAME is not published yet, the command waits. Failed fetches are reported
     and retried. A removed NAME leaves PATH as it is. The command fails if no tracker answers for
     60 s, if PATH cannot be written, or if a version has a new signer.
 

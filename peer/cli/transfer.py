@@ -33,7 +33,7 @@ from peer.cli.options import (
 from peer.cli.publishing import print_listing, selection_options
 from peer.cli.served import ServedContents
 from peer.cli.status_files import StatusFile
-from peer.content.file_filter import PATTERNS_MAX, compile_patterns
+from peer.content.file_filter import PATTERNS_MAX, compile_patterns, patterns_of
 from peer.files.destination import partials_of_others
 from peer.files.listing import list_path
 from peer.files.partial import is_held
@@ -282,6 +282,12 @@ def _print_copies(copies: int, as_json: bool) -> None:
     metavar="PATTERN",
     help="Fetch only matching files of a directory: '*.bin', 'train/**'. Repeatable.",
 )
+@click.option(
+    "--exclude",
+    multiple=True,
+    metavar="PATTERN",
+    help="Leave out matching files of a directory. Repeatable.",
+)
 @signed_by_option
 @freshness_options
 @agent_option
@@ -310,6 +316,7 @@ def get(
     output: str | None,
     update: bool,
     include: tuple[str, ...],
+    exclude: tuple[str, ...],
     signed_by: tuple[str, ...],
     fresh: bool,
     offline: bool | None,
@@ -324,7 +331,8 @@ def get(
     as_json: bool,
     **settings: Any,
 ) -> None:
-    _check_include(include, seed)
+    _check_patterns("--include", include, seed)
+    _check_patterns("--exclude", exclude, seed)
     served, started = ServedContents(), list[Download]()
     place = status_files.place_of(name_or_id, output)
     with (
@@ -345,7 +353,7 @@ def get(
                     signed_by=signed_by,
                     fresh=fresh,
                     offline=offline,
-                    include=include,
+                    include=patterns_of(include, exclude),
                     update=update,
                     link=link,
                     verify=verify,
@@ -372,15 +380,15 @@ def get(
             _seed(served, status, as_json)
 
 
-def _check_include(include: tuple[str, ...], seed: bool) -> None:
+def _check_patterns(option: str, include: tuple[str, ...], seed: bool) -> None:
     if include and seed:
         raise click.UsageError(
-            "--seed needs all files, and --include fetches only some; choose one"
+            f"--seed needs all files, and {option} fetches only some; choose one"
         )
     try:
         compile_patterns(include[: PATTERNS_MAX + 1])
     except BadRequest as error:
-        raise click.UsageError(f"--include: {error}") from None
+        raise click.UsageError(f"{option}: {error}") from None
 
 
 def _seed(served: ServedContents, status: StatusFile, as_json: bool) -> None:

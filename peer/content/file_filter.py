@@ -24,6 +24,33 @@ PATTERNS_MAX = 100
 SHOWN_MAX = 5
 
 
+class NothingSelected(BadRequest):
+    """The patterns select no entry of the version."""
+
+
+class Excluded(str):
+    """A pattern that leaves out what it matches, even if another pattern selects that."""
+
+    __slots__ = ()
+
+
+def patterns_of(
+    include: str | Sequence[str] | None, exclude: str | Sequence[str] | None
+) -> tuple[str, ...]:
+    """Return both arguments of a fetch as one list of patterns. A text counts as one pattern."""
+    included = (include,) if isinstance(include, str) else include or ()
+    excluded = (exclude,) if isinstance(exclude, str) else exclude or ()
+    return (*included, *map(Excluded, excluded))
+
+
+def split_patterns(patterns: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Return the patterns that select, and those that leave out."""
+    return (
+        [one for one in patterns if not isinstance(one, Excluded)],
+        [one for one in patterns if isinstance(one, Excluded)],
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class FileSelection:
     """The selected part of a content."""
@@ -52,14 +79,23 @@ def select_files(
     links: Sequence[Symlink] = manifest.links
     if patterns:
         if manifest.kind is not Kind.TREE:
-            raise BadRequest("the content is a single file; patterns select files of a directory")
-        wanted = compile_patterns(patterns)
-        files = [i for i, entry in enumerate(manifest.files) if wanted.fullmatch(entry.path)]
-        directories = [path for path in directories if wanted.fullmatch(path)]
-        links = [link for link in links if wanted.fullmatch(link.path)]
+            raise NothingSelected(
+                "the content is a single file; patterns select files of a directory"
+            )
+        include, exclude = split_patterns(patterns)
+        taken, left = compile_patterns(include or ["**"]), compile_patterns(exclude)
+
+        def wanted(path: str) -> bool:
+            return bool(taken.fullmatch(path)) and not left.fullmatch(path)
+
+        files = [i for i, entry in enumerate(manifest.files) if wanted(entry.path)]
+        directories = [path for path in directories if wanted(path)]
+        links = [link for link in links if wanted(link.path)]
         if not (files or directories or links):
-            raise BadRequest(
-                f"nothing matches {_listed(patterns)}; the content has {_contents(manifest)}"
+            without = f" without {_listed(exclude)}" if exclude else ""
+            raise NothingSelected(
+                f"nothing matches {_listed(include or ['**'])}{without}; "
+                f"the content has {_contents(manifest)}"
             )
     if is_here is not None:
         files = [i for i in files if not is_here(manifest.files[i], manifest.piece_bytes)]

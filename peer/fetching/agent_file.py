@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import io
 import logging
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from peer.fetching.stored_file import StoredFileReader
-from peer.reading.file_object import SeekableFile, buffered
+from peer.reading.file_object import SeekableFile, VersionFile, buffered
 from peer.support.agent_socket.connection import (
     ENDED,
     AgentFailed,
@@ -40,7 +39,7 @@ def open_through(
     *,
     on_demand: bool = False,
     late: Cancel | None = None,
-) -> BinaryIO:
+) -> VersionFile:
     """The file ``path`` of a content. ``direct`` opens it without the agent, given the time that
     was spent waiting for the agent. ``late`` ends the wait for the file to open.
 
@@ -58,7 +57,7 @@ def open_through(
     else:
         if on_close is not None:
             on_close()  # the file needs nothing more
-        return io.BufferedReader(stored)
+        return VersionFile(stored)
     try:
         return buffered(AgentFile(agent, content, path, direct, on_demand, late), on_close)
     except AgentFailed as error:

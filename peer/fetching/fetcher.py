@@ -16,15 +16,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from peer.content.manifest import Manifest
+from peer.content.manifest import Kind, Manifest
 from peer.fetching.cancelling import reading_until
+from peer.fetching.followed import ASK_S, among_others, recognise_earlier
 from peer.fetching.resolver import Resolved, Resolver
 from peer.fetching.sources import Sources
 from peer.fetching.through_agent import AgentFetch, NothingArrives
-from peer.files.destination import place_for
+from peer.files.destination import asked_name, explained, is_directory, is_vacant, place_for
+from peer.files.keeping import recover
 from peer.files.local_copy import LocalCopy
+from peer.files.missing import NoSuchVersion
 from peer.files.partial import BeingFetched, PartialChanged
 from peer.files.scan import Scanned
+from peer.files.written import WrittenVersions
 from peer.progress import Fetched
 from peer.store.local.linked import already_linked, looks_linked
 from peer.store.local.versions import VersionPaths
@@ -57,8 +61,12 @@ class Fetcher:
 
     def __init__(self, resolver: Resolver, sources: Sources, publish_read: PublishRead) -> None:
         self.resolver, self.sources, self._publish_read = resolver, sources, publish_read
+        self._followed: dict[Path, WrittenVersions] = {}
 
     def fetch(self, request: FetchRequest) -> Fetched:
+        if request.follows:
+            request = replace(request, options=replace(request.options, update=True))
+
         def place(_: bytes, record: FileRecord | None = None) -> Path:
             return place_for(request.dest, request.name, record, update=request.options.update)
 
@@ -74,11 +82,61 @@ class Fetcher:
         needs_name = request.dest is None or os.fspath(request.dest).endswith("/")
         if needs_name and record is None and request.is_local and not request.offline:
             record = self.resolver.record_of(request, content)
-        files, fetched = self._obtain(request.resolved(content, record, place(content, record)))
+        wanted = request.resolved(content, record, place(content, record))
+        if not needs_name and self._goes_inside(wanted):
+            inside, update = f"{wanted.destination}/", request.options.update
+            wanted = replace(
+                wanted, destination=place_for(inside, request.name, record, update=update)
+            )
+        files, fetched = self._follow(wanted) if request.follows else self._obtain(wanted)
         if request.seed and files is not None:
             self.sources.service.serve(files, request.on_withdrawn, will_move=request.will_move)
         self.sources.counters.found(already_there=fetched.already_there)
         return replace(fetched, binding_age_s=found.age_s, tag_version=found.tag_version)
+
+    def _goes_inside(self, request: ResolvedRequest) -> bool:
+        """Whether the version is a single file, and the destination a directory that takes it."""
+        place, name = request.destination, asked_name(request.name)
+        if request.will_move or request.options.local is not None:
+            return False  # an agent names exact places
+        if name is None and request.record is not None:
+            name = asked_name(request.record.name)
+        if request.follows:
+            takes = is_directory(place) and not self._written(place).manifests
+        else:
+            takes = is_vacant(place, but=name or "")
+        if not takes:
+            return False
+        if request.follows and name and self._written(place / name).manifests:
+            return True
+        return self._manifest(request).kind is Kind.FILE
+
+    def _written(self, place: Path) -> WrittenVersions:
+        if (written := self._followed.get(place)) is None:
+            written = self._followed.setdefault(place, WrittenVersions(place))
+        written.load()
+        return written
+
+    def _follow(self, request: ResolvedRequest) -> tuple[Scanned | None, Fetched]:
+        """As :meth:`_obtain`, but it replaces only files that a version has brought."""
+        place, written = request.destination, self._written(request.destination)
+        request = replace(request, options=replace(request.options, written=written))
+
+        def manifest_of(earlier: FileRecord) -> Manifest | None:
+            content, sources = earlier.content, self.sources
+            is_stored = sources.host.store_with(content) is not None
+            if not is_stored and not sources.trackers.peers(content, deadline_s=ASK_S).peers:
+                return None
+            quick = replace(request, content=content, record=earlier, stall_timeout_s=ASK_S)
+            return self._manifest(quick)
+
+        recognise_earlier(request, written, self.sources.trackers, manifest_of)
+        there = None if request.link else among_others(request, written)
+        files, fetched = there or self._obtain(request)
+        if fetched.already_there and files is not None:
+            with explained(f"write {place}"):
+                recover(place, files.manifest, written)
+        return files, fetched
 
     def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, Resolved]:
         """After a binding has replaced the trackers, the rest of the request does without them."""
@@ -88,7 +146,12 @@ class Fetcher:
             until_s = time.monotonic() + limit_s
             asked = replace(asked, options=replace(request.options, until_s=until_s))
         with reading_until(request.cancel, f"cancelled; {request.name} was not fetched"):
-            found = self.resolver.resolve(asked)
+            try:
+                found = self.resolver.resolve(asked)
+            except NotFound as error:
+                missing = NoSuchVersion(error.message)
+                missing.request = error.request
+                raise missing from None
         offline = request.offline or found.age_s is not None
         request = replace(request, name=found.asked, offline=offline, is_local=found.is_local)
         return request, found
@@ -177,14 +240,20 @@ class Fetcher:
         return VersionPaths(store).use(content)
 
     def list_files(self, request: FetchRequest) -> Manifest:
-        request = replace(request, options=replace(request.options, only_manifest=True))
-        request, found = self._resolve(request)
-        content, record = found.content, found.record
+        return self._list(self.resolved(request))
+
+    def _manifest(self, request: ResolvedRequest) -> Manifest:
+        """The files of the request's content, without its callbacks and its side effects."""
+        options = DownloadOptions(until_s=request.options.until_s)
+        return self._list(replace(request, options=options, seed=False, on_start=None))
+
+    def _list(self, request: ResolvedRequest) -> Manifest:
+        content, options = request.content, replace(request.options, only_manifest=True)
         if (store := self.sources.host.store_with(content)) and (stored := store.find(content)):
             return stored.manifest
         with tempfile.TemporaryDirectory(prefix="p2p-list-") as place:
-            unused = Path(place, "content")
-            return self.sources.download(request.resolved(content, record, unused)).list()
+            listing = replace(request, options=options, destination=Path(place, "content"))
+            return self.sources.download(listing).list()
 
     def read_origin(
         self,
@@ -204,6 +273,9 @@ class Fetcher:
                 self.resolver.check_unsigned(unsigned, request.signed_by)
             sources.service.start()  # what is read here must reach the others
             resolved = request.resolved(content, None, Path(place(content)))
+            if request.follows:
+                options = replace(resolved.options, written=self._written(resolved.destination))
+                resolved = replace(resolved, options=options)
             return sources.download(resolved, source=source)
 
         def final() -> Manifest:

@@ -6,18 +6,19 @@ file comes from the store, or from peers through the program's own reader.
 
 from __future__ import annotations
 
-import io
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import BinaryIO
 
+from peer.content.file_filter import NothingSelected
 from peer.fetching.agent_file import open_through
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.reader_backend import ReaderBackend
 from peer.fetching.stored_file import StoredFileReader
-from peer.reading.file_object import FileObject, SeekableFile, buffered
+from peer.files.missing import NoSuchFile
+from peer.reading.file_object import FileObject, SeekableFile, VersionFile, buffered
 from peer.reading.index import Index
 from peer.reading.reader import Reader
 from peer.support.at_exit import close_at_exit
@@ -26,6 +27,9 @@ from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import for_agent
+from tracker_raft.errors import BadArgument, NotFound
+
+MODES = ("r", "rb", "br", "rt", "w", "wb", "r+", "rb+", "r+b", "a", "ab")
 
 
 class Opener:
@@ -47,8 +51,30 @@ class Opener:
         on_close: Callable[[], object] | None = None,
         *,
         on_demand: bool,
-    ) -> BinaryIO:
+    ) -> VersionFile:
         """See :meth:`peer.node.Peer.open`."""
+        try:
+            file = self._open(request, path, on_close, on_demand)
+        except (NothingSelected, NotFound) as error:
+            if not path:
+                raise
+            if path in MODES:
+                raise BadArgument(
+                    f"the second argument of open is a path inside the version, not a mode, and "
+                    f"{request.name} has no file {path!r}. Omit it: the file is always binary and "
+                    f"read-only"
+                ) from None
+            raise NoSuchFile(f"{request.name} has no file {path!r}: {error.message}") from None
+        file.record = request.record
+        return file
+
+    def _open(
+        self,
+        request: ResolvedRequest,
+        path: str,
+        on_close: Callable[[], object] | None,
+        on_demand: bool,
+    ) -> VersionFile:
         content = request.content
 
         def direct(silent_s: float = 0.0) -> SeekableFile:
@@ -65,7 +91,7 @@ class Opener:
             stored = StoredFileReader(store, content, path)
             if on_close is not None:
                 on_close()  # the file needs nothing more
-            return io.BufferedReader(stored)
+            return VersionFile(stored)
         return buffered(direct(), on_close)
 
     def open_content(
@@ -73,7 +99,7 @@ class Opener:
     ) -> BinaryIO:
         """Open a file of a content whose name the caller has resolved before."""
         request = self._request_for(content, stall_timeout_s).resolved(content, None, Path())
-        return self.open(request, path, on_demand=on_demand)
+        return self._open(request, path, None, on_demand)
 
     def index(self, content: bytes, stall_timeout_s: float | None) -> Index:
         """Return the files of a content. The reader remembers them."""

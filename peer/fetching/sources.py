@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+import os
 from dataclasses import replace
 from functools import partial
 
 from peer.fetching.host import Host
 from peer.fetching.through_agent import AgentFetch
+from peer.files.shared_files import SharedFiles
 from peer.limits import PeerLimits
 from peer.support.agent_socket.connection import LocalAgent
 from peer.support.agent_socket.location import find_socket
@@ -25,6 +27,7 @@ from peer.transfer.download.time_limits import carried_over, for_agent
 from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.errors import BadRequest, Unavailable
 from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.fields import LABEL_BYTES_MAX
 from tracker_raft.settings import Settings
 from tracker_raft.support.structs import dataclass
 
@@ -95,6 +98,18 @@ class Sources:
     def _is_limited(self) -> bool:
         return self.limits.up_bytes_s is not None or self.limits.down_bytes_s is not None
 
+    def _is_guest(self, content: bytes) -> bool:
+        """Whether this peer's own seeder may be a source. The download then serves nothing and has
+        another id, because a download never dials its own."""
+        if self.service.is_inherited:
+            return True
+        return self.host.own is None and isinstance(self.service.contents.get(content), SharedFiles)
+
+    def _with_own_seeder(self, finder: PeerFinder) -> list[PeerRecord]:
+        """The peers of ``finder``, with this peer at the address that works on this machine."""
+        address = str(self.service.local_address)
+        return [replace(one, address=address) if one.peer == self.peer else one for one in finder()]
+
     def download(
         self, request: ResolvedRequest, takes_turns: bool = False, source: PieceSource | None = None
     ) -> Download:
@@ -111,8 +126,12 @@ class Sources:
             limits = replace(limits, stall_timeout_s=timeout_s)
         # Other fetches would wait for this one, so a fetch with a rate limit takes no turn.
         takes_turns = takes_turns and not self._is_limited
-        running = self.service.for_download(seed=request.seed, local=takes_turns)
-        own, service, neighbours = PeerRecord(self.peer, "", False, self.settings.zone), None, None
+        is_guest = self._is_guest(content)
+        running = (
+            None if is_guest else self.service.for_download(seed=request.seed, local=takes_turns)
+        )
+        peer = _guest_of(self.peer) if is_guest else self.peer
+        own, service, neighbours = PeerRecord(peer, "", False, self.settings.zone), None, None
         if running is not None:
             service = PartialService(content, running.seeder, running.lease, seed=request.seed)
             own = replace(own, address=str(running.address))
@@ -124,7 +143,7 @@ class Sources:
             content,
             request.destination,
             TrackerView(
-                finder,
+                partial(self._with_own_seeder, finder) if is_guest else finder,
                 record.manifest_bytes if record else None,
                 self.location.any_local,
                 partial(may_read, self.trackers),
@@ -143,3 +162,9 @@ class Sources:
         if request.on_start is not None:
             request.on_start(download)
         return download
+
+
+def _guest_of(peer: str) -> str:
+    """Another id with the same end, which names the owner's key."""
+    start = f"{os.getpid()}+"
+    return start + peer.encode()[len(start) - LABEL_BYTES_MAX :].decode(errors="ignore")

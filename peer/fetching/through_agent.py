@@ -69,7 +69,8 @@ class AgentFetch:
     def run(self) -> Fetched:
         """Raises what :meth:`Download.run` raises."""
         wanted = self._wanted
-        check_destination(wanted.destination, update=wanted.options.update)
+        keeps = wanted.options.written is not None
+        check_destination(wanted.destination, update=wanted.options.update, keeps=keeps)
         try:
             return self._run(time.monotonic())
         except AgentFailed as error:
@@ -221,6 +222,7 @@ class AgentFetch:
                 update=wanted.options.update,
                 durable=wanted.options.durable,
                 link=wanted.link,
+                written=wanted.options.written,
                 progress=partial(self._step, "copying"),
             )
         return size, verified_s

@@ -23,7 +23,8 @@ These modules fetch:
 3. :mod:`.touches` tells which files something else may have changed, and :mod:`.verification`
    hashes those again.
 4. :mod:`.final_name` moves the content to its destination, and :mod:`.merging` moves a selected
-   part of it. :mod:`.deletions` reports what an update deletes.
+   part of it. :mod:`.deletions` reports what an update deletes. :mod:`.keeping` moves it for a
+   follower, which replaces only the files that :mod:`.written` recognises.
 
 These modules share:
 
@@ -36,5 +37,5 @@ These modules share:
 
 Both use :mod:`.open_files` to cache descriptors, :mod:`.holes` for sparse files, :mod:`.mounts` for
 the properties of a file system, and :mod:`.removal` to delete trees. :mod:`.failpoints` lets tests
-kill the process at a chosen stage.
+kill the process at a chosen stage. :mod:`.missing` has the errors for what does not exist.
 """

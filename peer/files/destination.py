@@ -8,6 +8,7 @@ Rules
   that are too long, names that differ only in case where that is ignored, more bytes than are free.
 * An existing destination is replaced only on request. At every moment it is the old content or the
   new one.
+* An empty directory is a valid destination. It stays, and the entries move into it.
 * Only files and directories are replaced, never a device, a pipe, a socket or a link.
 * A directory that is a mount point cannot be renamed, so its entries are replaced one by one, and
   the partial is inside it. A directory that cannot be renamed for another reason, such as one from
@@ -112,13 +113,49 @@ def place_for(
         if dest is not None:
             require_directory(Path(dest))
         dest = name if dest is None else place_in(dest, name)
-    return Path(os.path.abspath(dest))  # resolve() would follow links
+    place = Path(os.path.abspath(dest))  # resolve() would follow links
+    with contextlib.suppress(UnicodeEncodeError, FileExistsError, NotADirectoryError):
+        _make_parents(place)  # check_destination explains those errors
+    return place
+
+
+def _make_parents(place: Path) -> None:
+    try:
+        place.parent.mkdir(parents=True, exist_ok=True)
+    except (FileExistsError, NotADirectoryError):
+        raise
+    except OSError as error:
+        reason = error.strerror or error
+        raise LocalError(f"cannot make {place.parent}: {reason}; nothing was fetched") from error
+
+
+def is_vacant(path: Path, but: str = "") -> bool:
+    """Whether this is a directory that holds only partials, ``lost+found`` and the name ``but``."""
+    with contextlib.suppress(OSError, UnicodeEncodeError):
+        if is_directory(path):
+            with os.scandir(path) as entries:
+                return all(
+                    one.name in (but, "lost+found") or is_left_by_fetch(one.path, one.name)
+                    for one in entries
+                )
+    return False
+
+
+def must_stay(directory: Path) -> bool:
+    """Whether this directory cannot be exchanged for another one, or not without harm."""
+    return _holds_its_partial(directory) or _works_in(directory)
+
+
+def _holds_its_partial(destination: Path) -> bool:
+    return is_filled(destination) or (
+        is_directory(destination) and not os.access(destination.parent, os.W_OK | os.X_OK)
+    )
 
 
 def require_directory(path: Path) -> None:
-    """Create this directory, if it is missing; not its parents. Raises :class:`LocalError`."""
+    """Create this directory, and its parents, if they are missing. Raises :class:`LocalError`."""
     try:
-        path.mkdir(exist_ok=True)
+        path.mkdir(parents=True, exist_ok=True)
     except FileExistsError:
         raise LocalError(
             f"{path} is not a directory; nothing was fetched. Omit the final '/', or name another "
@@ -129,11 +166,12 @@ def require_directory(path: Path) -> None:
         raise LocalError(f"cannot make {path}: {reason}; nothing was fetched") from error
 
 
-def check_destination(destination: Path, *, update: bool = False) -> None:
+def check_destination(destination: Path, *, update: bool = False, keeps: bool = False) -> None:
     """Refuse a destination that could not be written at the end, before anything is fetched.
 
     Raises :class:`LocalError` if the destination exists (with ``update``: if it is the working
-    directory), or if its directory is missing or read-only.
+    directory), or if its directory is missing or read-only. An empty directory is accepted.
+    ``keeps``: a follower writes, which need not replace a directory as a whole.
     """
     parent = destination.parent
     try:
@@ -151,7 +189,9 @@ def check_destination(destination: Path, *, update: bool = False) -> None:
                 f"{parent} is not a directory; nothing was fetched. Name another place"
             )
         fills = False
-        if exists(destination):
+        if is_vacant(destination) or (keeps and is_directory(destination)):
+            fills = _holds_its_partial(destination) or not (update or keeps)
+        elif exists(destination):
             _check_file_or_directory(destination)
             if not update:
                 into = "To write into it: end the path with '/'. " if destination.is_dir() else ""
@@ -256,7 +296,7 @@ def part_path(destination: Path, content: bytes) -> Path:
     name = os.fsencode(destination.name)[:PART_NAME_BYTES_MAX]
     # A name that is cut inside a character would not be valid text.
     text = name.decode(errors="ignore")
-    directory = destination if is_filled(destination) else destination.parent
+    directory = destination if _holds_its_partial(destination) else destination.parent
     return directory / f".{text}.{content.hex()[:8]}.part"
 
 

@@ -9,7 +9,7 @@ import errno
 import os
 from pathlib import Path
 
-from peer.files.destination import exists, is_directory, is_filled, is_partial
+from peer.files.destination import exists, is_directory, is_filled, is_partial, is_vacant, must_stay
 from peer.files.removal import make_writable, remove
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls
@@ -26,13 +26,16 @@ def give_name(part: Path, destination: Path, *, update: bool) -> bool:
 
     Raises :class:`LocalError` if the destination exists and must not be replaced, :class:`OSError`.
     """
+    if is_directory(part) and is_vacant(destination) and (not update or must_stay(destination)):
+        _move_into(part, destination)
+        return False
     if not update:
         _move_to_new(part, destination)
         return False
     if not exists(destination) or not (is_directory(part) or is_directory(destination)):
         os.replace(part, destination)
         return False
-    if is_filled(destination):
+    if is_filled(destination) or part.parent == destination:
         _fill(part, destination)
         return False
     try:
@@ -59,6 +62,13 @@ def _exchange(part: Path, destination: Path) -> None:
         os.rename(destination, aside)
         os.rename(part, destination)
         os.rename(aside, part)
+
+
+def _move_into(part: Path, destination: Path) -> None:
+    """Fill an empty directory. It keeps its mode, and processes that work in it see the files."""
+    for name in sorted(os.listdir(part)):  # noqa: PTH208
+        _move_to_new(part / name, destination / name)
+    os.rmdir(part)  # noqa: PTH106
 
 
 def _fill(part: Path, destination: Path) -> None:

@@ -27,6 +27,7 @@ from peer.content.manifest import LIMITS, Kind, Symlink, check_path, check_targe
 from peer.files import mistakes
 from peer.files.destination import is_left_by_fetch
 from peer.files.hash_cache import stamps_of
+from peer.files.missing import NoSuchPath
 from peer.files.mistakes import IGNORE_FILE
 from peer.files.mounts import type_name
 from peer.files.selection import Selection
@@ -186,7 +187,9 @@ def walk(path: str | os.PathLike[str], follow_links: bool, selection: Selection 
                 f"directory"
             )
     except OSError as error:
-        raise LocalError(f"cannot read {error.filename or top}: {error.strerror}") from error
+        is_missing = isinstance(error, FileNotFoundError) and error.filename == top
+        kind = NoSuchPath if is_missing else LocalError
+        raise kind(f"cannot read {error.filename or top}: {error.strerror}") from error
     found.directories.sort(key=str.encode)
     found.links.sort(key=lambda link: link.path.encode())
     return found

@@ -16,6 +16,7 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
+from peer.content.file_filter import split_patterns
 from peer.files import failpoints
 from peer.files.deletions import announce, deleted_by
 from peer.files.destination import exists, is_directory, is_partial
@@ -37,7 +38,7 @@ def deliver(
         return give_name(part, destination, update=update)
     if not include:
         return _replace_whole(part, destination)
-    selection = Selection(include)
+    selection = Selection(*split_patterns(include))
     old, has_others = _survey(destination, selection)
     if not has_others:
         return _replace_whole(part, destination)
@@ -71,6 +72,11 @@ def _replace_whole(part: Path, destination: Path) -> bool:
     return old_is_left
 
 
+def _takes_whole(selection: Selection, destination: Path, path: str) -> bool:
+    """A matching directory may hold excluded entries, which must stay."""
+    return selection.takes(path) and not (selection.exclude and is_directory(destination / path))
+
+
 def _survey(destination: Path, selection: Selection) -> tuple[set[str], bool]:
     """The topmost matching paths in ``destination``, and whether it has anything else."""
     matching: set[str] = set()
@@ -85,7 +91,7 @@ def _survey(destination: Path, selection: Selection) -> tuple[set[str], bool]:
             path = inside + entry.name
             if path in KEPT or is_partial(entry.name):
                 has_others = True
-            elif selection.takes(path):
+            elif _takes_whole(selection, destination, path):
                 matching.add(path)
             elif entry.is_dir(follow_symlinks=False) and selection.enters(path):
                 pending.append(f"{path}/")
@@ -104,14 +110,17 @@ def _arrivals(part: Path, destination: Path, selection: Selection) -> list[str]:
         inside = pending.pop()
         for name in os.listdir(part / inside):  # noqa: PTH208
             path = inside + name
-            if selection.takes(path) or not exists(destination / path):
+            if _takes_whole(selection, destination, path) or not exists(destination / path):
                 arrivals.append(path)
-            elif is_directory(destination / path):
+            elif is_directory(destination / path) and is_directory(part / path):
                 pending.append(f"{path}/")
             else:
+                is_here = is_directory(destination / path)
+                where = (
+                    "here, but not in this version" if is_here else "in this version, but not here"
+                )
                 raise LocalError(
-                    f"{destination / path} is a directory in this version, but not here, and "
-                    f"--include does not select it. Move it away and fetch again; the destination "
-                    f"is unchanged"
+                    f"{destination / path} is a directory {where}, and the patterns do not select "
+                    f"all of it. Move it away and fetch again; the destination is unchanged"
                 )
     return arrivals

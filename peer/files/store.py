@@ -48,6 +48,7 @@ from peer.files.destination import (
     part_path,
 )
 from peer.files.holes import ZeroPieces, write_sparse
+from peer.files.keeping import deliver_keeping
 from peer.files.merging import deliver
 from peer.files.open_files import OpenFiles, fill, sync_path, write_all
 from peer.files.partial import Partial, PartialChanged, create
@@ -66,6 +67,7 @@ from peer.files.resume import (
 from peer.files.scan import Scanned, SourceFile
 from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
+from peer.files.written import WrittenVersions
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.failure_phrases import NO_SPACE
 from tracker_raft.support.system import real_time as time
@@ -104,6 +106,7 @@ class Store:
         stopped: Callable[[], bool] = lambda: False,
         sparse: bool = False,
         verify: bool = False,
+        written: WrittenVersions | None = None,
     ) -> None:
         """Create the partial, or resume the one of an earlier fetch.
 
@@ -111,7 +114,8 @@ class Store:
         tree (:mod:`peer.content.file_filter`). ``update``: replace the destination, and copy equal
         pieces from it. ``local``: leave out its files, and copy equal pieces. ``stopped``: aborts
         the hashing of existing data. ``sparse``: few pieces may arrive, so no space is reserved.
-        ``verify``: :meth:`finish` hashes all files again.
+        ``verify``: :meth:`finish` hashes all files again. ``written``: the record of a follower,
+        which replaces only its own files.
 
         Raises :class:`LocalError`, :class:`BadRequest` (``include``); then no new file is left.
         """
@@ -128,7 +132,7 @@ class Store:
         if self._repairs and not include:
             self._beside = Ranges(*self.selected.pieces.gaps(0, manifest.pieces.count))
         self._include = include
-        self._update = update
+        self._update, self._written = update, written
         self._durable = durable
         self._sparse = sparse
         self._tree = manifest.kind is Kind.TREE
@@ -141,7 +145,7 @@ class Store:
         self._finished_ns: int | None = None
         self._unwritable = False
         self.zeros = ZeroPieces(manifest, self.selected.files)
-        check_destination(destination, update=update)
+        check_destination(destination, update=update, keeps=written is not None)
         check_kind(destination, tree=self._tree)
         check_names(manifest, self.part)
         self.bytes_at_start = 0
@@ -375,13 +379,15 @@ class Store:
             check_at_the_end(self.destination, tree=self._tree)
         self._partial.publish()
         with self._lock:
-            old_is_left = deliver(
-                self.part,
-                self.destination,
-                self._include,
-                update=self._update,
-                durable=self._durable,
-            )
+            part, final, durable = self.part, self.destination, self._durable
+            if self._written is None:
+                old_is_left = deliver(
+                    part, final, self._include, update=self._update, durable=durable
+                )
+            else:
+                old_is_left = deliver_keeping(
+                    part, final, self.manifest, self._written, durable=durable
+                )
             failpoints.reach("finish.moved")
             self._prefix = f"{self.destination}/" if self._tree else str(self.destination)
             self._finished_ns = time.time_ns()

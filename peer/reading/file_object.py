@@ -7,7 +7,7 @@ import os
 from abc import abstractmethod
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, BinaryIO
+from typing import TYPE_CHECKING
 
 from peer.support.at_exit import close_at_exit
 from peer.support.collector import close_outside_collector
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
     from peer.reading.file import VerifiedFile
+    from tracker_raft.protocol.commands import FileRecord
 
 BUFFER_BYTES = 64 * 1024
 
@@ -103,8 +104,15 @@ class FileObject(SeekableFile):
         return f"<FileObject {self.size} bytes at {self._position}>"
 
 
-def buffered(file: SeekableFile, on_close: Callable[[], object] | None = None) -> BinaryIO:
+class VersionFile(io.BufferedReader):
+    """A read-only binary file of a version."""
+
+    record: FileRecord | None = None
+    """The version that the file belongs to. None: no name is known for its content id."""
+
+
+def buffered(file: SeekableFile, on_close: Callable[[], object] | None = None) -> VersionFile:
     """``file`` for its readers. ``on_close`` is called when it is closed."""
     if on_close is not None:
         file.on_close(on_close)
-    return io.BufferedReader(file, BUFFER_BYTES)
+    return VersionFile(file, BUFFER_BYTES)

@@ -29,11 +29,13 @@ from peer.files.destination import (
     part_path,
 )
 from peer.files.holes import write_sparse
+from peer.files.keeping import deliver_keeping
 from peer.files.merging import deliver
 from peer.files.open_files import sync_path, write_all
 from peer.files.partial import Partial, create
 from peer.files.removal import remove
 from peer.files.scan import Scanned, SourceFile
+from peer.files.written import WrittenVersions
 from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.store.disk import DISK
 from peer.store.file_times import date_after, state_of
@@ -62,14 +64,16 @@ def copy_out(
     durable: bool = False,
     progress: CopyProgress | None = None,
     only: Container[int] | None = None,
+    written: WrittenVersions | None = None,
 ) -> None:
     """Create a content at ``destination``. ``only``: the numbers of the files whose data is needed.
+    ``written``: the record of a follower, which replaces only its own files.
     Raises :class:`LocalError`, :class:`DamagedFile`, and :class:`BadRequest` for ``include``; the
     destination is then as it was."""
     manifest = scanned.manifest
     selected = select_files(manifest, include)
     tree = manifest.kind is Kind.TREE
-    check_destination(destination, update=update)
+    check_destination(destination, update=update, keeps=written is not None)
     check_kind(destination, tree=tree)
     part = part_path(destination, content_id(scanned.encoded or manifest.encode()))
     check_names(manifest, part)
@@ -97,7 +101,12 @@ def copy_out(
             if update:
                 check_at_the_end(destination, tree=tree)
             partial.publish()
-            old_is_left = deliver(whole, destination, include, update=update, durable=durable)
+            if written is None:
+                old_is_left = deliver(whole, destination, include, update=update, durable=durable)
+            else:
+                old_is_left = deliver_keeping(
+                    whole, destination, manifest, written, durable=durable
+                )
             if old_is_left and not remove(whole):
                 _log.warning("cannot remove the replaced files in %s", whole)
             if whole != part:

@@ -95,7 +95,8 @@ def test_a_slash_at_the_end_is_a_directory(run: Run, shared: Peer, tmp_path: Pat
     assert str(tmp_path / "new/a") in result.stdout
     assert run("get", "models/a", "-o", "./").exit_code == 0
     assert (tmp_path / "a").is_file()
-    for output, reason in (("a/", "a is not a directory"), ("x/y/", "cannot make x/y: No such")):
+    assert run("get", "models/a", "-o", "x/y/").exit_code == 0
+    for output, reason in (("a/", "a is not a directory"), ("a/y/", "cannot make a/y: Not a")):
         result = run("get", "models/a", "-o", output)
         assert (result.exit_code, reason in result.stderr) == (1, True), result.output
 
@@ -111,7 +112,6 @@ def test_failures_are_one_line_and_status_1(run: Run, shared: Peer, tmp_path: Pa
         (("get", "00" * 32, "-o", "x", "--timeout", "0.2"), "the trackers know no peer"),
         (("get", "00" * 32, "-o", "x", "--deadline", "0.2"), "deadline exceeded"),
         (("get", "00" * 32), "name a destination"),
-        (("get", "models/a", "-o", "none/x"), "none does not exist"),
         (("share", "nope"), "nope: No such file"),
         (("rm", "nope"), "no file 'nope'"),
         (("share", "other", "--name", "models/a"), "bound to other content (share --replace)"),

@@ -27,7 +27,9 @@ def of_progress(moment: Progress, silent_s: float = math.inf) -> dict[str, Any]:
 
 
 def of_fetched(fetched: Fetched) -> dict[str, Any]:
-    value = asdict(fetched)
+    value = {field.name: getattr(fetched, field.name) for field in fields(fetched)}
+    if (record := value.pop("record", None)) is not None:
+        value.update(name=record.name, version=record.version)
     value["taken"] = dict(value.pop("bytes_by_peer"))  # the keys that scripts read
     value["kept"] = value.pop("bytes_resumed")
     value.update(seconds=round(fetched.seconds, 3))

@@ -351,6 +351,11 @@ class SharingService:
         return self._running.address if self._running else None
 
     @property
+    def local_address(self) -> Address | None:
+        """Where this machine reaches the seeder; None before :meth:`start`."""
+        return local_address(self._running.seeder.address) if self._running else None
+
+    @property
     def bytes_sent(self) -> int:
         """Payload bytes sent so far."""
         return self._running.seeder.bytes_sent if self._running else 0

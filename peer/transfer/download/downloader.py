@@ -37,6 +37,7 @@ from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
 from peer.files.scan import Scanned
 from peer.files.store import Store
 from peer.files.writeback import write_back
+from peer.files.written import WrittenVersions
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress, RateMeter
 from peer.support.counters import DownloadCounts, FetchCounters
@@ -134,6 +135,8 @@ class DownloadOptions:
     """The fetch has made no progress for this long already (:mod:`time_limits`)."""
     needs_pieces: Callable[[Manifest], bool] | None = None
     """Called after ``on_manifest``. If it returns False, the download ends and writes nothing."""
+    written: WrittenVersions | None = None
+    """The record of a follower. With it, ``update`` replaces only the follower's own files."""
 
 
 DEFAULTS = DownloadOptions()
@@ -247,7 +250,8 @@ class Download:
                 self.changed.notify_all()
 
     def _run(self) -> Fetched:
-        check_destination(self._destination, update=self._options.update)
+        keeps = self._options.written is not None
+        check_destination(self._destination, update=self._options.update, keeps=keeps)
         started_s = time.monotonic()
         seconds = None
         self._service.begin(self._scope, self._learn, self._connections.take_in)
@@ -420,6 +424,7 @@ class Download:
                 stopped=self._scope.cancel.is_set,
                 sparse=isinstance(self._source, Demand),
                 verify=self._options.verify,
+                written=self._options.written,
             )
         except P2PError as error:
             self.fail(error)

@@ -41,6 +41,8 @@ class FetchRequest:
     """It was resolved without a tracker, so the store comes first in any case."""
     will_move: bool = False
     """The caller moves the seeded files right after the fetch, as an agent does into its store."""
+    follows: bool = False
+    """Replace what earlier versions wrote at the destination, and keep every other file."""
 
     def __post_init__(self) -> None:
         """An empty text usually comes from an unset variable, and must not widen the request."""

@@ -312,6 +312,7 @@ def test_the_directory_one_works_in_is_not_replaced(
 ) -> None:
     """Broken: ``follow -o .`` deletes what lies where it was typed."""
     (tmp_path / "copy/in").mkdir(parents=True)
+    (tmp_path / "copy/in/precious").touch()
     monkeypatch.chdir(tmp_path / "copy/in")
     place = Path(os.path.abspath(named))  # noqa: PTH100 - as a destination is made
     with pytest.raises(LocalError, match=f"^{place} is the working directory, or one above"):
@@ -349,7 +350,7 @@ def test_without_update_what_is_there_stays(tmp_path: Path) -> None:
 
 def test_a_directory_in_the_way_is_offered_as_the_place_to_write_into(tmp_path: Path) -> None:
     """Broken: the only way out that the error names is to replace the whole directory."""
-    (tmp_path / "models").mkdir()
+    (tmp_path / "models/other").mkdir(parents=True)
     with pytest.raises(LocalError, match="To write into it: end the path with '/'"):
         check_destination(tmp_path / "models")
 

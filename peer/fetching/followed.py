@@ -1,0 +1,74 @@
+"""Prepares the destination of a follower: finds out which of its files earlier versions wrote."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from peer.content.manifest import Manifest, content_id
+from peer.files.destination import exists, is_vacant
+from peer.files.listing import SourceFile
+from peer.files.scan import Scanned, scan
+from peer.files.written import KnownFiles, WrittenVersions
+from peer.progress import Fetched
+from peer.trackers import Trackers
+from peer.transfer.download.request import ResolvedRequest
+from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.protocol.commands import ContentId, FileRecord
+
+ASK_S = 2.0
+MANIFESTS_MAX = 5
+"""So many earlier versions are asked for their files."""
+
+
+def recognise_earlier(
+    request: ResolvedRequest,
+    written: WrittenVersions,
+    trackers: Trackers,
+    manifest_of: Callable[[FileRecord], Manifest | None],
+) -> None:
+    """Record the earlier versions of the name that may be at a destination without a record."""
+    place = request.destination
+    if written.manifests or request.record is None or request.offline:
+        return
+    earlier: list[FileRecord] = []
+    with suppress(P2PError, OSError):
+        if exists(place) and not is_vacant(place):
+            found = trackers.versions(request.record.name, deadline_s=ASK_S)
+            earlier = [one for one in reversed(found) if one.content != request.content]
+    contents = {bytes(one.content) for one in earlier}
+    for piece_bytes in {one.piece_bytes for one in earlier}:
+        with suppress(P2PError, OSError):
+            here = scan(place, piece_bytes=piece_bytes, progress=partial(_check_stop, request))
+            if content_id(here.manifest.encode()) in contents:
+                written.add(here.manifest)
+                return
+    for record in earlier[:MANIFESTS_MAX] if place.is_dir() else ():
+        with suppress(P2PError):
+            if not request.stopped() and (manifest := manifest_of(record)) is not None:
+                written.add(manifest)
+
+
+def _check_stop(request: ResolvedRequest, _done: int, _total: int) -> None:
+    if request.stopped():
+        raise LocalError("stopped")
+
+
+def among_others(
+    request: ResolvedRequest, written: WrittenVersions
+) -> tuple[Scanned, Fetched] | None:
+    """Return the version if the follower wrote it and it is intact, whatever lies beside it."""
+    manifest, top = written.manifests.get(bytes(request.content)), request.destination
+    if manifest is None or top.is_symlink():
+        return None
+    known = KnownFiles([manifest])
+    paths = [one.path for one in manifest.files] + [one.path for one in manifest.links]
+    if not all(not request.stopped() and known.has(path, top / path) for path in paths):
+        return None
+    if not all((top / path).is_dir() for path in manifest.directories) or not top.exists():
+        return None
+    sources = tuple(SourceFile(str(top / one.path), one.size, None) for one in manifest.files)
+    size, content = manifest.size, ContentId(request.content)
+    fetched = Fetched(top, content, size, 0.0, 0, bytes_resumed=size, already_there=True)
+    return Scanned(manifest, sources), fetched

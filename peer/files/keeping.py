@@ -1,0 +1,208 @@
+"""Delivers a follower's version, and destroys no file that the follower did not write.
+
+Rules
+-----
+* A file is replaced or removed only if its bytes are those of a recorded version
+  (:mod:`peer.files.written`). Everything else is foreign.
+* A foreign entry stays where it is. If the version needs its path, it is renamed to ``NAME.kept``.
+* A directory without foreign entries is exchanged in one step. Otherwise each file is replaced in
+  its own step, and the files that the version lacks go last.
+* The exchange uses a name that no fetch clears, because a foreign file may appear just before it.
+  The next delivery empties what a kill has left there, by the same rules.
+"""
+
+from __future__ import annotations
+
+import itertools
+import logging
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from peer.content.manifest import Manifest
+from peer.files import failpoints
+from peer.files.destination import (
+    PART_NAME_BYTES_MAX,
+    exists,
+    is_directory,
+    is_partial,
+    must_stay,
+)
+from peer.files.final_name import RENAME_EXCHANGE, give_name
+from peer.files.open_files import sync_path
+from peer.files.removal import make_writable
+from peer.files.written import KnownFiles, WrittenVersions
+from tracker_raft.support.system import syscalls
+
+_log = logging.getLogger(__name__)
+
+
+def deliver_keeping(
+    part: Path, destination: Path, manifest: Manifest, written: WrittenVersions, *, durable: bool
+) -> bool:
+    """Move ``part`` to ``destination``, and return whether something is left at ``part``. Raises
+    :class:`OSError` and :class:`LocalError`."""
+    written.load()
+    written.add(manifest)
+    switch = _Switch(destination, written, manifest)
+    switch.recover()
+    if not switch.exchange(part):
+        switch.merge(part, "")
+    if durable:
+        for directory in filter(is_directory, switch.changed):
+            sync_path(directory)
+    written.keep_only(manifest)
+    return exists(part)
+
+
+def recover(destination: Path, manifest: Manifest, written: WrittenVersions) -> None:
+    """Finish after a killed delivery, when all files of ``manifest`` are in place."""
+    written.add(manifest)
+    switch = _Switch(destination, written, manifest)
+    switch.recover()
+    if len(written.manifests) > 1:
+        switch.prune_lacking("")
+    written.keep_only(manifest)
+
+
+class _Switch:
+    """One delivery. Paths are relative to the destination, which is ``""``."""
+
+    def __init__(self, destination: Path, written: WrittenVersions, new: Manifest) -> None:
+        self._top, self._new = destination, new
+        self._known = KnownFiles(written.manifests.values())
+        self._new_directories = KnownFiles([new]).directories
+        self._new_links = {link.path for link in new.links}
+        self._spare = destination.with_name(f".{_shortened(destination.name)}.switch")
+        self.changed: set[Path] = set()
+
+    def recover(self) -> None:
+        """Empty the tree that an exchange has left, and bring its foreign entries back."""
+        if is_directory(self._spare) and self._spare.lstat().st_uid == os.geteuid():
+            self._prune(self._spare, "")
+            if exists(self._spare):
+                self._bring_back("")
+
+    def exchange(self, part: Path) -> bool:
+        """Replace the whole directory in one step, and return whether that was possible."""
+        top = self._top
+        if not (is_directory(part) and is_directory(top)) or must_stay(top):
+            return False
+        if part.parent == top or exists(self._spare) or not self._is_all_known(""):
+            return False
+        part.rename(self._spare)
+        try:
+            syscalls.rename_with_flags(self._spare, top, RENAME_EXCHANGE)
+        except OSError:
+            self._spare.rename(part)
+            return False
+        failpoints.reach("merge.moved")
+        self.recover()
+        return True
+
+    def merge(self, source: Path, path: str) -> None:
+        """Move ``source`` to ``path``, entry by entry."""
+        target = self._top / path
+        self.changed.add(target.parent)
+        if is_directory(source) and is_directory(target):
+            make_writable(target)
+            names = sorted(one.name for one in source.iterdir())
+            for name in names:
+                self.merge(source / name, _join(path, name))
+            for name in {one.name for one in target.iterdir()}.difference(names):
+                self._prune(target / name, _join(path, name))
+            self.changed.add(target)
+            return
+        if not is_directory(source) and self._known.has(path, target):
+            source.replace(target)
+        else:
+            self._prune(target, path)
+            if exists(target):
+                self._keep_aside(target, path)
+            give_name(source, target, update=False)
+        failpoints.reach("merge.moved")
+
+    def prune_lacking(self, path: str) -> None:
+        """Remove the known entries that the new version lacks."""
+        place = self._top / path
+        if not self._is_needed(path):
+            self._prune(place, path)
+        elif is_directory(place):
+            for one in [*place.iterdir()]:
+                self.prune_lacking(_join(path, one.name))
+
+    def _is_needed(self, path: str) -> bool:
+        if path in self._new_directories or path in self._new_links:
+            return True
+        return self._new.number_of(path) is not None
+
+    def _is_all_known(self, path: str) -> bool:
+        place = self._top / path
+        if not is_directory(place):
+            return self._known.has(path, place)
+        if path not in self._known.directories or os.path.ismount(place):
+            return False
+        try:
+            return all(self._is_all_known(_join(path, one.name)) for one in place.iterdir())
+        except OSError:
+            return False
+
+    def _prune(self, place: Path, path: str) -> None:
+        """Remove the known entries at and below ``place``."""
+        if not is_directory(place):
+            if self._known.has(path, place):
+                place.unlink(missing_ok=True)
+        elif path in self._known.directories and not is_partial(place.name):
+            make_writable(place)
+            for one in [*place.iterdir()]:
+                self._prune(one, _join(path, one.name))
+            with suppress(OSError):  # it holds foreign entries
+                place.rmdir()
+
+    def _bring_back(self, path: str) -> None:
+        source, target = self._spare / path, self._top / path
+        if is_directory(source) and is_directory(target):
+            for one in [*source.iterdir()]:
+                self._bring_back(_join(path, one.name))
+            with suppress(OSError):
+                source.rmdir()
+        elif exists(target):
+            self._keep_aside(source, path)
+        else:
+            give_name(source, target, update=False)
+
+    def _keep_aside(self, source: Path, path: str) -> None:
+        target = self._top / path
+        for number in itertools.count(1):
+            name = f"{_shortened(target.name)}.kept{f'-{number}' if number > 1 else ''}"
+            aside = target.with_name(name)
+            is_needed = path and self._is_needed(_join(path.rpartition("/")[0], name))
+            if not exists(aside) and not is_needed:
+                break
+        give_name(source, aside, update=False)
+        _warn(f"follow did not write {str(target)!r} and needs its path; it is now {str(aside)!r}")
+
+
+def _join(directory: str, name: str) -> str:
+    return f"{directory}/{name}" if directory else name
+
+
+def _shortened(name: str) -> str:
+    return os.fsencode(name)[:PART_NAME_BYTES_MAX].decode(errors="ignore")
+
+
+def _warn(text: str) -> None:
+    """Log a warning, and print it if the program has set up no logging. A Python warning would end
+    a follower that runs with ``-W error``."""
+    _log.warning("%s", text)
+    handlers: list[logging.Handler] = []
+    logger: logging.Logger | None = _log
+    while logger is not None:
+        handlers += logger.handlers
+        logger = logger.parent if logger.propagate else None
+    # Without any handler, logging has printed it.
+    if handlers and all(isinstance(one, logging.NullHandler) for one in handlers):
+        from tracker_raft.support.output.printing import echo  # few programs need its library
+
+        with suppress(OSError, ValueError):  # standard error may be closed
+            echo(f"warning: {text}", err=True)

@@ -1,0 +1,114 @@
+"""Remembers which versions a follower wrote to a destination, and recognises their files.
+
+The record is a directory of manifests in the user's state, so the destination holds nothing extra.
+A version is recorded before its first file moves. A lost record loses no file: what is not
+recognised counts as the user's.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import os
+import stat
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from peer.content.manifest import FileEntry, Manifest, content_id, decode, parents_of
+from tracker_raft.errors import P2PError
+from tracker_raft.support.system.own_files import write_whole
+from tracker_raft.support.system.user_dirs import user_state
+
+_log = logging.getLogger(__name__)
+
+
+class WrittenVersions:
+    """The versions whose files may be at ``destination``. It works from memory if the user's state
+    cannot be written."""
+
+    def __init__(self, destination: Path) -> None:
+        place = os.fsencode(destination.parent.resolve() / destination.name)
+        state, key = user_state(), hashlib.sha256(place).hexdigest()[:32]
+        self._directory = None if state is None else state / "followed" / key
+        self.manifests: dict[bytes, Manifest] = {}
+
+    def load(self) -> None:
+        """Add what other processes have recorded."""
+        for file in self._files():
+            with suppress(OSError, P2PError):
+                encoded = file.read_bytes()
+                if (content := content_id(encoded)) not in self.manifests:
+                    self.manifests[content] = decode(encoded)
+
+    def add(self, manifest: Manifest) -> bytes:
+        """Record a version, and return its content id."""
+        encoded = manifest.encode()
+        self.manifests[content := content_id(encoded)] = manifest
+        if self._directory is not None:
+            try:
+                self._directory.mkdir(0o700, parents=True, exist_ok=True)
+                if not (file := self._directory / f"{content.hex()}.manifest").exists():
+                    write_whole(file, encoded)
+            except (OSError, P2PError) as error:
+                _log.warning("cannot record what follow wrote: %s; old files may stay", error)
+        return content
+
+    def keep_only(self, manifest: Manifest) -> None:
+        """Record that no file of another version is left."""
+        content = self.add(manifest)
+        self.manifests = {content: manifest}
+        for file in self._files():
+            if file.stem != content.hex():
+                with suppress(OSError):
+                    file.unlink()
+
+    def _files(self) -> list[Path]:
+        with suppress(OSError):
+            return [] if self._directory is None else [*self._directory.glob("*.manifest")]
+        return []
+
+
+class KnownFiles:
+    """Tells whether an entry on disk is what one of ``manifests`` has at its path."""
+
+    def __init__(self, manifests: Iterable[Manifest]) -> None:
+        self._manifests = [*manifests]
+        self._links = {(one.path, one.target) for each in self._manifests for one in each.links}
+        self.directories = {""}
+        for each in self._manifests:
+            paths = [one.path for one in each.files] + [one.path for one in each.links]
+            self.directories.update(parents_of([*paths, *each.directories]), each.directories)
+        self._verified: dict[str, tuple[int, ...]] = {}
+
+    def has(self, path: str, place: Path) -> bool:
+        """Whether the file or link at ``place`` is that of ``path``. A file is hashed once."""
+        try:
+            status = place.lstat()
+            if stat.S_ISLNK(status.st_mode):
+                return (path, os.readlink(place)) in self._links  # noqa: PTH115
+            if not stat.S_ISREG(status.st_mode):
+                return False
+            state = status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+            if self._verified.get(path) != state:
+                if not any(_holds(place, status, each, path) for each in self._manifests):
+                    return False
+                self._verified[path] = state
+        except OSError:
+            return False
+        return True
+
+
+def _holds(place: Path, status: os.stat_result, manifest: Manifest, path: str) -> bool:
+    number = manifest.number_of(path)
+    if number is None or (entry := manifest.files[number]).size != status.st_size:
+        return False
+    return _hashes_match(place, entry, manifest.piece_bytes)
+
+
+def _hashes_match(place: Path, entry: FileEntry, piece_bytes: int) -> bool:
+    with place.open("rb") as file:
+        for at in range(0, len(entry.hashes), 32):
+            if hashlib.sha256(file.read(piece_bytes)).digest() != entry.hashes[at : at + 32]:
+                return False
+        return not file.read(1)
