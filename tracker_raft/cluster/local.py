@@ -394,7 +394,9 @@ class Cluster:
         Calling it again with the id continues.
         """
         deadline_s = in_seconds(deadline_s)
-        return growth.add(self._group, node, deadline_s, progress)
+        added = growth.add(self._group, node, deadline_s, progress)
+        self._members_changed()
+        return added
 
     @_timeout_s_too
     def remove_node(
@@ -412,6 +414,7 @@ class Cluster:
         if node in targets.ROLES:
             node = self.pick(node)
         growth.remove(self._group, node, deadline_s, progress)
+        self._members_changed()
         return node
 
     @_timeout_s_too
@@ -433,6 +436,8 @@ class Cluster:
         except P2PError as error:
             text = f"{added} was added and votes; {node} may not be removed"
             raise type(error)(f"{text}: {error.message}. 'remove-node {node}' continues") from error
+        finally:
+            self._members_changed()
         return added
 
     # -- faults -----------------------------------------------------------------------------------
@@ -648,6 +653,9 @@ class Cluster:
             yield
 
     # -- inside -----------------------------------------------------------------------------------
+
+    def _members_changed(self) -> None:
+        """A subclass may pass on the new :attr:`endpoints`."""
 
     def _place(self, node: str) -> NodePlace:
         node = self.pick(node)

@@ -27,6 +27,8 @@ Modules, in reading order
    :class:`.cluster.ChaosCluster` of :mod:`.cluster`. :mod:`.agents` runs real agents beside it, and
    :mod:`.agent_nemeses` has their faults.
 2. :mod:`.plugin` has the fixtures and options. It is the only module that imports pytest.
+   :mod:`.default_cluster` decides which cluster a test finds, and :mod:`.isolation` hides the
+   user's own.
 3. :mod:`.schedule` draws a schedule, and :mod:`.chaos` runs it beside a test.
 4. :mod:`.linearizability` records a history and checks it.
 5. :mod:`.command` starts a :mod:`.campaign`. Meanwhile :mod:`.workload` keeps the trackers busy

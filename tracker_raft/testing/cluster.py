@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar, Self
@@ -24,6 +25,7 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.agents import Agents
 from tracker_raft.testing.directories import RunDirectory
+from tracker_raft.testing.isolation import Isolation, follow_members
 from tracker_raft.testing.namespaces import NamespaceNetwork
 from tracker_raft.testing.network import Network, ProxyNetwork
 from tracker_raft.testing.switches import UNDISTURBED, Switches, path_of
@@ -136,6 +138,31 @@ class ChaosCluster(Cluster):
                 cluster.down()
                 raise
         return cluster
+
+    # -- being found ------------------------------------------------------------------------------
+
+    @must_enter
+    def as_default(self) -> Iterator[Self]:
+        """During the block, code that names no trackers finds this cluster and its agent ``a1``.
+
+        That holds for all threads and for new subprocesses. They find neither the user's own
+        trackers, identity and agent, nor the user's settings, store and known signers. The pytest
+        fixtures do this for each test.
+
+        Example:
+            >>> with ChaosCluster.up(3) as cluster, cluster.as_default(), TrackerClient() as client:
+            ...     page = client.list()
+        """
+        with ExitStack() as stack:
+            directory = RunDirectory()
+            stack.callback(directory.remove)
+            isolation = Isolation(directory.path, os.environ)
+            stack.callback(isolation.close)
+            isolation.point_at(self)
+            yield self
+
+    def _members_changed(self) -> None:
+        follow_members(self)
 
     # -- disturbing -------------------------------------------------------------------------------
 

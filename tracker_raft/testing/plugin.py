@@ -15,6 +15,8 @@ from typing import Any
 
 import pytest
 
+from tracker_raft.testing.default_cluster import DefaultCluster
+
 SETTINGS = (
     *("nodes", "network", "secure", "agents"),
     *("election_timeout_s", "deadline_s", "log_level", "log_format"),
@@ -29,6 +31,7 @@ MARKER = (
 Pool = dict[str, Any]
 """Clusters that no test uses now, by their settings."""
 _seed_key = pytest.StashKey[int]()
+_default_key = pytest.StashKey[DefaultCluster]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -42,6 +45,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARKER)
+    config.stash[_default_key] = DefaultCluster()
+    config.add_cleanup(config.stash[_default_key].close)
     if hasattr(config, "workerinput"):  # of pytest-xdist
         reserve_ports(config)
 
@@ -80,7 +85,8 @@ def make_tracker_cluster(pytestconfig: pytest.Config) -> Iterator[Callable[..., 
             with make_tracker_cluster(5) as cluster:
                 yield cluster
 
-    What is still up at the end of the session is stopped then.
+    Code that names no trackers finds the first cluster of its test that still runs, and never the
+    user's own. What is still up at the end of the session is stopped then.
     """
     from tracker_raft.testing.cluster import ChaosCluster
     from tracker_raft.testing.directories import remove_leftovers
@@ -88,9 +94,12 @@ def make_tracker_cluster(pytestconfig: pytest.Config) -> Iterator[Callable[..., 
     reserve_ports(pytestconfig)
     remove_leftovers()
     made: list[ChaosCluster] = []
+    default = pytestconfig.stash[_default_key]
 
     def make(nodes: int = 3, **settings: Any) -> ChaosCluster:
+        default.isolate()
         made.append(ChaosCluster.up(nodes, **settings))
+        default.offer(made[-1])
         return made[-1]
 
     yield make
@@ -111,11 +120,16 @@ def tracker_cluster(
 ) -> Iterator[Any]:
     """A :class:`~tracker_raft.testing.ChaosCluster` of three trackers, healthy and empty.
 
+    Code that names no trackers finds this cluster, also in a subprocess, and never the user's own
+    trackers, identity or agent. With ``agents=3`` it uses the agent ``a1``.
+
     ``@pytest.mark.tracker_cluster(nodes=5, election_timeout_s=1)`` starts it otherwise. Tests with
     the same settings use the same trackers one after the other: what was published is removed
     between them, which takes milliseconds. After a failed test, and after one that left a fault
     or other members, the next one gets new trackers. So does each test with ``agents=3``.
     """
+    default = request.config.stash[_default_key]
+    default.isolate()
     settings = _settings(request.node)
     fresh = settings.pop("fresh", False)
     key = json.dumps(settings, sort_keys=True)
@@ -125,6 +139,7 @@ def tracker_cluster(
         cluster = None
     if cluster is None:
         cluster = make_tracker_cluster(**settings)
+    default.choose(cluster)
     yield cluster
     has_failed = request.node.stash.get(_failed_key, False)
     if has_failed or fresh or key in _tracker_clusters or settings.get("agents"):
@@ -141,6 +156,37 @@ def _settings(node: pytest.Item) -> dict[str, Any]:
             raise pytest.UsageError(f"mark.tracker_cluster takes {MARKER}; found {what}")
         found.update(marker.kwargs)
     return found
+
+
+# -- which cluster a test finds -------------------------------------------------------------------
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None, None, None]:
+    item.config.stash[_default_key].begin_test(getattr(item, "fixturenames", ()))
+    return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_fixture_setup(
+    fixturedef: pytest.FixtureDef[Any], request: pytest.FixtureRequest
+) -> Generator[None, object, object]:
+    if fixturedef.scope == "function":
+        return (yield)
+    default = request.config.stash[_default_key]
+    request.addfinalizer(lambda: default.end_fixture(fixturedef.argname))
+    with default.wide_fixture(fixturedef.argname):
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, None, None]:
+    default = item.config.stash[_default_key]
+    default.begin_teardown()
+    try:
+        return (yield)
+    finally:
+        default.end_test()
 
 
 # -- reports --------------------------------------------------------------------------------------

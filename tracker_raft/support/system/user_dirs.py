@@ -6,6 +6,7 @@ releases returns a directory ``~`` in the working directory.
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,6 +17,9 @@ import platformdirs
 APP = "p2p-cluster"
 RUN = Path("/run")
 STATE_DIR_ENV = "P2P_STATE_DIR"
+STAND_INS_ENV = "P2P_STAND_INS"
+"""Set by :mod:`tracker_raft.testing`: a JSON object that maps the user's directories to those of a
+test. A directory that the test has chosen itself, through ``HOME`` or XDG, is not among them."""
 NO_HOME = "this user has no home directory (HOME is not set, and passwd has no entry)"
 
 
@@ -54,7 +58,18 @@ def user_runtime() -> tuple[Path, ...]:
     with suppress(OSError):
         if (RUN / APP).lstat().st_uid == user:
             found.append(RUN / APP)
-    return *dict.fromkeys(found), Path(f"/tmp/{APP}-{user}")
+    found.append(Path(f"/tmp/{APP}-{user}"))
+    return tuple(dict.fromkeys(map(_or_stand_in, found)))
+
+
+def stand_ins() -> dict[str, str]:
+    """The directories that replace the user's during a test. It is empty outside of tests."""
+    found: dict[str, str] = json.loads(os.environ.get(STAND_INS_ENV) or "{}")
+    return found
+
+
+def _or_stand_in(place: Path) -> Path:
+    return Path(stand_ins().get(str(place), place))
 
 
 def _may_enter(directory: str) -> bool:
@@ -67,4 +82,4 @@ def _place(find: Callable[[str], Path]) -> Path | None:
         place = find(APP)
     except (RuntimeError, KeyError, OSError):
         return None
-    return place if place.is_absolute() else None
+    return _or_stand_in(place) if place.is_absolute() else None
