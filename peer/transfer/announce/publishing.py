@@ -28,6 +28,7 @@ from tracker_raft.protocol.commands import (
     split_reference,
 )
 from tracker_raft.support import deprecated
+from tracker_raft.support.awaiting import AsyncClosing
 from tracker_raft.support.structs import dataclass
 
 
@@ -49,9 +50,9 @@ class _SharedContent(ContentId):
 
 
 @dataclass(frozen=True, slots=True)
-class Shared:
+class Shared(AsyncClosing):
     """A content that is served and published. :meth:`close` withdraws it. Also a context
-    manager."""
+    manager. Under asyncio, use ``aclose`` or ``async with``."""
 
     record: FileRecord
     path: Path
