@@ -23,7 +23,7 @@ from peer.files.removal import remove
 from peer.files.scan import scan
 from peer.store import ContentStore
 from peer.store.local.location import advertised
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.commands import ContentId, FileRecord
 
 CALLS = 200
 
@@ -40,7 +40,9 @@ def path_cost(files: int, file_bytes: int) -> dict[str, float]:
         store.room_for(content, manifest)
         shutil.move(source, store.incoming(content))
         store.adopt(content, "m")
-        record = FileRecord("m", 1, content, manifest.size, len(encoded), manifest.piece_bytes)
+        record = FileRecord(
+            "m", 1, ContentId(content), manifest.size, len(encoded), manifest.piece_bytes
+        )
         with (
             advertised(store.directory, socket),
             Peer(["127.0.0.1:1"], identity="none", agent=str(socket)) as peer,

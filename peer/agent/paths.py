@@ -214,7 +214,7 @@ class PlacedPaths:
             new += known
         elif reference and (record := self.record(reference)) is not None:
             new.append(bindings_for(reference, record, cluster)[-1])
-        contents = {one.record.content for one in self._history.add(link, new)}
+        contents: set[bytes] = {one.record.content for one in self._history.add(link, new)}
         self._history.set_limited(link, link in self._limited)
         if shown is not None:
             contents.add(shown)

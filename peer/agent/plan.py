@@ -296,8 +296,8 @@ def plan(seen: Observed) -> Plan:
     for task in result.needed:
         failed.pop(task.content, None)
     assigned = {task.content for task in result.needed}
-    for content, name in memory.repairs.items():
-        result.needed.setdefault(Task(Action.FETCH, content), name)
+    for damaged, name in memory.repairs.items():
+        result.needed.setdefault(Task(Action.FETCH, damaged), name)
     _schedule(seen, result)
     # Without a pause, a task that succeeds and does not help would be repeated in a tight loop.
     result.begin = [task for task in result.begin if task not in seen.succeeded]

@@ -18,6 +18,7 @@ from tracker_raft.protocol.commands import (
     check_tag,
     split_reference,
 )
+from tracker_raft.protocol.meta import Meta, checked_meta
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.values import labels_of
 
@@ -85,14 +86,22 @@ class PushRequest:
     anew: bool = False
     ask_hosts: bool = False
     wait: bool = False
+    meta: Meta | None = None
+    """The request keeps a checked copy, so the caller may change its dict meanwhile."""
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "meta", checked_meta(self.meta))
         if "@" not in self.name:
             check_new_name(self.name)
         elif not isinstance((parts := split_reference(self.name))[1], int):
             raise BadRequest(
                 f"{self.name!r} has a tag; push the name {parts[0]!r} with the tag {parts[1]!r} "
                 f"(--tag)"
+            )
+        elif self.meta:
+            raise BadRequest(
+                f"the metadata of {self.name} cannot change; nothing was published. Omit the "
+                f"metadata, or push the name {parts[0]!r} for a new version"
             )
         if not isinstance(self.tag, str | Sequence | None):
             raise BadRequest(f"tag is {type(self.tag).__name__}, expected a text or a list of them")

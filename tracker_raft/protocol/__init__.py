@@ -22,6 +22,7 @@ Modules, in reading order
 3. :mod:`.wire` encodes frames, :mod:`.envelope` has the fields beside the operation, and
    :mod:`.entries` encodes entries.
 4. :mod:`.records` has the files and peers in replies, and :mod:`.changes` what a watch reports.
+   :mod:`.meta` checks the user's metadata of a version.
 
 The other operations are grouped by subject. Read them when you need them:
 

@@ -10,6 +10,7 @@ import re
 from typing import Self
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.support.as_json import HexBytes
 from tracker_raft.support.output.escape import has_hidden
 
 NAME_BYTES_MAX = 512
@@ -92,7 +93,7 @@ def check_bool(what: str, value: object) -> bool:
     return value
 
 
-class ContentId(bytes):
+class ContentId(HexBytes):
     """A content id: the 32 bytes of a SHA-256. ``str()`` gives its 64 hexadecimal digits.
 
     Takes either form and raises :class:`BadRequest` for anything else. Equal to the same bytes.

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from tracker_raft.config import NODE_ID, Address
@@ -25,25 +26,33 @@ from tracker_raft.protocol.fields import (
     check_text,
     parse_content_hex,
 )
+from tracker_raft.protocol.meta import NO_META, checked_meta
 from tracker_raft.protocol.signatures import check_signature
 from tracker_raft.support import deprecated
+from tracker_raft.support.as_json import AsJson, HexBytes, json_ready
 from tracker_raft.support.structs import dataclass
 
 ADDRESS_BYTES_MAX = 300
 TAGS_MAX = 1_000
 """In one record. Trackers keep eight per name; a later release may keep more."""
 SIGNERS_MAX = 2
+PUBLISHED_MS_MAX = 253_402_300_799_999
+"""The end of the year 9999, the last one that ``datetime`` has."""
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @deprecated.keywords(unsourced_ms="unseeded_ms")
 @dataclass(frozen=True, slots=True)
-class FileRecord:
-    """The tracker's record of one version of a file: a few hundred bytes whatever its size."""
+class FileRecord(AsJson):
+    """The trackers' record of one version: what it holds, who published it and when, and why.
+
+    A record cannot change. It has a hash and can be pickled, and :meth:`to_dict` gives its JSON.
+    """
 
     name: str
     version: int
-    content: bytes
-    """A :class:`ContentId` in what a client returns."""
+    content: ContentId
+    """``str()`` of it gives 64 hexadecimal digits."""
     size: int
     manifest_bytes: int
     piece_bytes: int
@@ -63,8 +72,36 @@ class FileRecord:
     """In a look-up by name: pairs of key id and name of those who signed, as the trackers say."""
     publishers_ms: int = 0
     """In a look-up by name: the time of the newest list of publishers in its namespace; 0: none."""
+    published_ms: int = 0
+    """:attr:`published_at` as Unix time in milliseconds; 0: it is unknown."""
+    publisher: str = ""
+    """The name in the publisher's certificate. It is empty if the cluster has no identity, or if
+    the version was published before cluster version 7."""
+    meta: Mapping[str, str] = NO_META
+    """The metadata that the publisher gave, with each value as text."""
 
     unsourced_ms = deprecated.attribute("unsourced_ms", "unseeded_ms")
+
+    @property
+    def published_at(self) -> datetime | None:
+        """The time of publication in UTC. It is None for a version that is only staged, or that was
+        published before cluster version 7."""
+        return _EPOCH + timedelta(milliseconds=self.published_ms) if self.published_ms else None
+
+    def __repr__(self) -> str:
+        meta = f" {dict(self.meta)}" if self.meta else ""
+        return f"<FileRecord {self.versioned} {self.content.hex()[:16]} {self.size} bytes{meta}>"
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the record as data that ``json.dumps`` takes, with the keys of ``ls --json``."""
+        always = {
+            "tags": dict(self.tags),
+            "published_at": self.published_at,
+            "publisher": self.publisher,
+            "meta": self.meta,
+        }
+        found: dict[str, Any] = json_ready(self.to_wire() | always)
+        return found
 
     def to_wire(self) -> dict[str, Any]:
         message: dict[str, Any] = {
@@ -89,6 +126,12 @@ class FileRecord:
             message["signers"] = dict(self.signers)
         if self.publishers_ms:
             message["publishers_ms"] = self.publishers_ms
+        if self.published_ms:
+            message["published_ms"] = self.published_ms
+        if self.publisher:
+            message["publisher"] = self.publisher
+        if self.meta:
+            message["meta"] = dict(self.meta)
         return message
 
     @classmethod
@@ -110,6 +153,9 @@ class FileRecord:
                 _signature("pointer", message.get("pointer", b"")),
                 _signers(message.get("signers", {})),
                 check_int("publishers_ms", message.get("publishers_ms", 0), 0, INTEGER_MAX),
+                check_int("published_ms", message.get("published_ms", 0), 0, PUBLISHED_MS_MAX),
+                check_text("publisher", message.get("publisher", ""), LABEL_BYTES_MAX),
+                checked_meta(message.get("meta")),
             )
         except KeyError as error:
             raise BadRequest(f"file record lacks {error}") from None
@@ -130,7 +176,7 @@ def _piece_bytes(value: object) -> int:
 
 
 def _signature(what: str, value: object) -> bytes:
-    return b"" if value == b"" else check_signature(what, value)
+    return b"" if value == b"" else HexBytes(check_signature(what, value))
 
 
 def _signers(value: object) -> tuple[tuple[str, str], ...]:
@@ -155,7 +201,7 @@ def _tags(value: object) -> tuple[tuple[str, int], ...]:
 
 
 @dataclass(frozen=True, slots=True)
-class PeerRecord:
+class PeerRecord(AsJson):
     """One peer in a swarm."""
 
     peer: str

@@ -133,7 +133,7 @@ def hash_of(statement: bytes) -> bytes:
 
 
 def check_signature(what: str, value: object) -> bytes:
-    if type(value) is not bytes or len(value) not in _LENGTHS:
+    if not isinstance(value, bytes) or len(value) not in _LENGTHS:
         raise BadRequest(f"{what} is {brief(value)}, expected {SIGNATURE_BYTES} bytes or more")
     return value
 
