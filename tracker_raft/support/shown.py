@@ -37,6 +37,7 @@ class Shown(metaclass=_ShownType):
     """A base class whose subclass names its everyday attributes with ``shows="a b c"``."""
 
     __slots__ = ()
+    _is_protocol = False  # the metaclass of Python 3.11 reads it in isinstance()
 
     def __init_subclass__(cls, shows: str | None = None, **options: Any) -> None:
         super().__init_subclass__(**options)

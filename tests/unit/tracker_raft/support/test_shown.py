@@ -59,3 +59,15 @@ def test_a_subclass_shows_its_own_names_and_may_have_abstract_bases():
 
     assert public(Mine()) == ["cache", "find", "heartbeat", "lookup"]
     assert isinstance(Mine(), Client)
+
+
+def test_isinstance_works_for_subclasses_and_strangers():
+    class Base(Shown, shows=""):
+        pass
+
+    class Derived(Base):
+        pass
+
+    assert isinstance(Derived(), Base)
+    assert not isinstance(Base(), Derived)
+    assert not isinstance(1, Base)
