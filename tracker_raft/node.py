@@ -41,7 +41,7 @@ from tracker_raft.server.admin import Admin
 from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.server import Server
 from tracker_raft.support.boundary import Boundary
-from tracker_raft.support.system import descriptors, readiness
+from tracker_raft.support.system import descriptors, readiness, real_time
 from tracker_raft.support.system.few_events import FewEvents
 from tracker_raft.support.system.own_files import FILE_MODE, make_directories, open_own
 
@@ -291,6 +291,7 @@ class Tracker:
             scheduler=loop,
             on_fatal=self._failed,
             boundary=self.boundary,
+            wall_ms=lambda: real_time.time_ns() // 1_000_000,
         )
         links.owner = replica
         own, control, server = self._make_server(replica, links, protection)

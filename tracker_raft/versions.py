@@ -19,12 +19,20 @@ from __future__ import annotations
 
 from typing import Final
 
-SOFTWARE: Final = "0.5.0"
+SOFTWARE: Final = "0.6.0"
 """This release."""
 OLDEST: Final = 1
-NEWEST: Final = 6
+NEWEST: Final = 7
 """This software reads logs and snapshots of cluster versions OLDEST to NEWEST."""
-SOFTWARE_SINCE: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.3.0", 5: "0.4.0", 6: "0.5.0"}
+SOFTWARE_SINCE: Final = {
+    1: "0.1.0",
+    2: "0.2.0",
+    3: "0.2.0",
+    4: "0.3.0",
+    5: "0.4.0",
+    6: "0.5.0",
+    7: "0.6.0",
+}
 """The first release that supports each version."""
 
 RAISE_VERSION: Final = "raise_version"
@@ -65,6 +73,9 @@ TURNS_SINCE: Final = 5
 
 ROLLOUTS_SINCE: Final = 6
 """From this version on the trackers record what each host runs, and the last good version."""
+
+META_SINCE: Final = 7
+"""From this version on each new version records its time, its publisher and its metadata."""
 
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),

@@ -1,6 +1,6 @@
 """Runs the owner's switch commands in a shell, each under a :mod:`~peer.agent.command_watcher`.
 
-The shell's text is the owner's alone. Names and paths reach it only in the environment.
+The shell's text is the owner's alone. Names, paths and metadata reach it only in the environment.
 
 Each command has a lock file, which the agent and the watcher hold and the command does not inherit.
 During a run the file has a random mark, and so has the environment of the command. If the watcher
@@ -11,6 +11,7 @@ file's time, because a full disk can still set that.
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import secrets
 import select
@@ -45,6 +46,8 @@ GRACE_S: Final = 5.0
 LOOK_S: Final = 0.05
 """Between two looks at the token, or at a lock that is taken."""
 MARK_ENV: Final = "P2P_SWITCH_RUN"
+META_ENV: Final = "P2P_SWITCH_META_"
+"""A key of the metadata follows it, in upper case."""
 SECRETS: Final = frozenset(
     {"P2P_JOIN", "P2P_NODE_JOIN", "HF_TOKEN", "HUGGING_FACE_HUB_TOKEN"}
     | {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"}
@@ -242,14 +245,24 @@ def _stop(process: subprocess.Popen[bytes]) -> None:
 
 
 def _environment(switch: Switch) -> dict[str, str]:
-    previous = switch.previous_path
-    withheld = SECRETS | {SOCKET_ENV}
+    previous, at = switch.previous_path, switch.published_at
+    # The agent's own variables must not pass for metadata that the version lacks.
+    withheld = SECRETS | {SOCKET_ENV} | {name for name in os.environ if name.startswith(META_ENV)}
     return {name: value for name, value in os.environ.items() if name not in withheld} | {
         "P2P_SWITCH_NAME": switch.name,
         "P2P_SWITCH_VERSION": str(switch.version),
         "P2P_SWITCH_PATH": str(switch.path.absolute()),
         "P2P_SWITCH_PREVIOUS_PATH": "" if previous is None else str(previous.absolute()),
+        "P2P_SWITCH_PUBLISHED_AT": "" if at is None else f"{at:%Y-%m-%dT%H:%M:%SZ}",
+        "P2P_SWITCH_PUBLISHER": switch.publisher,
+        "P2P_SWITCH_META": json.dumps(dict(switch.meta)),
+        **{META_ENV + key.upper(): _in_any_locale(value) for key, value in switch.meta.items()},
     }
+
+
+def _in_any_locale(text: str) -> str:
+    """Return the text that reaches a child as the UTF-8 of ``text``, also in an ASCII locale."""
+    return os.fsdecode(text.encode())
 
 
 def _cause(outcome: str, limit_s: float) -> str:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from datetime import datetime
 from pathlib import Path
 from typing import Protocol
 
 from peer.tasks import Cancel
 from tracker_raft.errors import LocalError
+from tracker_raft.protocol.meta import NO_META
 from tracker_raft.support.structs import dataclass
 
 
@@ -24,6 +27,9 @@ class Switch:
     path: Path
     previous_path: Path | None
     """None: the host had no version before."""
+    published_at: datetime | None = None
+    publisher: str = ""
+    meta: Mapping[str, str] = NO_META
 
 
 class SwitchCommands(Protocol):

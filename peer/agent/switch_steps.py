@@ -215,7 +215,8 @@ class SwitchSteps:
         assert self._commands is not None
         paths = self._paths
         left = paths.path_of(previous) if previous else None
-        switch = Switch(reference, record.version, paths.path_of(record.content), left)
+        about = record.published_at, record.publisher, record.meta
+        switch = Switch(reference, record.version, paths.path_of(record.content), left, *about)
         self._on_event(f"{reference}: starting the command for v{record.version}")
         failure = self._commands.run(switch, cancel)
         if failure is not None and cancel.is_set():

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, replace
 from typing import Any
 
@@ -55,7 +56,11 @@ level_option = click.option(
     """,
 )
 @click.argument("prefix", default="", callback=prefix_argument)
-@click.option("--versions", is_flag=True, help="List all stored versions, oldest first.")
+@click.option(
+    "--versions",
+    is_flag=True,
+    help="List all stored versions, oldest first, with their time, publisher and metadata.",
+)
 @trackers_option
 @level_option
 @json_option
@@ -67,7 +72,7 @@ def ls(prefix: str, versions: bool, trackers: str | None, level: Level, as_json:
         bound = bound_names(client, prefix, level)
         copies = _Copies(client, prefix, records, level, each_version=versions)
     if as_json:
-        found = [{**_record_json(record), **copies.json(record)} for record in records]
+        found = [{**record.to_dict(), **copies.json(record)} for record in records]
         emit_json([*found, *map(origin_json, bound)])
         return
     if prefix and not records and not bound:
@@ -83,9 +88,31 @@ def ls(prefix: str, versions: bool, trackers: str | None, level: Level, as_json:
         heads = (*heads, "notes")
         rows = [(*row, note) for row, note in zip(rows, notes, strict=True)]
         rows += map(origin_row, bound)
+    for head, cell in _ABOUT.items() if versions else ():
+        if any(cells := [*map(cell, records)]):
+            heads = (*heads, head)
+            cells += [""] * len(bound)
+            rows = [(*row, one) for row, one in zip(rows, cells, strict=True)]
     print_table(heads, rows)
     if len(records) > CONTENTS_MAX:
         echo(f"'no copy' was checked for the first {CONTENTS_MAX} rows; give a PREFIX", err=True)
+
+
+def _time(record: FileRecord) -> str:
+    return "" if (at := record.published_at) is None else f"{at:%Y-%m-%dT%H:%M:%SZ}"
+
+
+def _metadata(record: FileRecord) -> str:
+    """Quotes keep a value with a space from looking like two pairs."""
+    return " ".join(f"{key}={shlex.quote(value)}" for key, value in record.meta.items())
+
+
+_ABOUT: dict[str, Callable[[FileRecord], str]] = {
+    "published": _time,
+    "by": lambda record: record.publisher,
+    "metadata": _metadata,
+}
+"""The further columns of ``--versions``. One that is empty in all rows is left out."""
 
 
 class _Copies:
@@ -221,7 +248,7 @@ def rm(name: str, yes: bool, trackers: str | None, as_json: bool) -> None:
     for text in removal_warnings(removed, placed, is_whole="@" not in name):
         echo(f"warning: {text}", err=True)
     if as_json:
-        emit_json([_record_json(record) for record in removed])
+        emit_json([record.to_dict() for record in removed])
         return
     for record in removed:
         gone = ", ".join(f"{record.name}@{tag}" for tag, _ in own_tags(record))
@@ -286,7 +313,3 @@ def removal_warnings(
             else:
                 now = f"its hosts may now evict it. {unplace} ends that placement"
             yield f"{name} is placed on {placement.on or 'all hosts'}; {now}"
-
-
-def _record_json(record: FileRecord) -> dict[str, Any]:
-    return record.to_wire()

@@ -1,4 +1,5 @@
-"""What ``share`` and ``push`` have in common: the options that select files, and ``--dry-run``."""
+"""What ``share`` and ``push`` have in common: the options that select files, ``--dry-run`` and
+``--meta``."""
 
 from __future__ import annotations
 
@@ -13,10 +14,28 @@ from peer.content.file_filter import compile_patterns
 from peer.files.listing import Listing, list_path
 from peer.files.selection import Selection
 from tracker_raft.cli.common import emit_json
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.meta import META_BYTES_MAX, Metadata, meta_of_pairs
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import size
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
+
+
+def _meta(context: click.Context, parameter: click.Parameter, pairs: tuple[str, ...]) -> Metadata:
+    try:
+        return meta_of_pairs(pairs)
+    except BadRequest as error:
+        raise click.BadParameter(str(error)) from None
+
+
+meta_option = click.option(
+    "--meta",
+    multiple=True,
+    metavar="KEY=VALUE",
+    callback=_meta,
+    help=f"Record this with the version: step=120. Repeatable, up to {META_BYTES_MAX:,} bytes.",
+)
 
 
 def selection_options(function: _Function) -> _Function:

@@ -16,7 +16,7 @@ from peer.cli.checks import check_path_names_it, check_shared_name, checked
 from peer.cli.display import JSON_INTERVAL_S, LINE_INTERVAL_S, Update, progress
 from peer.cli.dropped_versions import announcing_dropped
 from peer.cli.options import make_peer, peer_options
-from peer.cli.publishing import print_dry_run, selection_options
+from peer.cli.publishing import meta_option, print_dry_run, selection_options
 from peer.files.scan import share_name
 from peer.files.selection import Selection
 from peer.pushing import NotRolledOut, Push, Pushed, PushRequest
@@ -32,6 +32,7 @@ from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.rollout_wait import Wait
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import check_tag
+from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.support.output.printing import echo, echo_lines
 from tracker_raft.support.output.units import size
@@ -58,6 +59,7 @@ from tracker_raft.support.system.stopping import stopped_by_signals
       p2p-cluster push model.bin --name models/a
       p2p-cluster push ./weights --name models/a --tag stable --copies 3 --on disk=big
       p2p-cluster push ./weights --name models/a --tag stable --wait --timeout 30m
+      p2p-cluster push ./checkpoint --name models/a --meta step=120 --meta loss=0.31
       p2p-cluster push old.bin --name models/a@v1
     """,
 )
@@ -77,6 +79,7 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     callback=checked(lambda tags: [*map(check_tag, tags)]),
     help="Move this tag once the copies exist. Repeatable.",
 )
+@meta_option
 @click.option(
     "--copies",
     type=click.IntRange(1, COPIES_MAX),
@@ -112,6 +115,7 @@ def push(
     path: Path,
     name: str | None,
     tags: tuple[str, ...],
+    meta: Metadata,
     copies: int | None,
     on: str,
     waits: bool,
@@ -132,7 +136,7 @@ def push(
     try:
         name = name or share_name(path)
         how = follow_links, rehash, Selection(include, exclude), allow_empty, anew, ask_hosts
-        request = PushRequest(path, name, tags, copies, on or None, *how, waits)
+        request = PushRequest(path, name, tags, copies, on or None, *how, waits, meta)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
     if dry_run:
@@ -261,7 +265,7 @@ class _Display:
 def _as_json(pushed: Pushed) -> dict[str, Any]:
     return {
         "event": "pushed",
-        **pushed.record.to_wire(),
+        **pushed.record.to_dict(),
         "copies": len(pushed.holders),
         "holders": [*map(asdict, pushed.holders)],
         "failed": [*map(asdict, pushed.failed)],

@@ -139,7 +139,7 @@ class Resolver:
     ) -> Resolved:
         """The ``linked`` version, in place of the one that the trackers have ``named``."""
         signed_as = reference if linked.pointer else linked.versioned
-        self._check(linked, signed_as, request.signed_by, earlier=True)
+        self._check(linked, signed_as, request.signed_by, earlier=True, is_stored=True)
         found = Resolved(reference, linked.content, linked, tag_version=named.version)
         if self._is_warning_due(reference, linked.version, named.version):
             _log.warning("%s: %s", reference, found.held_back)
@@ -178,7 +178,7 @@ class Resolver:
         else:
             # As a version it may have any age: a newer one may have been seen that did not arrive.
             record = record if linked is None else replace(answer.record, publishers_ms=0)
-            self._check(record, reference if signers else record.versioned, signers)
+            self._check(record, reference if signers else record.versioned, signers, is_stored=True)
         if self._is_warning_due(record.name, record.version):
             _log.warning(
                 "%s: using v%d of %s from this host, as verified %s ago",
@@ -274,11 +274,14 @@ class Resolver:
         *,
         remember: bool = True,
         earlier: bool = False,
+        is_stored: bool = False,
     ) -> None:
         signed_by = signed_by or self._signed_by
         if self._verification is not None:
             signers = signers_of(signed_by)
-            self._verification.check(record, asked, signers, remember=remember, earlier=earlier)
+            self._verification.check(
+                record, asked, signers, remember=remember, earlier=earlier, is_stored=is_stored
+            )
         elif signed_by:
             raise BadRequest(
                 "nothing is signed in a cluster without identity; nothing was fetched. Omit "

@@ -158,6 +158,8 @@ class Push:
             )
         with self._checking():
             self._patiently(self._check_cluster)
+            if request.meta:
+                self._patiently(lambda: self._client.require_meta(request.meta))
             version = self._patiently(lambda: version_meant(self._client, request.name))
             release = self._patiently(lambda: self._release(version))
             if request.wait:

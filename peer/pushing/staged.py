@@ -48,6 +48,7 @@ class Transaction:
             "manifest_bytes": file.manifest_bytes,
             "piece_bytes": file.piece_bytes,
             "apart": apart,
+            "meta": self._request.meta,
         }
         if self._staged is None:  # else only the poll has failed
             self._stage(now_s, anew=self._request.anew)

@@ -22,7 +22,13 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 
 GOLDEN = Path(__file__).with_name("golden_operations.json")
-LATER_FIELDS = {"place": " ahead=False at_once=0 at_once_percent=0", "agents": " with_keys=False"}
+LATER_FIELDS = {
+    "place": " ahead=False at_once=0 at_once_percent=0",
+    "agents": " with_keys=False",
+    "publish": " meta='' clear_meta=False",
+    "publish_many": " meta=''",
+    "bind_origin": " meta=''",
+}
 """In a write, trackers refuse any value but the default until the cluster version says that all
 know the field."""
 ROLES = {"olga": "operator", "ann": "publisher", "bob": "publisher", "n1": "tracker"}

@@ -102,7 +102,8 @@ def machine_with_sessions(limits: MachineLimits = ROOMY) -> TrackerMachine:
 def run(machine: TrackerMachine, log: list[list[Any]]) -> list[Any]:
     applied = []
     for index, operations in enumerate(log, 8):
-        entry = pack_entry(index * 300, [wire.pack(row) for row in operations])
+        wall_ms = index % 3 * 1_000  # some entries have no time
+        entry = pack_entry(index * 300, [wire.pack(row) for row in operations], None, wall_ms)
         done = machine.apply(index, entry)
         applied.append((done.replies, done.stop, done.positions))
     return applied

@@ -149,6 +149,7 @@ class SimNode:
             scheduler=process,
             on_fatal=self._failed,
             boundary=boundary,
+            wall_ms=lambda: 1_700_000_000_000 + round(process.time() * 1000),
         )
         links.owner = self.replica
         self.watches = Watches(process, self.replica, WireLimits(), boundary)

@@ -162,7 +162,7 @@ def _as_json(change: Change) -> dict[str, Any]:
         "event": change.kind,
         "index": change.index,
         "position": change.position,
-        **change.file.to_wire(),
+        **change.file.to_dict(),
         "newest": change.newest,
         "dropped": change.dropped,
         **({"tag": change.tag} if change.tag else {}),

@@ -22,8 +22,9 @@ from tracker_raft.protocol.commands import (
     too_early,
 )
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, Body, Entry, operation_name
+from tracker_raft.protocol.meta import META_FIELDS
 from tracker_raft.protocol.wide_tags import check_logged_tags
-from tracker_raft.versions import NEWEST, RAISE_VERSION, beyond
+from tracker_raft.versions import META_SINCE, NEWEST, RAISE_VERSION, beyond
 
 _LOGGED: Final = {op: cls for op, cls in DECLARED.items() if cls.declared.since is not None}
 OUTSIDE_SESSIONS: Final = (
@@ -84,6 +85,8 @@ def parse(body: Body, version: int) -> Operation:
         raise BadRequest(f"op is {type(op).__name__}, expected text")
     if version < NEWEST and (early := too_early(op, version)):
         raise early
+    if version < META_SINCE:  # as the releases that may apply the same entry
+        body = {key: value for key, value in body.items() if key not in META_FIELDS}
     operation = _LOGGED[op].from_wire(body)
     check_logged_tags(operation, version)
     check_labels_allowed(operation, version)

@@ -9,6 +9,8 @@ Rules
 * A commit takes no tag from a push that began later, or from a higher version. Then it changes
   nothing. Below a higher version it adds an older one, and the bare name stays.
 * A push that finds only earlier ones above its number is staged again, with the next number.
+* Pushes of one content share a lease whatever their metadata. The first commit gives the version
+  its metadata, and a push with other metadata is then staged again, with the next number.
 * When the lease ends without a commit, what was asked for the copies before applies again.
 """
 
@@ -20,6 +22,7 @@ from typing import Any, Final, NamedTuple
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound, Outdated
 from tracker_raft.machine.names import record as naming
+from tracker_raft.machine.names.about import about_of
 from tracker_raft.machine.names.attempts import NEWEST, Attempt, Step
 from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.names.registry import Registry
@@ -83,7 +86,7 @@ class PushTable(TimedPart):
             lost = _present((tag for one in later for tag in one.won), history)
         else:
             order, lost = earlier.order, earlier.lost
-        if history.kept and history.kept[-1].content == wanted.content:
+        if history.kept and history.kept[-1].holds(wanted.content, wanted.meta):
             version = history.kept[-1].version
         elif earlier is not None and not self._is_outnumbered(earlier, history):
             version = earlier.version
@@ -109,7 +112,16 @@ class PushTable(TimedPart):
     def _earlier(self, wanted: ops.CheckPush) -> Attempt | None:
         """The push that this one repeats."""
         found = self._attempts.get(wanted.name, wanted.content)
-        return None if found is None or wanted.anew or found.step == Step.FINISHED else found
+        if found is None or wanted.anew or found.step == Step.FINISHED:
+            return None
+        return None if self._has_other_meta(found, wanted.meta) else found
+
+    def _has_other_meta(self, attempt: Attempt, meta: str) -> bool:
+        """Whether the version of ``attempt`` is published, and ``meta`` asks for another one."""
+        kept = self._registry.versions_of(attempt.name) if meta else ()
+        return any(
+            one.version == attempt.version and not one.holds(attempt.content, meta) for one in kept
+        )
 
     def _require_lease(self, name: str, content: bytes, key: str) -> None:
         others = [self._attempts.get(*one[1:]) for one in self._attempts.leases]
@@ -160,6 +172,7 @@ class PushTable(TimedPart):
             won=present.won if present else (),
             won_order=present.won_order if present else 0,
             kept=kept,
+            meta=wanted.meta,
         )
         try:
             _require_turn(name, history, version, wanted.tags, lost)
@@ -209,13 +222,22 @@ class PushTable(TimedPart):
         _require_turn(name, history, number, wanted.tags, attempt.lost)
         registry.require_tags(name, wanted.tags)
         is_newest = not history.kept or history.kept[-1].version <= number
+        # An older version keeps the signature of its stage, which covers the staged metadata.
+        is_misdescribed = is_new and not is_newest and wanted.meta != attempt.meta
+        if is_misdescribed or self._has_other_meta(attempt, wanted.meta):
+            raise NotFound(
+                f"another push has given {attempt.versioned!r} other metadata; nothing was "
+                f"changed. Repeat this push"
+            )
         if is_new:
             registry.require_room(name, number, version.size, actor)
         if is_new and is_newest:  # an older one keeps the signature that precedes all others
             if version.signature and not wanted.signature:
                 raise Outdated(f"{attempt.versioned!r} is signed, its commit is not. Sign again")
             naming.require_signed(name, wanted.signature, number, history.signed_ms)
-            version = version._replace(signature=wanted.signature)
+            version = version._replace(
+                signature=wanted.signature, about=about_of(0, "", wanted.meta)
+            )
         pairs = zip(wanted.tags, wanted.pointers or repeat(b""), strict=False)
         tags = [ops.Tag(name, tag, number, None, pointer) for tag, pointer in pairs]
         for one in tags:
@@ -223,7 +245,7 @@ class PushTable(TimedPart):
             naming.require_signed(f"{name}@{one.tag}", one.pointer, number, after_ms)
         if not self._copies.is_complete(attempt.versioned):
             return {"committed": False}
-        registry.release(name, version if is_new else None, tags, _key_of(actor))
+        registry.release(name, version if is_new else None, tags, actor)
         self._won(attempt, [*wanted.tags, *[NEWEST] * is_newest])
         self._copies.follow_names(now_ms)
         return {

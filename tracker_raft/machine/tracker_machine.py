@@ -66,6 +66,7 @@ from tracker_raft.versions import (
     CONVERGES_SINCE,
     COPIES_SINCE,
     KEYS_RENEWABLE_SINCE,
+    META_SINCE,
     NEWEST,
     OLDEST,
     RAISE_VERSION,
@@ -141,6 +142,7 @@ class TrackerMachine:
         self.applied = sessions.index = index
         repeats = sessions.repeats
         self.time_ms = time_ms = max(decoded.time_ms, self.time_ms)
+        self._registry.wall_ms = decoded.wall_ms if self.version >= META_SINCE else 0
         for part in self._expiring:
             part.expire(time_ms)
         horizon, kept = changes.horizon, len(changes)

@@ -22,6 +22,7 @@ from tracker_raft.protocol.fields import (
     content_bytes,
 )
 from tracker_raft.protocol.files import Publish, plain_names, plain_numbers
+from tracker_raft.protocol.meta import check_meta_text
 from tracker_raft.protocol.operation import (
     AuditRows,
     Operation,
@@ -31,6 +32,7 @@ from tracker_raft.protocol.operation import (
 )
 from tracker_raft.protocol.roles import PUBLISHER
 from tracker_raft.protocol.signatures import (
+    DESCRIBED,
     HASH_BYTES,
     SIGNER_BYTES,
     TOGETHER_MAX,
@@ -41,6 +43,8 @@ BATCH_FILES_MAX: Final = 1_000
 """Files in one operation. Its size has the limit of any operation, half of a log entry."""
 _SIGNED_BYTES: Final = VALUE_BYTES + TOGETHER_MAX * HASH_BYTES
 """One signature, with the hashes of the files that it covers."""
+_DESCRIBED_BYTES: Final = VALUE_BYTES + DESCRIBED * HASH_BYTES
+"""The signature of one file in a batch with metadata."""
 
 
 class NewFile(NamedTuple):
@@ -66,7 +70,8 @@ class PublishMany(Operation):
 
     Reply: ``{"versions": [int...], "unchanged": [int...]}``: the version of each file, and the
     positions of the files whose name already had this content. A refusal names the first file that
-    cannot be published, and its position.
+    cannot be published, and its position. From cluster version 7 on, the reply also has the
+    ``published_ms`` and the ``publisher`` of the new versions.
     """
 
     names: tuple[str, ...]
@@ -82,9 +87,12 @@ class PublishMany(Operation):
     signer: bytes = b""
     """The beginning of each signature, which is the same for all; empty: they are not signed."""
     signatures: bytes = b""
-    """For each four files in order a signature, followed by the hashes of their statements."""
+    """For each four files in order a signature, followed by the hashes of their statements. With
+    ``meta``, each file has a signature of its own, followed by three hashes."""
     versions: tuple[int, ...] = ()
     """The versions that are signed; empty: 1 for each file."""
+    meta: str = ""
+    """The metadata of each file, as in ``publish``."""
 
     def __post_init__(self) -> None:
         count = _count(self.names)
@@ -99,6 +107,7 @@ class PublishMany(Operation):
         for what in ("owners", "groups", "replaces"):
             if getattr(self, what) != ():
                 _check_column(what, getattr(self, what), count)
+        check_meta_text(self.meta)
         self._check_signatures(count)
         numbers = self.sizes, self.manifest_bytes, self.piece_bytes
         more = (self.owners, self.groups, self.replaces) != ((), (), ())
@@ -113,6 +122,8 @@ class PublishMany(Operation):
         expected = (
             -(-count // TOGETHER_MAX) * VALUE_BYTES + count * HASH_BYTES if self.signer else 0
         )
+        if self.signer and self.meta:
+            expected = count * _DESCRIBED_BYTES
         if type(self.signatures) is not bytes or len(self.signatures) != expected:
             raise BadRequest(f"signatures is {brief(self.signatures)}, expected {expected} bytes")
         if self.versions != ():
@@ -121,7 +132,7 @@ class PublishMany(Operation):
                 check_int("versions", version, 1, VERSION_MAX)
 
     @classmethod
-    def of(cls, files: Sequence[NewFile]) -> Self:
+    def of(cls, files: Sequence[NewFile], meta: str = "") -> Self:
         """An operation that is not signed. Raises :class:`BadRequest` or :class:`TooLarge`."""
         if not files:
             _count(())
@@ -142,6 +153,7 @@ class PublishMany(Operation):
             owners if any(owner != "" for owner in owners) else (),
             groups if any(group != "" for group in groups) else (),
             replaces if any(replace is not False for replace in replaces) else (),
+            meta=meta,
         )
 
     @property
@@ -154,11 +166,12 @@ class PublishMany(Operation):
         """One for each file; none if they are not signed."""
         if not self.signer:
             return []
-        starts = range(0, len(self.signatures), _SIGNED_BYTES)
-        shared = [self.signatures[start : start + _SIGNED_BYTES] for start in starts]
+        size, together = (_DESCRIBED_BYTES, 1) if self.meta else (_SIGNED_BYTES, TOGETHER_MAX)
+        starts = range(0, len(self.signatures), size)
+        shared = [self.signatures[start : start + size] for start in starts]
         versions = self.versions or repeat(1, len(self.names))
         heads = [self.signer + version.to_bytes(4, "big") for version in versions]
-        return [head + shared[at // TOGETHER_MAX] for at, head in enumerate(heads)]
+        return [head + shared[at // together] for at, head in enumerate(heads)]
 
     def files(self) -> list[NewFile]:
         """The files, one row each."""
@@ -189,7 +202,8 @@ class NextVersions(Operation):
     """What a publisher must know to sign the next versions of up to 1,000 names.
 
     Reply: ``{"next": [[version, time_ms]...]}``: the number of the next version of each name, and
-    the time of its newest signature, which the next one must exceed; 0 for none.
+    the time of its newest signature, which the next one must exceed; 0 for none. From cluster
+    version 7 on it also has ``"meta": true``, because earlier releases drop metadata in silence.
     """
 
     names: tuple[str, ...]

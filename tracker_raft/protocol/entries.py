@@ -2,7 +2,7 @@
 
 ::
 
-    {"v": 1, "t": time_ms, "ops": [[session, seq, low, {"op": name, ...}], ...]}
+    {"v": 1, "t": time_ms, "w": wall_ms, "ops": [[session, seq, low, {"op": name, ...}], ...]}
 
 ``session`` is 0 for operations without a request session (``open_session``, ``renew``).
 ``low`` is the lowest sequence number of that session whose reply the client still waits for.
@@ -14,6 +14,9 @@ defaults. Most logged operations are publishes. As a map, one takes four times a
 two thirds more bytes.
 
 From cluster version 3 on, a signed publish has ``signature`` at the end of either array.
+
+From cluster version 7 on, ``w`` is the Unix time by the leader's clock. It dates new versions for
+people, and decides nothing. A publish with metadata is a map.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ import msgpack
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.files import Publish, PublishRow
+from tracker_raft.protocol.records import PUBLISHED_MS_MAX
 
 ENTRY_VERSION = 1
 ROWS_SINCE: Final = 2
@@ -54,6 +58,8 @@ class Entry(NamedTuple):
 
     time_ms: int
     operations: tuple[LoggedOperation, ...]
+    wall_ms: int = 0
+    """Unix time by the leader's clock; 0: the entry has none."""
 
 
 def operation_name(body: Body) -> Any:
@@ -89,17 +95,22 @@ def pack_publish(
     return wire.pack((session, seq, low, (Publish.op, *fields)))
 
 
-def pack_entry(time_ms: int, operations: list[bytes], count: int | None = None) -> bytes:
+def pack_entry(
+    time_ms: int, operations: list[bytes], count: int | None = None, wall_ms: int = 0
+) -> bytes:
     """Join operations of :func:`pack_operation` into one entry, without encoding them again.
 
     ``count``: the number of operations, when an item of ``operations`` holds several.
     """
     packer = msgpack.Packer(use_bin_type=True, autoreset=False)
-    packer.pack_map_header(3)
+    packer.pack_map_header(4 if wall_ms else 3)
     packer.pack("v")
     packer.pack(ENTRY_VERSION)
     packer.pack("t")
     packer.pack(time_ms)
+    if wall_ms:
+        packer.pack("w")
+        packer.pack(wall_ms)
     packer.pack("ops")
     packer.pack_array_header(len(operations) if count is None else count)
     return bytes(packer.bytes()) + b"".join(operations)
@@ -122,7 +133,9 @@ def unpack_entry(data: bytes, *, rows: bool = True) -> Entry:
     if type(time_ms) is not int or not 0 <= time_ms < _BELOW or type(operations) is not tuple:
         raise BadRequest("log entry without time or operations")
     _check(operations, _BODIES if rows else _MAPS)
-    return Entry(time_ms, operations)
+    wall_ms = message.get("w", 0)
+    is_time = type(wall_ms) is int and 0 < wall_ms <= PUBLISHED_MS_MAX
+    return Entry(time_ms, operations, wall_ms if is_time else 0)
 
 
 def unpack_operation(data: bytes) -> LoggedOperation:

@@ -26,6 +26,7 @@ from tracker_raft.protocol.fields import (
     split_reference,
     split_version,
 )
+from tracker_raft.protocol.meta import check_meta_text
 from tracker_raft.protocol.operation import (
     AuditRows,
     Operation,
@@ -42,9 +43,9 @@ from tracker_raft.protocol.signatures import check_signature
 class Publish(Operation):
     """Bind ``name`` to ``content``. Reply: ``{"file": FileRecord, "created": bool}``.
 
-    If the newest version of the name has this content already, the reply is its record and
-    ``created`` is false. If it has other content, the reply is ``conflict``, or the next version
-    when ``replace`` is set.
+    If the newest version of the name has this content already, and ``meta`` is empty or equal to
+    its metadata, the reply is its record and ``created`` is false. Otherwise the reply is
+    ``conflict``, or the next version when ``replace`` is set.
     """
 
     name: str
@@ -59,6 +60,10 @@ class Publish(Operation):
     signature: bytes = b""
     """Of the publisher (:mod:`tracker_raft.protocol.signatures`), for the next version of the name.
     ``outdated`` if it is for another one. Empty: the version is not signed."""
+    meta: str = ""
+    """The metadata as text (:mod:`tracker_raft.protocol.meta`). It needs cluster version 7."""
+    clear_meta: bool = False
+    """If this is set, an empty ``meta`` differs from the metadata of the newest version."""
 
     def __post_init__(self) -> None:
         check_name(self.name)
@@ -75,6 +80,8 @@ class Publish(Operation):
         check_bool("replace", self.replace)
         if self.signature != b"":
             check_signature("signature", self.signature)
+        check_meta_text(self.meta)
+        check_bool("clear_meta", self.clear_meta)
 
     def check_request(self) -> None:
         check_new_name(self.name)
@@ -85,7 +92,7 @@ class Publish(Operation):
 
 
 PublishRow = tuple[str, bytes, int, int, int, str, str, bool]
-"""The fields of a :class:`Publish` in order, without the signature."""
+"""The fields of a :class:`Publish` in order, up to ``replace``."""
 
 
 def publish_row(message: Mapping[str, Any]) -> PublishRow:

@@ -12,8 +12,9 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NoReturn, TypeAlias
 
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol.fields import brief, check_text
+from tracker_raft.versions import META_SINCE, SOFTWARE_SINCE
 
 Meta: TypeAlias = Mapping[str, str | int | float | bool]
 """Metadata as a caller gives it. Each value is stored as text."""
@@ -22,6 +23,8 @@ META_KEYS_MAX: Final = 32
 META_KEY_CHARS_MAX: Final = 64
 META_BYTES_MAX: Final = 1_024
 """The limit for all ``KEY=VALUE`` lines together, in UTF-8."""
+META_FIELDS: Final = ("meta", "clear_meta")
+"""The fields of operations that releases before cluster version 7 ignore."""
 
 _KEY: Final = re.compile(rf"[A-Za-z][A-Za-z0-9_]{{0,{META_KEY_CHARS_MAX - 1}}}")
 _INTEGER_BITS_MAX: Final = 4 * META_BYTES_MAX
@@ -103,6 +106,14 @@ def check_meta_text(text: object) -> None:
         raise BadRequest(f"meta is {brief(text)}, expected text of {META_BYTES_MAX} bytes at most")
     if text and meta_text(meta_of_pairs(text.split("\n"))) != text:
         raise BadRequest(f"meta is {brief(text)}, expected lines that are sorted by key")
+
+
+def meta_unsupported() -> Unsupported:
+    """Return the refusal of metadata by a cluster whose version is too low."""
+    return Unsupported(
+        f"metadata needs cluster version {META_SINCE}; nothing was published. Upgrade all trackers "
+        f"to release {SOFTWARE_SINCE[META_SINCE]} or later, or omit the metadata"
+    )
 
 
 def _check_keys(keys: Iterable[object]) -> None:

@@ -30,6 +30,7 @@ from tracker_raft.protocol.fields import (
     check_peer,
     check_text,
 )
+from tracker_raft.protocol.meta import check_meta_text
 from tracker_raft.protocol.operation import (
     AuditRows,
     Operation,
@@ -99,10 +100,13 @@ class BindOrigin(Operation):
     """Parts that all peers together read at a time."""
     bytes_s: int = 0
     """How fast all peers together read; 0: no limit."""
+    meta: str = ""
+    """The metadata, as in ``publish``, that the reader who publishes the name gives it."""
 
     def __post_init__(self) -> None:
         check_name(self.name)
         check_url(self.url)
+        check_meta_text(self.meta)
         if self.sha256 != b"":
             check_content("sha256", self.sha256)
         check_int("readers", self.readers, 1, READERS_MAX)

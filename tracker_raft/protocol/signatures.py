@@ -1,9 +1,10 @@
 """Signatures of publishers: what they state, and their bytes. Pure.
 
 A signature has the key that made it, so the record of a file is enough to verify it. The trackers
-store signatures and do not verify them. There are three statements:
+store signatures and do not verify them. There are four statements:
 
 * a *publication*: this version of a name has this content;
+* a *description*: this version of a name has this metadata;
 * a *pointer*: a tag refers to this version; with an empty tag, this version is the newest one;
 * a *list of publishers* of a namespace (:mod:`~tracker_raft.protocol.publishers`).
 
@@ -12,6 +13,10 @@ kind, so that it cannot be taken for one of another kind. What is signed (Ed2551
 
 In a batch, up to :data:`TOGETHER_MAX` statements are signed together, because signing takes ten
 times as long as everything else. What is signed are their hashes, which each of them then has.
+
+A version with metadata has one signature for three statements: its publication, its description,
+and a description without the metadata. The third tells a host that metadata was signed, so nobody
+can strip it unnoticed. Releases that know no descriptions verify the publication as in a batch.
 
 Statements about a name are ordered by their time. The clock of the publisher sets it, at least 1 ms
 after the newest one of that name. So a clock that is wrong does no harm.
@@ -31,6 +36,7 @@ from tracker_raft.protocol.fields import brief
 SIGNED: Final = b"p2p-cluster signed 1\0"
 """Precedes the hashes in what is signed."""
 PUBLICATION: Final = "p2p-cluster publication 1"
+DESCRIPTION: Final = "p2p-cluster description 1"
 POINTER: Final = "p2p-cluster pointer 1"
 PUBLISHERS: Final = "p2p-cluster publishers 1"
 TIMED_FIELDS: Final = ("signature", "pointer", "signer")
@@ -51,6 +57,8 @@ HASH_BYTES: Final = 16
 """Nobody but the publisher could use two statements with the same hash, so 128 bits are enough."""
 TOGETHER_MAX: Final = 4
 """Statements with one signature. More would cost more memory than they save time."""
+DESCRIBED: Final = 3
+"""Statements in the signature of a version with metadata."""
 _LENGTHS: Final = frozenset(SIGNATURE_BYTES + HASH_BYTES * n for n in range(TOGETHER_MAX + 1))
 SIGNER_BYTES: Final = _SIGNER.size
 """56: the first three of them, which the signatures of a batch share."""
@@ -109,6 +117,16 @@ class Signature(NamedTuple):
         numbers = size, manifest_bytes, piece_bytes
         return self._statement(PUBLICATION, name, bytes(content), *numbers)
 
+    def description(self, name: str, meta: str | None) -> bytes:
+        """The statement that this version of ``name`` has the metadata in the text ``meta``. With
+        None, it states only that the metadata is signed."""
+        return self._statement(DESCRIPTION, name, meta)
+
+    def described(self, publication: bytes, name: str, meta: str) -> bytes:
+        """The hashes to sign for a version with metadata."""
+        statements = publication, self.description(name, None), self.description(name, meta)
+        return b"".join(map(hash_of, statements))
+
     def pointer(self, name: str, tag: str) -> bytes:
         """The statement that ``name@tag`` refers to this version. Without a tag: that this version
         is the newest one."""
@@ -118,7 +136,7 @@ class Signature(NamedTuple):
         """The statement that this version of the list of ``namespace`` has these ``keys``."""
         return self._statement(PUBLISHERS, namespace, keys)
 
-    def _statement(self, kind: str, *fields: str | bytes | int) -> bytes:
+    def _statement(self, kind: str, *fields: str | bytes | int | None) -> bytes:
         data: bytes = msgpack.packb((kind, self.cluster, self.time_ms, self.version, *fields))
         return data
 

@@ -22,6 +22,7 @@ from tracker_raft.protocol.fields import (
     check_tag,
 )
 from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.meta import check_meta_text
 from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, write
 from tracker_raft.protocol.roles import PUBLISHER
 from tracker_raft.protocol.signatures import check_signature, time_of
@@ -73,8 +74,10 @@ class CheckPush(Operation):
     or_fewer: bool = False
     anew: bool = False
     began: int = 0
+    meta: str = ""
 
     def __post_init__(self) -> None:
+        check_meta_text(self.meta)
         _check_wish(self.name, self.tags, self.copies, self.on, "", self.or_fewer)
         if self.content != b"":
             check_content("content", self.content)
@@ -115,6 +118,8 @@ class Stage(Operation):
     lease_ms: int = STAGE_LEASE_MS
     signature: bytes = b""
     """With the time :data:`STAGED_AT_MS`. ``outdated`` if it is for another version."""
+    meta: str = ""
+    """As in ``publish``."""
 
     def __post_init__(self) -> None:
         _check_push(self.name, self.content, self.push)
@@ -128,12 +133,12 @@ class Stage(Operation):
     @property
     def file(self) -> Publish:
         numbers = self.size, self.manifest_bytes, self.piece_bytes
-        return Publish(self.name, self.content, *numbers, signature=self.signature)
+        return Publish(self.name, self.content, *numbers, signature=self.signature, meta=self.meta)
 
     @property
     def question(self) -> CheckPush:
         wish = self.tags, self.copies, self.on, self.or_fewer, self.anew, self.began
-        return CheckPush(self.name, self.content, self.size, *wish)
+        return CheckPush(self.name, self.content, self.size, *wish, self.meta)
 
     def check_request(self) -> None:
         check_new_name(self.name)
@@ -177,8 +182,11 @@ class CommitStage(Operation):
     """Replaces that of ``stage`` if the version becomes the newest."""
     pointers: tuple[bytes, ...] = ()
     """One for each tag, as in ``tag``; or none."""
+    meta: str = ""
+    """That of this push's ``stage``. Pushes that share a lease may differ in it."""
 
     def __post_init__(self) -> None:
+        check_meta_text(self.meta)
         _check_push(self.name, self.content, self.push)
         _check_tags(self.tags)
         if not isinstance(self.pointers, tuple) or len(self.pointers) not in (0, len(self.tags)):

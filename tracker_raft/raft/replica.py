@@ -88,7 +88,9 @@ class Replica:
         scheduler: Scheduler,
         on_fatal: Callable[[str], None],
         boundary: Boundary | None = None,
+        wall_ms: Callable[[], int] = int,
     ) -> None:
+        """``wall_ms`` gives the Unix time that dates new versions; by default they get none."""
         self.config = config
         self.boundary = boundary or Boundary(scheduler.time)
         self.machine = recovered.machine
@@ -112,7 +114,7 @@ class Replica:
             config, engine, links, scheduler, timeout, self._transfer, steps.kick
         )
         self._proposals = Proposals(
-            config, engine, links, self, self._transfer, steps, self.boundary
+            config, engine, links, self, self._transfer, steps, self.boundary, wall_ms
         )
         self._divergence = DivergenceCheck(config, engine, links)
         self.snapshots = SnapshotManager(

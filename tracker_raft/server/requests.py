@@ -37,6 +37,7 @@ from tracker_raft.protocol.agents import check_labels_allowed
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, Operation, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, pack_operation, pack_publish
 from tracker_raft.protocol.envelope import level_of, numbered, request_of
+from tracker_raft.protocol.meta import META_FIELDS, meta_unsupported
 from tracker_raft.protocol.signatures import (
     SIGNED_FIELDS,
     TIMED_FIELDS,
@@ -66,7 +67,13 @@ from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import WriteQueues
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.budgets import Budget, RequestRates, SessionShares, SwarmShares
-from tracker_raft.versions import NEWEST, PLACED_AHEAD_SINCE, SIGNED_SINCE, SOFTWARE_SINCE
+from tracker_raft.versions import (
+    META_SINCE,
+    NEWEST,
+    PLACED_AHEAD_SINCE,
+    SIGNED_SINCE,
+    SOFTWARE_SINCE,
+)
 
 log = logging.getLogger(__name__)
 
@@ -94,6 +101,8 @@ def _check_fields_allowed(operation: Operation, version: int) -> None:
     """Raises :class:`Unsupported` if trackers of a cluster at ``version`` may misread a field."""
     check_labels_allowed(operation, version)
     check_tags_allowed(operation, version)
+    if version < META_SINCE and any(getattr(operation, key, None) for key in META_FIELDS):
+        raise meta_unsupported()
     if isinstance(operation, commands.AddPlacement) and operation.is_paced:
         require_turns(version)
     if version < PLACED_AHEAD_SINCE and getattr(operation, "ahead", False):
@@ -233,7 +242,11 @@ class Requests:
         """Like :meth:`_write`, but faster, because most operations are publishes: makes no object,
         and logs the operation as an array once all trackers support that."""
         version = self._replica.machine.version
-        if version < ROWS_SINCE or (version < SIGNED_SINCE and request.message.get("signature")):
+        if (
+            version < ROWS_SINCE
+            or (version < SIGNED_SINCE and request.message.get("signature"))
+            or not request.message.keys().isdisjoint(META_FIELDS)
+        ):
             self._write(request)
             return
         row, signature = commands.publish_row(request.message), b""

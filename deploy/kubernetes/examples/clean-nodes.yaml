@@ -22,7 +22,7 @@ spec:
                 matchLabels: {app: p2p-agent}
       initContainers:
         - name: clean
-          image: registry.example.com/p2p-cluster:0.5.0
+          image: registry.example.com/p2p-cluster:0.6.0
           command: [rm, -rf, /node/data, /node/home]
           securityContext:
             runAsUser: 0
@@ -32,7 +32,7 @@ spec:
             - {name: node, mountPath: /node}
       containers:
         - name: done
-          image: registry.example.com/p2p-cluster:0.5.0
+          image: registry.example.com/p2p-cluster:0.6.0
           command: [sleep, infinity]
       volumes:
         - name: node

@@ -20,7 +20,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: server
-          image: registry.example.com/p2p-cluster:0.5.0
+          image: registry.example.com/p2p-cluster:0.6.0
           command: [python3, /usr/local/bin/example_server.py, /p2p/team/a@stable/model.bin, 0.0.0.0]
           ports:
             - {name: http, containerPort: 8000}

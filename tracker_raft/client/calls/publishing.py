@@ -8,27 +8,48 @@ from typing import Any
 from tracker_raft.client.calls.decode import flag_of, read_reply
 from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.errors import UnknownOperation
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
-    INTEGER_MAX,
-    ContentId,
     FileRecord,
     NewFile,
-    check_int,
     content_bytes,
 )
+from tracker_raft.protocol.meta import Meta, checked_meta, meta_text, meta_unsupported
 from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
     Duration,
     Size,
     in_bytes,
 )
+from tracker_raft.support.shown import Shown
 
 
-class PublishingCalls:
+class PublishingCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` that publish."""
 
+    call: Callable[..., Reply]
+    _deadline: Callable[..., Deadline]
     _write: Callable[..., Reply]
+    _keeps_meta = False
+    """The cluster has said so, and its version never falls."""
+
+    def require_meta(self, meta: Meta | None, *, deadline_s: Duration | None = None) -> None:
+        """Refuse what :meth:`publish` would refuse about ``meta``, before any work is done.
+
+        Raises :class:`BadRequest` for invalid metadata, and :class:`Unsupported` for any metadata
+        if the cluster is below version 7. Without metadata it asks no tracker.
+        """
+        if not checked_meta(meta) or self._keeps_meta:
+            return
+        try:
+            reply = self.call(commands.NextVersions(()), deadline_s=deadline_s)
+        except UnknownOperation:
+            raise meta_unsupported() from None
+        if reply.body.get("meta") is not True:
+            raise meta_unsupported()
+        self._keeps_meta = True
 
     def publish(
         self,
@@ -39,6 +60,7 @@ class PublishingCalls:
         manifest_bytes: Size,
         piece_bytes: Size,
         replace: bool = False,
+        meta: Meta | None = None,
         deadline_s: Duration | None = None,
         owner: str = "",
         group: str = "",
@@ -53,8 +75,10 @@ class PublishingCalls:
             size: The size of all files together.
             manifest_bytes: The size of the encoded manifest.
             piece_bytes: The size of a piece.
-            replace: Publish a new version if the name has another content id.
-                The retention policy may then drop an old version.
+            replace: Publish a new version if the name has another content id, or other metadata
+                than ``meta``. The retention policy may then drop an old version.
+            meta: The metadata of the version, such as ``{"step": 120}``. Each value is stored as
+                text. The limit is 32 keys and 1,024 bytes.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
             owner: Deprecated. The record shows it, and it grants nothing.
@@ -64,7 +88,8 @@ class PublishingCalls:
             A :class:`Published`, with the record of the version.
 
         Raises:
-            Conflict: The name has another content id, and ``replace`` is not set.
+            Conflict: The name has another content id or other metadata, and ``replace`` is not set.
+            Unsupported: There is metadata, and the cluster is below version 7.
             LimitReached: The tracker is full.
             BadRequest: An argument is invalid.
             Unavailable: No tracker answered, or the cluster has no leader.
@@ -78,9 +103,19 @@ class PublishingCalls:
         piece_bytes = in_bytes(piece_bytes)
         if owner or group:
             deprecated.warn("publish(owner=, group=)", "a namespace")
-        operation = commands.Publish(
-            name, content_bytes(content), size, manifest_bytes, piece_bytes, owner, group, replace
-        )
+        fields = content_bytes(content), size, manifest_bytes, piece_bytes, owner, group, replace
+        text = "" if meta is None else meta_text(checked_meta(meta))
+        operation = commands.Publish(name, *fields, meta=text)
+        if text:
+            deadline_s = self._rest_after_check(meta, deadline_s)
+        return self._publish(operation, deadline_s)
+
+    def _rest_after_check(self, meta: Meta | None, deadline_s: Duration | None) -> float:
+        deadline = self._deadline(deadline_s)
+        self.require_meta(meta, deadline_s=deadline.rest())
+        return deadline.rest()
+
+    def _publish(self, operation: commands.Publish, deadline_s: Duration | None) -> Published:
         reply = self._write(operation, deadline_s)
 
         def read(body: dict[str, Any]) -> Published:
@@ -90,15 +125,27 @@ class PublishingCalls:
         return read_reply(operation, reply, read)
 
     def publish_many(
-        self, files: Sequence[NewFile], *, deadline_s: Duration | None = None
+        self,
+        files: Sequence[NewFile],
+        *,
+        meta: Meta | None = None,
+        deadline_s: Duration | None = None,
     ) -> tuple[Published, ...]:
         """Publish up to 1,000 files with different names by one operation: all of them, or none.
+
+        Each version gets ``meta``.
 
         Raises as :meth:`publish`, with the position in ``files`` of the first file that cannot be
         published. Raises :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster
         runs a release before 0.2.0.
+
+        The records in the result have no signature. Those of unchanged files say only what was
+        given; :meth:`lookup` has their time, publisher and metadata.
         """
-        operation = commands.PublishMany.of(files)
+        given = checked_meta(meta)
+        operation = commands.PublishMany.of(files, meta_text(given))
+        if given:
+            deadline_s = self._rest_after_check(meta, deadline_s)
         reply = self._write(operation, deadline_s)
 
         def read(body: dict[str, Any]) -> tuple[Published, ...]:
@@ -106,12 +153,7 @@ class PublishingCalls:
             made = zip(operation.files(), body["versions"], strict=True)
             return tuple(
                 Published(
-                    FileRecord(
-                        file.name,
-                        check_int("version", version, 1, INTEGER_MAX),
-                        ContentId(file.content),
-                        *file[2:7],
-                    ),
+                    _record_of(file, version, given, {} if at in unchanged else body),
                     at not in unchanged,
                     (reply.index, reply.position + at),
                 )
@@ -119,3 +161,10 @@ class PublishingCalls:
             )
 
         return read_reply(operation, reply, read)
+
+
+def _record_of(file: NewFile, version: object, meta: Meta, about: dict[str, Any]) -> FileRecord:
+    said: dict[str, Any] = {
+        key: about[key] for key in ("published_ms", "publisher") if key in about
+    }
+    return FileRecord.from_wire({**file._asdict(), "version": version, "meta": meta, **said})

@@ -26,6 +26,7 @@ from tracker_raft.protocol.commands import (
     check_int,
     content_bytes,
 )
+from tracker_raft.protocol.meta import NO_META, Meta, checked_meta, meta_text
 from tracker_raft.support.arguments import (
     Duration,
     Selector,
@@ -33,6 +34,8 @@ from tracker_raft.support.arguments import (
     in_bytes,
     in_seconds,
 )
+from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.shown import Shown
 from tracker_raft.support.structs import dataclass
 
 FINISH_S: Final = 5.0
@@ -42,7 +45,7 @@ _log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Staged:
+class Staged(AsJson):
     """A version that agents are fetching, and that readers of its name do not see yet."""
 
     file: FileRecord
@@ -54,10 +57,12 @@ class Staged:
     """An unfinished push of this content is continued."""
     created: bool
     """False: the name has this version already."""
+    meta: Mapping[str, str] = NO_META
+    """The metadata that this push gave, which its commit signs."""
 
 
 @dataclass(frozen=True, slots=True)
-class Committed:
+class Committed(AsJson):
     """A version that is published, and has its tags."""
 
     file: FileRecord
@@ -73,25 +78,23 @@ class PushSigner(SignedWrites):
 
     def staged(self, plain: commands.Stage, version: int) -> commands.Stage:
         new = self._new(version, 0)._replace(time_ms=STAGED_AT_MS)
-        numbers = plain.size, plain.manifest_bytes, plain.piece_bytes
-        statement = new.publication(plain.name, plain.content, *numbers)
-        return replace(plain, signature=self._sign(new, statement))
+        return replace(plain, signature=self._sign_version(new, plain.file, plain.meta))
 
     def committed(
         self, plain: commands.CommitStage, file: FileRecord, after_ms: int
     ) -> commands.CommitStage:
         new = self._new(file.version, after_ms)
-        numbers = file.size, file.manifest_bytes, file.piece_bytes
-        signature = self._sign(new, new.publication(file.name, file.content, *numbers))
+        signature = self._sign_version(new, file, plain.meta)
         pointers = tuple(self._sign(new, new.pointer(file.name, tag)) for tag in plain.tags)
         return replace(plain, signature=signature, pointers=pointers)
 
 
-class StagingCalls:
+class StagingCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for a push. Before cluster version
     5 they raise :class:`Unsupported` or :class:`UnknownOperation`."""
 
     call: Callable[..., Reply]
+    require_meta: Callable[..., None]
     _deadline: Callable[..., Deadline]
     _push_signer: PushSigner | None
 
@@ -126,13 +129,14 @@ class StagingCalls:
         or_fewer: bool = False,
         anew: bool = False,
         began: int = 0,
+        meta: Meta | None = None,
         lease_s: Duration = STAGE_LEASE_MS / 1000,
         deadline_s: Duration | None = None,
     ) -> Staged:
         """Have agents fetch ``content`` as the next version of ``name``, as :meth:`keep` does.
         :meth:`copies` tells how far they are. Call :meth:`renew_stage` well within ``lease_s``.
 
-        ``began``: from :meth:`check_push`; 0: now.
+        ``began``: from :meth:`check_push`; 0: now. ``meta``: as in :meth:`publish`.
         ``anew``: it is no retry, even if an earlier push of this content is unfinished. Raises
         :class:`TooFewHosts`, :class:`Forbidden`, :class:`LimitReached`, and :class:`Conflict` for
         a push that would take a tag or the name from a later push.
@@ -145,7 +149,10 @@ class StagingCalls:
         numbers, lease_ms = (size, manifest_bytes, piece_bytes), milliseconds("lease_s", lease_s)
         wish = _tags(tags), copies, _selector(on), apart, or_fewer, anew, began
         fields = (name, content_bytes(content), push, *numbers, *wish, lease_ms)
-        plain = commands.Stage(*fields)
+        given = checked_meta(meta)
+        plain = commands.Stage(*fields, meta=meta_text(given))
+        if given:
+            self.require_meta(given, deadline_s=deadline.rest())
 
         def signed(signer: PushSigner) -> Operation:
             reply = self._within(plain.question, deadline)
@@ -158,7 +165,7 @@ class StagingCalls:
             said = file.name, file.content, file.size, file.manifest_bytes, file.piece_bytes
             if said != (name, plain.content, *numbers):
                 raise ValueError("the record of another file")
-            return Staged(file, push, plain.tags, lease_s, *flags)
+            return Staged(file, push, plain.tags, lease_s, *flags, given)
 
         reply = self._sign_and_run(plain, signed, deadline)
         if "overtaken" in reply.body:
@@ -175,10 +182,11 @@ class StagingCalls:
         """Publish the version and move its tags, in one step. None: copies are missing.
 
         Raises :class:`Conflict` if a later push has one of the tags, :class:`NotFound` if the
-        lease has ended, :class:`Forbidden` and :class:`LimitReached`. Nothing has changed then.
+        lease has ended or the version needs another number, :class:`Forbidden` and
+        :class:`LimitReached`. Nothing has changed then.
         """
         file, deadline = staged.file, self._deadline(deadline_s)
-        plain = commands.CommitStage(*_lease(staged), staged.tags)
+        plain = commands.CommitStage(*_lease(staged), staged.tags, meta=meta_text(staged.meta))
 
         def signed(signer: PushSigner) -> Operation:
             renew = commands.RenewStage(*_lease(staged))

@@ -31,7 +31,9 @@ from typing import Final, NamedTuple
 from tracker_raft.client.trust.delegation import Pinned
 from tracker_raft.errors import BadRequest, NotTrusted
 from tracker_raft.protocol.commands import FileRecord, brief, namespace_of, split_reference
+from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.signatures import Signature
+from tracker_raft.protocol.staging import STAGED_AT_MS
 
 ANYBODY: Final = "any"
 """In place of a signer: believe whoever signed, as for a name that was never seen."""
@@ -105,6 +107,25 @@ def signed_in(record: FileRecord, asked: str) -> list[Signed]:
         statement = signature.pointer(name, wanted or "")
         found.append(Signed(reference, signature, signature.signed(statement)))
     return found
+
+
+def misdescribed(record: FileRecord, *, is_stored: bool = False) -> str:
+    """Return what ``record`` says about itself against its signature, or an empty text.
+
+    ``is_stored``: this host has verified and stored the record. A release before 0.6.0 did that
+    without the metadata.
+    """
+    if not record.signature:
+        return ""
+    signature = Signature.parse(record.signature)._replace(version=record.version)
+    if signature.time_ms > STAGED_AT_MS and record.published_ms not in (0, signature.time_ms):
+        return "another time than the one"
+    if signature.signed(signature.description(record.name, meta_text(record.meta))):
+        return ""
+    if record.meta:
+        return "other metadata than that"
+    is_stripped = not is_stored and signature.signed(signature.description(record.name, None))
+    return "none of the metadata" if is_stripped else ""
 
 
 def keys_of(signed_by: Sequence[str], known: Sequence[Known]) -> list[str]:

@@ -101,10 +101,8 @@ class SignedWrites:
                 known = Next() if not operation.replace else self._next.get(name)
                 if is_stale or known is None:
                     (known,) = self._next_of((name,), deadline)
-                signature = self._new(*known)
-                numbers = operation.size, operation.manifest_bytes, operation.piece_bytes
-                statement = signature.publication(name, operation.content, *numbers)
-                return replace(operation, signature=self._sign(signature, statement))
+                signature = self._sign_version(self._new(*known), operation, operation.meta)
+                return replace(operation, signature=signature)
             case PublishMany(names):
                 if is_stale or operation.replaces:
                     return self._signed_batch(operation, self._next_of(names, deadline))
@@ -123,12 +121,19 @@ class SignedWrites:
         numbers = operation.sizes, operation.manifest_bytes, operation.piece_bytes
         versions = [one.version for one in known]
         rows = zip(versions, operation.names, operation.content_ids, *numbers, strict=True)
-        hashes = [
-            hash_of(signature._replace(version=version).publication(*fields))
-            for version, *fields in rows
+        statements = [
+            signature._replace(version=version).publication(*fields) for version, *fields in rows
         ]
-        starts = range(0, len(hashes), TOGETHER_MAX)
-        together = [b"".join(hashes[start : start + TOGETHER_MAX]) for start in starts]
+        if operation.meta:
+            files = zip(versions, statements, operation.names, strict=True)
+            together = [
+                signature._replace(version=version).described(statement, name, operation.meta)
+                for version, statement, name in files
+            ]
+        else:
+            hashes = [*map(hash_of, statements)]
+            starts = range(0, len(hashes), TOGETHER_MAX)
+            together = [b"".join(hashes[start : start + TOGETHER_MAX]) for start in starts]
         signatures = b"".join(self._value(SIGNED + some) + some for some in together)
         signed = () if {*versions} == {1} else tuple(versions)
         return replace(operation, signer=signature.shared, signatures=signatures, versions=signed)
@@ -175,6 +180,13 @@ class SignedWrites:
         time_ms = max(now_ms, after_ms + 1)
         cluster = self._own.clusters[0][:CLUSTER_BYTES]
         return Signature(time_ms, cluster, self._key.public, version)
+
+    def _sign_version(self, new: Signature, file: Publish | FileRecord, meta: str) -> bytes:
+        numbers = file.size, file.manifest_bytes, file.piece_bytes
+        statement = new.publication(file.name, file.content, *numbers)
+        if meta:
+            new = new._replace(hashes=new.described(statement, file.name, meta))
+        return self._sign(new, statement)
 
     def _sign(self, signature: Signature, statement: bytes) -> bytes:
         return signature._replace(value=self._value(signature.signed(statement))).packed()

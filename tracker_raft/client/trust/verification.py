@@ -7,7 +7,15 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from tracker_raft.client.trust.decision import NOTHING, Known, believes, judge, keys_of, signed_in
+from tracker_raft.client.trust.decision import (
+    NOTHING,
+    Known,
+    believes,
+    judge,
+    keys_of,
+    misdescribed,
+    signed_in,
+)
 from tracker_raft.client.trust.delegation import Pinned, end_of, signer_of, to_pin
 from tracker_raft.client.trust.known_signers import KnownLists, KnownSigners
 from tracker_raft.errors import NotTrusted
@@ -56,17 +64,24 @@ class Verification:
         *,
         remember: bool = True,
         earlier: bool = False,
+        is_stored: bool = False,
     ) -> None:
         """Raise :class:`NotTrusted` unless the signers of ``record``, the answer to a look-up of
         the name ``asked``, are believed (:func:`~tracker_raft.client.trust.decision.judge`).
         Without ``remember`` it gives the verdict and records nothing. With ``earlier``, the record
-        is what ``asked`` meant before, and may have any age.
+        is what ``asked`` meant before, and may have any age. With ``is_stored``, it comes from
+        this host's store, and may lack its metadata.
 
         With a ``publishers_ms`` of 0 it asks no tracker. Otherwise it may, and raises what that
         raises. Raises :class:`LocalError` or :class:`Damaged` if a file of known signers cannot be
         read.
         """
         found = [*self._signers(record, asked)]
+        if wrong := misdescribed(record, is_stored=is_stored):
+            raise NotTrusted(
+                f"{record.versioned} has {wrong} which its publisher signed. {NOTHING}. A tracker "
+                f"may have changed the record"
+            )
         namespace, clusters = namespace_of(record.name), self._clusters()
         chain = self._chain(namespace, record.publishers_ms, signed_by)
         trusts_cluster = self._own.signer_trust is SignerTrust.CLUSTER

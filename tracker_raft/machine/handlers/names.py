@@ -6,18 +6,19 @@ from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+from tracker_raft.versions import META_SINCE
 
 
 @handler
 def publish(op: ops.Publish, tables: Tables, call: Call) -> Reply:
-    published = tables.registry.publish(op, op.signature, call.key)
+    published = tables.registry.publish(op, op.signature, call.actor)
     tables.origins.forget(op.name)
     return published
 
 
 @handler
 def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
-    published = tables.registry.publish_many(op, call.key)
+    published = tables.registry.publish_many(op, call.actor)
     if tables.origins:
         for name in op.names:
             tables.origins.forget(name)
@@ -74,7 +75,8 @@ def versions(op: ops.Versions, tables: Tables, call: Call) -> Reply:
 def next_versions(op: ops.NextVersions, tables: Tables, call: Call) -> Reply:
     sees = tables.namespaces.view(call.actor)
     shown = [name if sees is None or sees(name) else "" for name in op.names]
-    return {"next": [tables.registry.next_version(name) for name in shown]}
+    found = {"next": [tables.registry.next_version(name) for name in shown]}
+    return {**found, "meta": True} if tables.version >= META_SINCE else found
 
 
 @handler

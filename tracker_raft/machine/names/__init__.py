@@ -2,6 +2,7 @@
 
 * :mod:`.registry` is the table of names. Read it first.
 * :mod:`.record` packs the versions and tags of one name into bytes.
+* :mod:`.about` has the time, the publisher and the metadata of a version.
 * :mod:`.name_index` keeps the names sorted, and :mod:`.content_index` finds those of a content.
 * :mod:`.publishing` runs adjacent publishes of an entry together.
 * :mod:`.history` keeps the newest changes for watches.

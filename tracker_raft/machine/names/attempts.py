@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 import msgpack
 from sortedcontainers import SortedDict, SortedList
 
+from tracker_raft.machine.names.about import about_of
 from tracker_raft.machine.names.record import Version
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
@@ -72,6 +73,8 @@ class Attempt(NamedTuple):
     """The :attr:`order` of that commit; 0: there was none."""
     kept: Kept | None
     """What was asked for this version before the lease."""
+    meta: str = ""
+    """That of the push that staged it last, which :attr:`signature` covers."""
 
     @property
     def versioned(self) -> str:
@@ -84,14 +87,15 @@ class Attempt(NamedTuple):
 
     def as_version(self) -> Version:
         numbers = self.size, self.manifest_bytes, self.piece_bytes
-        return Version(self.version, self.content, *numbers, "", "", self.signature)
+        about = about_of(0, "", self.meta)
+        return Version(self.version, self.content, *numbers, "", "", self.signature, b"", about)
 
     def record(self) -> FileRecord:
         return self.as_version().record(self.name, ())
 
     @property
     def row(self) -> Row:
-        return self.name, self.content, msgpack.packb(self[2:])
+        return self.name, self.content, msgpack.packb(self[2:] if self.meta else self[2:-1])
 
 
 class Attempts:
@@ -178,7 +182,7 @@ def _unpack(name: str, content: bytes, packed: bytes) -> Attempt:
 def _check_attempt(name: str, content: bytes, packed: bytes) -> None:
     one = _unpack(name, content, packed)
     numbers = one.size, one.manifest_bytes, one.piece_bytes
-    Stage(name, content, 1, *numbers, lease_ms=one.lease_ms, signature=one.signature)
+    Stage(name, content, 1, *numbers, lease_ms=one.lease_ms, signature=one.signature, meta=one.meta)
     check_int("version", one.version, 1, VERSION_MAX)
     check_int("step", one.step, min(Step), max(Step))
     row_checks.numbers(one.order, one.won_order, one.until_ms)

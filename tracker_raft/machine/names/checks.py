@@ -9,6 +9,7 @@ from typing import Any
 import msgpack
 
 from tracker_raft.machine.access.accounts import ACCOUNT_BYTES
+from tracker_raft.machine.names.about import check_about
 from tracker_raft.machine.names.record import UNSIGNED
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.protocol.fields import (
@@ -76,8 +77,10 @@ def _version(row: Sequence[Any]) -> None:
     if signature and version_of(check_signature("signature", signature)) != number:
         raise ValueError("a signature of another version")
     is_account = type(account) is bytes and len(account) == ACCOUNT_BYTES
-    if len(more) > 2 or (more and not more[-1]) or (account != b"" and not is_account):
+    if len(more) > 3 or (more and not more[-1]) or (account != b"" and not is_account):
         raise ValueError("a version with an invalid account")
+    if len(more) > 2:
+        check_about(more[2])
     if owner or group:
         check_text("owner", owner, LABEL_BYTES_MAX)
         check_text("group", group, LABEL_BYTES_MAX)
@@ -94,8 +97,10 @@ def check_change(index: int, position: int, name: str, packed: bytes) -> None:
         kind, newest, dropped, *record = rows
         row_checks.numbers(newest, dropped)
         more = record[UNSIGNED:]
-        tag, also_dropped, *signature = more + ["", ()][len(more) :]
-        _version([*record[:UNSIGNED], *signature])
+        tag, also_dropped, *end = more + ["", ()][len(more) :]
+        if len(end) > 1:
+            end.insert(1, b"")  # a change has no account
+        _version([*record[:UNSIGNED], *end])
         if type(kind) is not str or type(tag) is not str:
             raise ValueError("a change with invalid fields")
         row_checks.numbers(*also_dropped)

@@ -15,7 +15,7 @@ Storage ------- A list in log order, trimmed at the old end in batches. Most cha
 names, many in one entry. Up to :data:`RUN_MAX` consecutive ones form a run, which is one item of
 the digest and one row of a snapshot: hashing them one by one would take a fifth of the time of an
 operation. All other changes, and all changes at cluster version 1, are stored alone. A change takes
-about 400 bytes, at most 1.3 KB: 21 MB for all.
+about 400 bytes, and with the longest name and metadata 2.5 KB: 41 MB for all.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ import msgpack
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Compacted
 from tracker_raft.machine.names import record as naming
+from tracker_raft.machine.names.about import about_of
 from tracker_raft.machine.names.checks import check_change
 from tracker_raft.machine.names.record import UNSIGNED, Version
 from tracker_raft.machine.part import StatePart
@@ -45,6 +46,7 @@ from tracker_raft.protocol.changes import (
     Place,
 )
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.meta import meta_text
 
 RawChange = tuple[int, int, str, bytes | tuple[bytes]]
 """Index, position, name, and the packed rest. For a new name the rest is a tuple with the record of
@@ -60,11 +62,13 @@ RUNS_SINCE: Final = 2
 """The cluster version from which on there are runs."""
 LOOKS_MAX: Final = 2_048
 """Changes that one request examines, which takes about 1 ms."""
+READ_BYTES_MAX: Final = 256 * 1024
+"""The size of the packed changes in one reply, so that it fits a frame whatever their metadata."""
 _LUMP: Final = 1_024
 """Dropped changes that are removed from the list at once."""
-_ENDS: Final[tuple[Any, ...]] = ("", (), b"")
-"""What may follow the fields of a record: the tag, the further versions dropped, the signature.
-Those at the end that have these values are left out."""
+_ENDS: Final[tuple[Any, ...]] = ("", (), b"", ())
+"""What may follow the fields of a record: the tag, the further versions dropped, the signature,
+and what the version says about itself. Those at the end that have these values are left out."""
 _place = itemgetter(0, 1)
 
 
@@ -139,7 +143,9 @@ class ChangeHistory(StatePart):
         version of the name."""
         numbers = record.size, record.manifest_bytes, record.piece_bytes
         labels = record.owner, record.group
-        version = Version(record.version, record.content, *numbers, *labels, record.signature)
+        about = about_of(record.published_ms, record.publisher, meta_text(record.meta))
+        fields = *numbers, *labels, record.signature
+        version = Version(record.version, record.content, *fields, about=about)
         self._note(record.name, (kind, newest, 0), version, tag)
 
     def _note(
@@ -163,7 +169,7 @@ class ChangeHistory(StatePart):
         tag: str = "",
         others: Sequence[int] = (),
     ) -> bytes:
-        end: tuple[Any, ...] = (tag, tuple(others), version.signature)
+        end: tuple[Any, ...] = (tag, tuple(others), version.signature, version.about)
         while end and end[-1] == _ENDS[len(end) - 1]:
             end = end[:-1]
         data: bytes = self._pack((*what, *version[:UNSIGNED], *end))
@@ -279,13 +285,16 @@ class ChangeHistory(StatePart):
                 oldest=oldest,
             )
         found: list[RawChange] = []
+        size = 0
         for looked, change in enumerate(self.since(place)):
             if looked == LOOKS_MAX:
                 return found, change[:2]
             if change[2].startswith(prefix) and (sees is None or sees(change[2])):
-                if len(found) == limit:
+                if len(found) == limit or size > READ_BYTES_MAX:
                     return found, change[:2]
                 found.append(change)
+                rest = change[3]
+                size += len(rest if isinstance(rest, bytes) else rest[0])
         return found, None
 
     # -- snapshot ---------------------------------------------------------------------------------
@@ -334,6 +343,8 @@ def unpack(kept: RawChange) -> Change:
         return Change(index, position, PUBLISHED, first, first.version, 0)
     fields: tuple[Any, ...] = msgpack.unpackb(rest, use_list=False)
     kind, newest, dropped, *more = fields
-    tag, others, signature = [*more[UNSIGNED:], *_ENDS[len(more) - UNSIGNED :]]
-    record: list[Any] = [*more[:UNSIGNED], (), 0, signature]
-    return Change(index, position, kind, FileRecord(name, *record), newest, dropped, tag, others)
+    tag, others, signature, about = [*more[UNSIGNED:], *_ENDS[len(more) - UNSIGNED :]]
+    version: list[Any] = [*more[:UNSIGNED], signature, b"", about]
+    return Change(
+        index, position, kind, Version(*version).record(name, ()), newest, dropped, tag, others
+    )

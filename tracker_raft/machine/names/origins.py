@@ -33,6 +33,7 @@ from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.entries import LoggedOperation
 from tracker_raft.protocol.fields import CONTENT_ID_BYTES, check_name, check_text
 from tracker_raft.protocol.hashed_files import hashed_draft, hashed_name
+from tracker_raft.protocol.meta import meta_of_text
 from tracker_raft.protocol.origins import (
     READERS,
     REASON_BYTES_MAX,
@@ -85,6 +86,11 @@ class OriginRow(NamedTuple):
     part_pieces: int = 1
     in_order: bool = False
     """One peer reads all parts in order."""
+    meta: str = ""
+
+    @property
+    def row(self) -> Row:
+        return self if self.meta else self[:-1]
 
     @property
     def parts(self) -> int:
@@ -188,13 +194,21 @@ class OriginTable(StatePart):
         """``published``: whether the name has a version. Raises :class:`Conflict` or
         :class:`LimitReached`."""
         name = wanted.name
-        new = OriginRow(name, wanted.url, wanted.sha256, wanted.readers, wanted.bytes_s, now_ms)
+        new = OriginRow(
+            name,
+            wanted.url,
+            wanted.sha256,
+            wanted.readers,
+            wanted.bytes_s,
+            now_ms,
+            meta=wanted.meta,
+        )
         if published:
             raise Conflict(
                 f"{name!r} is published; nothing was bound. Remove it first, or bind another name"
             )
         if (known := self._bound.get(name)) is not None:
-            if known.origin[:5] == new[:5]:
+            if known.origin[:5] == new[:5] and new.meta in ("", known.origin.meta):
                 return {"created": False}
             raise Conflict(
                 f"{name!r} is bound to {known.origin.url}, or with other settings; nothing was "
@@ -393,7 +407,7 @@ class OriginTable(StatePart):
         if bound is None:
             bound = self._bound[origin.name] = _Bound(origin)
         before, bound.origin = bound.origin, origin
-        self._digest.add("origin", *origin)
+        self._digest.add("origin", *origin.row)
         if origin.draft:
             if before is origin or (before.draft, before.used_ms) != (origin.draft, origin.used_ms):
                 heapq.heappush(self._used, (origin.used_ms, origin.name))
@@ -406,7 +420,7 @@ class OriginTable(StatePart):
 
     def _take_out(self, name: str) -> None:
         origin = self._bound[name].origin
-        self._digest.remove("origin", *origin)
+        self._digest.remove("origin", *origin.row)
         if origin.url:
             self._pieces -= origin.pieces
         else:
@@ -483,8 +497,10 @@ class OriginTable(StatePart):
         return sorted(found for found in self._bound if name is None or found > name)
 
     def _shown(self, bound: _Bound) -> dict[str, Any]:
-        hidden = ("used_ms", "fence", "revision")
+        hidden = ("used_ms", "fence", "revision", "meta")
         row = {key: value for key, value in bound.origin._asdict().items() if key not in hidden}
+        if bound.origin.meta:
+            row["meta"] = dict(meta_of_text(bound.origin.meta))
         return {**row, "known": bound.known}
 
     # -- snapshot ---------------------------------------------------------------------------------
@@ -501,7 +517,7 @@ class OriginTable(StatePart):
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._names_after(name):
-            yield found, self._bound[found].origin
+            yield found, self._bound[found].origin.row
 
     def _parts_after(self, key: tuple[str, int] | None) -> Iterator[tuple[Any, Row | None]]:
         """A placeholder precedes the parts of each origin, because most have none."""
@@ -540,8 +556,11 @@ def _check_origin(
     draft: bytes,
     *described: Any,
 ) -> None:
+    meta = ""
+    if len(described) == 6 and url != "" and described[-1] != "":
+        described, meta = described[:-1], described[-1]
     if url != "":
-        BindOrigin(name, url, sha256, readers, bytes_s)
+        BindOrigin(name, url, sha256, readers, bytes_s, meta)
     elif (sha256, readers, bytes_s) != (b"", READERS, 0) or not draft:
         raise ValueError(f"{check_name(name)!r} has neither a URL nor a hash")
     row_checks.numbers(used_ms, fence, revision)
@@ -564,4 +583,5 @@ def _check_origin_part(
 
 def _bindings(rows: Iterable[Row]) -> Iterator[Row]:
     """Rows of ``origins`` without what was read so far, and without hashed ones."""
-    return (row[:6] for row in rows if row[1])
+    found = (OriginRow(*row) for row in rows if row[1])
+    return (OriginRow(*one[:6], meta=one.meta).row for one in found)

@@ -79,7 +79,11 @@ def run_together(
         return None
     labels = [""] * len(names), [""] * len(names)
     end = signatures or [[b""] * len(names)]
-    files: list[NewName] = [*zip(names, *fields, *labels, *end, strict=True)]
+    if accounts:
+        abouts = [registry.about(sessions.actor(number)) for number in numbers]
+    else:
+        abouts = [registry.about(None)] * len(names)
+    files: list[NewName] = [*zip(names, *fields, *labels, *end, abouts, strict=True)]
     replies = sessions.recall_many(numbers, seqs, lows, now_ms, bodies)
     columns: list[Any] = [homes, range(first, first + len(names)), numbers, seqs, files]
     columns += accounts or [None] * len(names), names, *fields, *signatures
@@ -89,7 +93,8 @@ def run_together(
     homes, positions, numbers, seqs, bound, publishers, *columns = columns
     none = [""] * len(bound)
     columns[_LABELS:_LABELS] = none, none
-    registry.bind(homes, columns, positions, publishers if accounts else ())
+    abouts = [file[-1] for file in bound] if registry.wall_ms else []
+    registry.bind(homes, columns, positions, publishers if accounts else (), abouts)
     sessions.record_bound(numbers, seqs, bound, positions)
     return [reply or file for reply, file in zip(replies, files, strict=True)]
 
@@ -107,10 +112,11 @@ def _run_alone(
     number, seq, low, body = operation
     _, name, content, size, manifest_bytes, piece_bytes, *more = body
     signature = more[0] if more else b""
-    file: NewName = (name, content, size, manifest_bytes, piece_bytes, "", "", signature)
+    about = registry.about(sessions.actor(number))
+    file: NewName = (name, content, size, manifest_bytes, piece_bytes, "", "", signature, about)
     if more and not are_for_first_versions(more):
         return None
-    if not is_plain((*file[:-1], False)) or not registry.is_free(name):
+    if not is_plain((*file[:-2], False)) or not registry.is_free(name):
         return None
     account = sessions.account(number)
     if account is not None and not registry.accounts.has_room(account, size):

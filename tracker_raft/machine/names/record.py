@@ -10,6 +10,8 @@ Rules
   is a pair (tag, signature), sorted by tag; an empty tag means the newest version.
 * A version that a key published has its account (:mod:`~machine.access.accounts`) after the
   signature, which is then there also if it is empty.
+* From cluster version 7 on, what a version says about itself (:mod:`~machine.names.about`) follows
+  the account in the same way.
 * A tag always refers to a kept version. Removing a version removes its tags, and versions with a
   tag are never dropped automatically.
 """
@@ -22,6 +24,8 @@ from typing import Any, Final, NamedTuple
 import msgpack
 
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, Outdated
+from tracker_raft.machine.names import about as described
+from tracker_raft.machine.names.about import About, meta_in
 from tracker_raft.protocol.commands import FileRecord, NewFile, Publish, Tag, Untag
 from tracker_raft.protocol.signatures import time_of, version_of
 
@@ -35,20 +39,26 @@ ACCOUNT_AT: Final = 8
 """The place of the account among them."""
 
 
-NewName = tuple[str, bytes, int, int, int, str, str, bytes]
+NewName = tuple[str, bytes, int, int, int, str, str, bytes, About]
 """The fields of the publish of a new name, without ``replace``."""
 
 
-def fields_of(wanted: Publish | NewFile, signature: bytes) -> NewName:
+def fields_of(wanted: Publish | NewFile, signature: bytes, about: About) -> NewName:
     numbers = wanted.size, wanted.manifest_bytes, wanted.piece_bytes
-    return (wanted.name, wanted.content, *numbers, wanted.owner, wanted.group, signature)
+    return (wanted.name, wanted.content, *numbers, wanted.owner, wanted.group, signature, about)
+
+
+def meta_of(wanted: Publish | NewFile) -> str:
+    """The metadata of a publish as text."""
+    return wanted.meta if isinstance(wanted, Publish) else ""
 
 
 def bound(file: NewName) -> dict[str, Any]:
     """The ``ok`` map of the reply to a publish of the new name ``file``."""
-    name, content, size, manifest_bytes, piece_bytes, owner, group, signature = file
+    name, content, size, manifest_bytes, piece_bytes, owner, group, signature, about = file
     numbers = size, manifest_bytes, piece_bytes
-    return {"file": _to_wire(name, 1, content, *numbers, owner, group, signature), "created": True}
+    record = _to_wire(name, 1, content, *numbers, owner, group, signature, b"", about)
+    return {"file": record, "created": True}
 
 
 class Version(NamedTuple):
@@ -65,19 +75,40 @@ class Version(NamedTuple):
     signature: bytes = b""
     account: bytes = b""
     """Of the key that published it; empty: it had none."""
+    about: About = ()
+
+    @classmethod
+    def of(cls, number: int, file: NewName, account: bytes) -> Version:
+        return cls(number, *file[1:8], account, file[8])
+
+    def holds(self, content: bytes, meta: str) -> bool:
+        """Whether publishing these would only repeat this version. Empty metadata fits any."""
+        return self.content == content and meta in ("", meta_in(self.about))
+
+    def is_repeated_by(self, wanted: Publish | NewFile) -> bool:
+        meta = meta_of(wanted)
+        if isinstance(wanted, Publish) and wanted.clear_meta and meta != meta_in(self.about):
+            return False
+        return self.holds(wanted.content, meta)
 
     def record(self, name: str, tags: Tags, pointer: bytes = b"") -> FileRecord:
         fields: list[Any] = [*self[:UNSIGNED], tags, 0, self.signature, pointer]
+        if self.about:
+            fields += (), 0, *described.shown(self.about, self.signature)
         return FileRecord(name, *fields)
 
     @property
     def row(self) -> tuple[Any, ...]:
         """As packed."""
-        return row_of(self[:UNSIGNED], self.signature, self.account)
+        return row_of(self[:UNSIGNED], self.signature, self.account, self.about)
 
 
-def row_of(fields: tuple[Any, ...], signature: bytes, account: bytes) -> tuple[Any, ...]:
+def row_of(
+    fields: tuple[Any, ...], signature: bytes, account: bytes, about: About = ()
+) -> tuple[Any, ...]:
     """A version as packed. ``fields``: the others."""
+    if about:
+        return (*fields, signature, account, about)
     if account:
         return (*fields, signature, account)
     return (*fields, signature) if signature else fields
@@ -160,6 +191,7 @@ def _to_wire(
     group: str,
     signature: bytes = b"",
     account: bytes = b"",  # not for clients
+    about: About = (),
 ) -> dict[str, Any]:
     record = {
         "name": name,
@@ -173,6 +205,8 @@ def _to_wire(
     }
     if signature:
         record["signature"] = signature
+    if about:
+        record |= described.to_wire(about, signature)
     return record
 
 

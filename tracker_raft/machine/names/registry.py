@@ -6,7 +6,8 @@ Rules
   is never reused while the name exists. Removing the last version removes the name.
 * A new version drops the oldest one without a tag, once there are too many. If the retention policy
   sets a lower number, it drops all older versions without a tag. It spares those that hosts run.
-* Publishing the newest content again changes nothing. Other content needs ``replace``.
+* Publishing the newest content again changes nothing, unless it comes with other metadata. That,
+  like other content, makes the next version and needs ``replace``.
 * The content id determines size, manifest length and piece length. A publish with the same id and
   other values is refused.
 * A push reserves its number (:mod:`~machine.pushes`), so numbers can have gaps.
@@ -35,6 +36,8 @@ from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.names import record as naming
+from tracker_raft.machine.names.about import About, about_of, meta_in
+from tracker_raft.machine.names.about import to_wire as about_to_wire
 from tracker_raft.machine.names.attempts import Attempts
 from tracker_raft.machine.names.checks import check_files
 from tracker_raft.machine.names.content_index import ContentIndex
@@ -109,6 +112,8 @@ class Registry(StatePart):
     ) -> None:
         self.versions = 0
         """Versions of all names together."""
+        self.wall_ms = 0
+        """The Unix time of the current entry; 0: new versions record no time or publisher."""
         self.spared: Callable[[str], Collection[int]] = lambda name: ()
         """The versions of a name that only an explicit removal may take away."""
         self._limits = limits
@@ -130,31 +135,41 @@ class Registry(StatePart):
 
     # -- writes -----------------------------------------------------------------------------------
 
-    def publish(self, wanted: Publish | NewFile, signature: bytes, key: str = "") -> dict[str, Any]:
-        """``key``: of the publisher; empty: it has none. Raises :class:`Conflict`,
+    def publish(
+        self, wanted: Publish | NewFile, signature: bytes, actor: Actor | None = None
+    ) -> dict[str, Any]:
+        """``actor`` is the publisher, if the cluster has an identity. Raises :class:`Conflict`,
         :class:`LimitReached` or :class:`BadRequest`."""
-        account = self.accounts.of(key)
+        account = self._account_of(actor)
+        file = naming.fields_of(wanted, signature, self.about(actor, naming.meta_of(wanted)))
         if wanted.name not in self._files:
             self.accounts.require(account, 1, wanted.size)
             if wanted.name not in self.attempts:
-                return self._bind(wanted, signature, account)
+                return self._bind(file, signature, account)
             naming.require_next(wanted.name, signature, self._reserved(wanted.name))
             self._require_name(wanted.name)
-            fields = naming.fields_of(wanted, signature)[1:]
-            first = Version(self.next_version(wanted.name)[0], *fields, account.id)
+            first = Version.of(self.next_version(wanted.name)[0], file, account.id)
             self._add(wanted.name, first)
             return {"file": first.record(wanted.name, ()).to_wire(), "created": True}
         history = self._check_bound(wanted, signature)
         newest = history.kept[-1]
-        if newest.content != wanted.content:
+        is_repeat = newest.is_repeated_by(wanted)
+        if not is_repeat:
             self.accounts.require(account, newest.account != account.id, wanted.size)
         self._unseeded.forget(wanted.content)  # the publisher is about to serve it
-        if newest.content == wanted.content:
+        if is_repeat:
             return {"file": newest.record(wanted.name, history.tags).to_wire(), "created": False}
-        version = Version(history.highest + 1, *naming.fields_of(wanted, signature)[1:], account.id)
+        version = Version.of(history.highest + 1, file, account.id)
         stay = versions_to_keep(wanted.name, history, *self._kept_max(), self.spared(wanted.name))
         self._replace(wanted.name, history, version.version, [*stay, version])
         return {"file": version.record(wanted.name, history.tags).to_wire(), "created": True}
+
+    def about(self, actor: Actor | None, meta: str = "") -> About:
+        """What a version says about itself that ``actor`` publishes now."""
+        return about_of(self.wall_ms, "" if actor is None else actor.name, meta)
+
+    def _account_of(self, actor: Actor | None) -> Account:
+        return self.accounts.of("" if actor is None else actor.key)
 
     def _kept_max(self) -> tuple[int, int]:
         return self._limits.versions_per_name_max, self._settings.versions_kept
@@ -165,23 +180,26 @@ class Registry(StatePart):
         newest = history.kept[-1]
         if newest.content == wanted.content:
             naming.require_same(newest, wanted)
+            if newest.is_repeated_by(wanted):
+                return history
+            if not wanted.replace:
+                raise Conflict(
+                    f"{wanted.name!r} has these files as version {newest.version}, with other "
+                    f"metadata; nothing was changed. Publish with replace to make the next version"
+                )
         elif not wanted.replace:
             raise Conflict(
                 f"{wanted.name!r} is bound to content {newest.content.hex()} as version "
                 f"{newest.version}, not to {wanted.content.hex()}; nothing was changed. "
                 f"Publish with replace to make it the next version"
             )
-        else:
-            naming.require_next(wanted.name, signature, history)
-            versions_to_keep(wanted.name, history, *self._kept_max(), self.spared(wanted.name))
+        naming.require_next(wanted.name, signature, history)
+        versions_to_keep(wanted.name, history, *self._kept_max(), self.spared(wanted.name))
         return history
 
-    def _bind(
-        self, wanted: Publish | NewFile, signature: bytes, account: Account
-    ) -> dict[str, Any]:
-        file = naming.fields_of(wanted, signature)
-        naming.require_next(wanted.name, signature, VersionHistory())
-        self._require_name(wanted.name)
+    def _bind(self, file: NewName, signature: bytes, account: Account) -> dict[str, Any]:
+        naming.require_next(file[0], signature, VersionHistory())
+        self._require_name(file[0])
         self.bind_one(file, self._changes.place[1], account)
         return bound(file)
 
@@ -193,7 +211,7 @@ class Registry(StatePart):
 
     def require_room(self, name: str, version: int, size: int, actor: Actor | None) -> None:
         """Raises :class:`LimitReached` unless ``actor`` can add this version."""
-        history, account = self.history(name), self.accounts.of(actor.key if actor else "")
+        history, account = self.history(name), self._account_of(actor)
         if not history.kept:
             self._require_name(name)
         newest = history.kept[-1] if history.kept else None
@@ -211,12 +229,15 @@ class Registry(StatePart):
                 f"nothing was published. Remove some with 'p2p-cluster untag', or give fewer"
             )
 
-    def release(self, name: str, version: Version | None, tags: Sequence[Tag], key: str) -> None:
+    def release(
+        self, name: str, version: Version | None, tags: Sequence[Tag], actor: Actor | None
+    ) -> None:
         """Add a staged version and move tags, which the caller has checked. Each change has a log
         position of its own."""
         index, position = self._changes.place
         if version is not None:
-            self._add(name, version._replace(account=self.accounts.of(key).id))
+            about = self.about(actor, meta_in(version.about))
+            self._add(name, version._replace(account=self._account_of(actor).id, about=about))
         for at, tag in enumerate(tags, position + 1):
             self._changes.place = index, at
             self.tag(tag)
@@ -271,7 +292,7 @@ class Registry(StatePart):
         if account is not None and id:
             account.names += 1
             account.size += file[2]
-        row = row_of(file[1:-1], file[-1], id)
+        row = row_of(file[1:-2], file[-2], id, file[-1])
         packed = self._files[name] = self._pack((1, ((1, *row),)))
         self._digest.add("file", name, packed)
         self._names.add(name)
@@ -288,22 +309,27 @@ class Registry(StatePart):
         columns: Sequence[Any],
         positions: Iterable[int],
         accounts: Sequence[Account] = (),
+        abouts: Sequence[About] = (),
     ) -> None:
         """Bind new names that have :meth:`homes`.
 
         This is the most frequent change, so each step handles all names at once. ``columns``: the
         names and the other fields of :data:`~machine.names.record.NewName`, one sequence per
         field, without that of the signatures if there are none; ``positions``: of the changes in
-        the current entry; ``accounts``: of the publishers, if the cluster has an identity.
+        the current entry; ``accounts``: of the publishers, if the cluster has an identity;
+        ``abouts``: the last field of each name, unless it is empty for all.
         """
         names, contents, *others = columns
         if accounts:
             self.accounts.publish(accounts, others[0])
+        if accounts or abouts:
             if len(columns) == UNSIGNED:
                 others.append(repeat(b""))
-            others.append([one.id for one in accounts])
+            others.append([one.id for one in accounts] or repeat(b""))
+        if abouts:
+            others.append(abouts)
         rows: Iterable[tuple[Any, ...]] = zip(repeat(1), contents, *others)
-        if self.accounts.nobody in accounts:  # some have no certificate
+        if not abouts and self.accounts.nobody in accounts:  # some have no certificate
             rows = (row_of(row[:UNSIGNED], *row[UNSIGNED:]) for row in rows)
         packed = [*map(self._pack, zip(repeat(1), zip(rows)))]
         set_each(homes, names, packed)
@@ -317,15 +343,16 @@ class Registry(StatePart):
         self._count += len(names)
         self.versions += len(names)
 
-    def publish_many(self, wanted: PublishMany, key: str = "") -> dict[str, Any]:
+    def publish_many(self, wanted: PublishMany, actor: Actor | None = None) -> dict[str, Any]:
         """Publish all files or none. Raises as :meth:`publish`, with the position of the file.
 
         Each change has a log position of its own.
         """
         count = len(wanted.names)
         index, position = self._changes.place
-        homes = self.homes(wanted.names)
-        signatures = wanted.whole_signatures
+        homes = None if wanted.meta else self.homes(wanted.names)
+        signatures, about = wanted.whole_signatures, self.about(actor)
+        described = about_to_wire(about, wanted.signer)
         if signatures and not are_for_first_versions(signatures):
             homes = None
         if homes is not None:
@@ -333,23 +360,29 @@ class Registry(StatePart):
             labels = wanted.owners or repeat("", count), wanted.groups or repeat("", count)
             signed = (signatures,) if signatures else ()
             columns = wanted.names, wanted.content_ids, *numbers, *labels, *signed
-            account = self.accounts.of(key)
+            account = self._account_of(actor)
             self.accounts.require(account, count, sum(wanted.sizes))
-            accounts = [account] * count if key else []
-            self.bind(homes, columns, range(position, position + count), accounts)
-            return {"versions": [1] * count, "unchanged": []}
-        files = [*zip(wanted.files(), signatures or repeat(b""), strict=False)]
-        self._check_many(files, key)
+            accounts = [account] * count if account.id else []
+            abouts = [about] * count if about else []
+            self.bind(homes, columns, range(position, position + count), accounts, abouts)
+            return {"versions": [1] * count, "unchanged": [], **described}
+        each = (
+            Publish(*file, meta=wanted.meta) if wanted.meta else file for file in wanted.files()
+        )
+        files = [*zip(each, signatures or repeat(b""), strict=False)]
+        self._check_many(files, actor)
         versions, unchanged = [], []
         for at, file in enumerate(files):
             self._changes.place = index, position + at
-            done = self.publish(*file, key)
+            done = self.publish(*file, actor)
             versions.append(done["file"]["version"])
             if not done["created"]:
                 unchanged.append(at)
-        return {"versions": versions, "unchanged": unchanged}
+        return {"versions": versions, "unchanged": unchanged, **described}
 
-    def _check_many(self, files: Sequence[tuple[NewFile, bytes]], key: str) -> None:
+    def _check_many(
+        self, files: Sequence[tuple[Publish | NewFile, bytes]], actor: Actor | None
+    ) -> None:
         """Raises if one of ``files``, each with its signature, cannot be published."""
         new = sum(file.name not in self._files for file, _ in files)
         if self._count + new > self._limits.files_max:
@@ -357,12 +390,12 @@ class Registry(StatePart):
                 f"{self._count} names and {new} more, limit {self._limits.files_max}; none was "
                 f"published"
             )
-        account, names, size = self.accounts.of(key), new, sum(file.size for file, _ in files)
+        account, names, size = self._account_of(actor), new, sum(file.size for file, _ in files)
         for at, (file, signature) in enumerate(files):
             try:
                 if file.name in self._files:
                     newest = self._check_bound(file, signature).kept[-1]
-                    if newest.content == file.content:
+                    if newest.is_repeated_by(file):
                         size -= file.size
                     else:
                         names += newest.account != account.id
@@ -651,7 +684,7 @@ class Registry(StatePart):
             versions = msgpack.unpackb(packed)[1]
             self.versions += len(versions)
             for row in versions:
-                if len(row) > ACCOUNT_AT:
+                if len(row) > ACCOUNT_AT and row[ACCOUNT_AT]:
                     self.accounts.charge(row[ACCOUNT_AT], row is versions[-1], row[2])
             for content in dict.fromkeys(row[1] for row in versions):
                 self._contents.add(content, name)

@@ -66,6 +66,7 @@ from tracker_raft.protocol.rollouts import Preheat, SkipHost
 REVISION_BYTES: Final = 8
 ASSIGNMENTS_BYTES_MAX: Final = 900_000
 """Last good versions, and kept ones that have failed, are assigned up to this size of the reply."""
+_ABOUT: Final = ("published_ms", "publisher", "meta")
 
 
 class PlacementRow(NamedTuple):
@@ -488,7 +489,7 @@ class PlacementTable(TimedPart):
                 found.append({"name": name})
         if (holder := self.copies.holders.get(peer)) is None:
             versions = [(one["name"], *_version_of(one.get("file"))) for one in found]
-            return {"revision": _revision(versions), "assignments": found}
+            return {"revision": _revision(versions), "assignments": _fitted(found)}
         found = [self._with_turn(one, peer) for one in found]
         assigned = {one["name"] for one in found}
         held = [
@@ -497,6 +498,8 @@ class PlacementTable(TimedPart):
             if name not in assigned and self._sees(agent, name)
         ]
         kept, failed = (self._kept(agent, names) for names in self.copies.to_fetch(agent))
+        fitted = _fitted([*found, *kept])
+        found, kept = fitted[: len(found)], fitted[len(found) :]
         self._add_fallbacks(found, peer, beside=[held, kept])
         if failed:
             left = ASSIGNMENTS_BYTES_MAX - len(msgpack.packb([found, held, kept]))
@@ -701,6 +704,21 @@ def _version_of(file: dict[str, Any] | None) -> tuple[int, bytes]:
 def _signed(file: dict[str, Any] | None) -> dict[str, Any] | None:
     """All that an agent verifies of a record. Without the tags, all assignments fit a frame."""
     return None if file is None else {key: value for key, value in file.items() if key != "tags"}
+
+
+def _fitted(assignments: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """The assignments, within :data:`ASSIGNMENTS_BYTES_MAX` as far as metadata is to blame. The
+    last ones then lack what their versions say about themselves, and the agent looks that up."""
+    excess = len(msgpack.packb(assignments)) - ASSIGNMENTS_BYTES_MAX
+    fitted = [*assignments]
+    for at, one in reversed([*enumerate(assignments)]):
+        if excess <= 0:
+            break
+        if any(key in one.get("file", ()) for key in _ABOUT):
+            file = {key: value for key, value in one["file"].items() if key not in _ABOUT}
+            fitted[at] = {**one, "file": file, "short": True}
+            excess -= len(msgpack.packb(one)) - len(msgpack.packb(fitted[at]))
+    return fitted
 
 
 def _revision(of: object) -> str:

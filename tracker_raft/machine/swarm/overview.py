@@ -11,6 +11,7 @@ from typing import Any, Final
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.swarm.swarm_table import SwarmSize, SwarmTable
 from tracker_raft.protocol.commands import Peers
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.structs import dataclass
 
 PEERS_MAX: Final = 100
@@ -48,6 +49,7 @@ class NamedSwarm:
     """Peers that do not."""
     is_partial: bool
     """Only some of the peers were examined for these."""
+    record: FileRecord
 
 
 class Overview:
@@ -116,4 +118,5 @@ class Overview:
             tuple(one for one in holders if one.has == newest.version),
             tuple(one for one in holders if one.has != newest.version),
             is_partial=left <= 0,
+            record=newest.record(name, ()),
         )

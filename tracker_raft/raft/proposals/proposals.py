@@ -7,6 +7,7 @@ The facade of this package. A leader proposes what waits, a follower forwards it
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from functools import partial
 
 from tracker_raft.config import NodeConfig
@@ -39,6 +40,7 @@ class Proposals:
         transfer: LeadershipTransfer,
         steps: StepScheduler,
         boundary: Boundary,
+        wall_ms: Callable[[], int] = int,
     ) -> None:
         timing = config.timing
         self.queue = ProposalQueue(
@@ -55,7 +57,7 @@ class Proposals:
         )
         self.answer_reads = self.reads.wake  # bound here: one call less in each step
         self._proposer = Proposer(
-            engine, self.queue, host, links, timing.together_bytes, steps.time
+            engine, self.queue, host, links, timing.together_bytes, steps.time, wall_ms
         )
         self._barrier = self.reads.barrier
         self._engine = engine

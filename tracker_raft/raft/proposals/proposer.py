@@ -16,7 +16,7 @@ from tracker_raft.raft.proposals.pending import At, Reply
 from tracker_raft.raft.proposals.queue import Batch, ProposalQueue
 from tracker_raft.raft.proposals.write_log import SLOW_S
 from tracker_raft.support.histogram import Histogram
-from tracker_raft.versions import NEWEST, RAISE_VERSION
+from tracker_raft.versions import META_SINCE, NEWEST, RAISE_VERSION
 
 log = logging.getLogger(__name__)
 
@@ -40,7 +40,8 @@ def packed(outcome: Outcome) -> Reply:
 
 
 class Proposer:
-    """Proposes what waits in ``queue``. Used only while this node leads."""
+    """Proposes what waits in ``queue``. Used only while this node leads. ``wall_ms`` gives the
+    Unix time that dates new versions, or 0."""
 
     def __init__(
         self,
@@ -50,7 +51,9 @@ class Proposer:
         links: Links,
         together_bytes: int,
         time: Callable[[], float],
+        wall_ms: Callable[[], int] = int,
     ) -> None:
+        self._wall_ms = wall_ms
         self._engine = engine
         self._time = time
         self._queue = queue
@@ -94,11 +97,12 @@ class Proposer:
         stamp_ms = self._clock.stamp_ms(now_s)
         self.gathered_s = now_s + GATHER_S
         version = self._host.machine.version
+        wall_ms = self._wall_ms() if version >= META_SINCE else 0
         while batch := self._queue.take(self._together_bytes, version):
             number = self._queue.proposed(batch)
             self._under_way[number] = now_s, batch
             count = sum(pending.count for pending in batch)
-            entry = pack_entry(stamp_ms, [pending.packed for pending in batch], count)
+            entry = pack_entry(stamp_ms, [pending.packed for pending in batch], count, wall_ms)
             self._engine.propose(entry, partial(self._settled, number))
         if version < NEWEST and not self._raising:
             self._raise_version(version, stamp_ms)

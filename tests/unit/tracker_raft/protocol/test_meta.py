@@ -98,7 +98,7 @@ def test_a_record_cannot_change_and_survives_copies():
     record = FileRecord.from_wire(WIRE)
     with pytest.raises(TypeError, match="cannot change"):
         record.meta["step"] = "121"
-    assert {record} == {pickle.loads(pickle.dumps(record)), copy.deepcopy(record)}
+    assert {record} == {pickle.loads(pickle.dumps(record)), copy.deepcopy(record)}  # noqa: S301
     assert record.to_wire() == WIRE
     assert record.published_at == datetime(2023, 11, 14, 22, 13, 20, 123_000, UTC)
     assert repr(record) == "<FileRecord m/a@v2 fefefefefefefefe 9 bytes {'step': '120'}>"

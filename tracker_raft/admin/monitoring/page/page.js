@@ -2,7 +2,7 @@
 
 import { fill, part, repeat, shown } from "./dom.js";
 import { Live } from "./live.js";
-import { count, duration, holders, mark, progress, rollout, running, size, terms, versions } from "./words.js";
+import { count, duration, holders, mark, progress, publication, rollout, running, size, terms, versions } from "./words.js";
 
 const SECONDS = 120; // drawn
 const EVENTS = 50; // of the trackers and the audit trail; those of rollouts come on top
@@ -165,8 +165,11 @@ function drawSwarm(row, swarm) {
     size: size(swarm.bytes),
     who: holders(swarm),
     content: swarm.content,
+    about: publication(swarm),
     more: swarm.lacking_more ? "and others" : "",
   });
+  repeat(part(row, "meta"), "line", Object.entries(swarm.meta ?? {}), ([key]) => key, (line, [key, value]) =>
+    fill(line, { text: `${key}=${value}` }));
   const peers = [...swarm.seeding, ...swarm.lacking];
   const state = (peer) => (peer.has === swarm.version ? "has" : peer.fetches ? "gets" : "old");
   const dots = peers.map((peer) => {

@@ -21,6 +21,13 @@ export function count(number, one, several = `${one}s`) {
   return `${number.toLocaleString("en")} ${number === 1 ? one : several}`;
 }
 
+/** "Published 2025-03-01 12:00:05 UTC by alice"; empty for a version that does not say. */
+export function publication({ published_ms: ms, publisher }) {
+  if (!ms) return "";
+  const time = new Date(ms).toISOString().slice(0, 19).replace("T", " ");
+  return `Published ${time} UTC${publisher ? ` by ${publisher}` : ""}`;
+}
+
 /** The hosts of a placement: "8 of 12 hosts ready, 1 failed, 3 fetching at 1.2 GB/s". */
 export function rollout(placement) {
   const { version, bound, has, failed, gone, switching = 0, queued = 0, rate_bytes_s: rate } = placement;

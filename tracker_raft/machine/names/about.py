@@ -1,0 +1,67 @@
+"""What a version says about itself: its time, its publisher and its metadata. Pure.
+
+A version stores them as one field, ``(wall_ms, publisher)`` or ``(wall_ms, publisher, meta)``.
+Versions from before cluster version 7 lack that field. ``wall_ms`` is from the leader's clock, and
+0 in a staged version. Clients get the time of the signature instead if there is one, because they
+can verify that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from tracker_raft.protocol.fields import LABEL_BYTES_MAX, check_int, check_text
+from tracker_raft.protocol.meta import (
+    NO_META,
+    Metadata,
+    check_meta_text,
+    meta_of_text,
+)
+from tracker_raft.protocol.records import PUBLISHED_MS_MAX
+from tracker_raft.protocol.signatures import time_of
+from tracker_raft.protocol.staging import STAGED_AT_MS
+
+About = Sequence[Any]
+
+
+def about_of(wall_ms: int, publisher: str, meta: str = "") -> About:
+    if meta:
+        return wall_ms, publisher, meta
+    return (wall_ms, publisher) if wall_ms else ()
+
+
+def meta_in(about: About) -> str:
+    """Return the metadata as text."""
+    return about[2] if len(about) > 2 else ""
+
+
+def shown(about: About, signature: bytes) -> tuple[int, str, Metadata]:
+    """Return ``published_ms``, ``publisher`` and ``meta`` of a record."""
+    if not about:
+        return 0, "", NO_META
+    time_ms = about[0]
+    if time_ms and (signed_ms := time_of(signature)) > STAGED_AT_MS:
+        time_ms = min(signed_ms, PUBLISHED_MS_MAX)
+    return time_ms, about[1], meta_of_text(meta_in(about))
+
+
+def to_wire(about: About, signature: bytes) -> dict[str, Any]:
+    """Return the same as :meth:`FileRecord.to_wire` has them."""
+    time_ms, publisher, meta = shown(about, signature)
+    found: dict[str, Any] = {"published_ms": time_ms} if time_ms else {}
+    if publisher:
+        found["publisher"] = publisher
+    if meta:
+        found["meta"] = dict(meta)
+    return found
+
+
+def check_about(about: About) -> None:
+    """Raise :class:`BadRequest` or ``ValueError`` for an invalid field in a snapshot."""
+    wall_ms, publisher, *_ = about
+    check_int("the time of a version", wall_ms, 0, PUBLISHED_MS_MAX)
+    check_text("publisher", publisher, LABEL_BYTES_MAX)
+    check_meta_text(meta := meta_in(about))
+    if tuple(about) != about_of(wall_ms, publisher, meta):
+        raise ValueError("a version with an invalid description")
