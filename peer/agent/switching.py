@@ -159,7 +159,8 @@ def goes_back(name: Name) -> bool:
     wanted, entry = name.wanted, name.entry or Entry(name.reference)
     if wanted is None or not name.turn.paced:
         return False
-    if name.turn.back or (entry.good is not None and entry.good.content == wanted.content):
+    good = entry.good
+    if name.turn.back or (good and (good.content, good.meta) == (wanted.content, wanted.meta)):
         return True
     loading = entry.target.version if entry.target and entry.phase is Phase.SWITCHING else 0
     return wanted.version < (loading or name.running.version)

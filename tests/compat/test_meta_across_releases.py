@@ -17,6 +17,16 @@ COMMAND = """
 echo "$P2P_SWITCH_VERSION|$P2P_SWITCH_META_STEP|$P2P_SWITCH_META_NOTE" >>"$HOME/$1.out"
 [ "$P2P_SWITCH_META_STEP" != broken ]
 """
+OFFLINE = f"""
+import json, os, pathlib, sys
+os.environ["P2P_STORE"] = os.path.abspath(sys.argv[1])
+import peer
+from peer.store.local.bindings import Bindings
+text = peer.path("{TAGGED}", offline=True).read_text()
+stored = Bindings(pathlib.Path(sys.argv[1])).all()
+record = next(one.record for one in stored if one.reference == "{TAGGED}")
+print(json.dumps([text, record.version, record.meta]))
+"""
 
 
 @pytest.fixture
@@ -53,7 +63,8 @@ def test_hosts_of_both_releases_run_each_version_of_unchanged_files(old, new):
             assert first["signature"]
             assert first["publisher"]
             assert first["published_at"]
-            new.run("place", TAGGED, "--at-once", 1, *WAIT)
+            new.run("place", TAGGED, "--at-once", 1)
+            new.run("rollout", TAGGED, *WAIT)
             assert push(new, "--meta", "step=2", *WAIT)["sent"] == 0
             assert [push(new)["version"], push(old)["version"]] == [2, 2]
             assert switches(new, "a") == ["1||", "2||"]
@@ -71,9 +82,8 @@ def test_hosts_of_both_releases_run_each_version_of_unchanged_files(old, new):
             row = new.run("ls", "m", "--versions").splitlines()[1]
             assert row.endswith(f"{first['publisher']}  note='{NOTE}' step=1")
     # The older agent has stored its record without the metadata that the signature covers.
-    for host in "ab":
-        path = new.run("path", TAGGED, "--offline", "--store", host).strip()
-        assert (new.home / path).read_text() == "unchanged"
+    found = [json.loads(new.python("-c", OFFLINE, host)) for host in "ab"]
+    assert found == [["unchanged", 2, {}], ["unchanged", 2, {"step": "2"}]]
 
 
 def test_older_trackers_refuse_metadata_until_they_are_upgraded(old, new):
@@ -95,6 +105,6 @@ def test_older_trackers_refuse_metadata_until_they_are_upgraded(old, new):
     ]
     new.run("restore", "saved", "--data-dir", "restored")
     with new.cluster("restored"):
-        found = json.loads(new.run("ls", "m", "--versions", "--json", "--trackers", "restored"))
+        found = json.loads(new.run("ls", "m", "--versions", "--json"))
     for key in ("published_at", "publisher", "meta"):
         assert [one[key] for one in found] == [one[key] for one in listed]

@@ -15,7 +15,10 @@ FILE = {"content": b"c" * 32, "size": 9, "manifest_bytes": 80, "piece_bytes": 65
 
 
 def test_a_changed_record_is_not_trusted(tmp_path):
-    with Cluster.up(1, tmp_path / "data") as cluster, TrackerClient(cluster.endpoints) as client:
+    with (
+        Cluster.up(1, data_dir=tmp_path / "data") as cluster,
+        TrackerClient(cluster.endpoints) as client,
+    ):
         succeeding(lambda: client.require_meta({"step": 1}))
         client.publish("one", **FILE, meta={"step": 1})
         batch = client.publish_many([NewFile(n, **FILE) for n in "abcde"], meta={"step": 1})
@@ -26,7 +29,7 @@ def test_a_changed_record_is_not_trusted(tmp_path):
             record = client.lookup(name)
             assert (record.meta, record.publisher) == (
                 {"step": "1"},
-                dict(record.signers).popitem()[1],
+                client.identity.principal.name,
             )
             check(record, name)
             for change, words in (
@@ -45,7 +48,7 @@ def test_a_changed_record_is_not_trusted(tmp_path):
 
 def test_trackers_without_identity_record_their_own_time(tmp_path):
     with (
-        Cluster.up(1, tmp_path / "data", secure=False) as cluster,
+        Cluster.up(1, data_dir=tmp_path / "data", secure=False) as cluster,
         TrackerClient(cluster.endpoints) as client,
     ):
         succeeding(lambda: client.require_meta({"step": 1}))

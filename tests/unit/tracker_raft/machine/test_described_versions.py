@@ -1,7 +1,10 @@
 """A version records its time, its publisher and its metadata."""
 
+from dataclasses import replace
+
 import pytest
 from machine_driver import Driver, content, join, publish
+from rollout_driver import BARE, Hosts
 from signer import Signer
 
 from tracker_raft.errors import Damaged
@@ -129,6 +132,28 @@ def test_two_pushes_of_one_content_each_get_their_metadata():
     assert driver.ok(commit(2))["committed"]
     assert about(driver.record("m@v1")) == (NOW_MS, "ann", {"step": "1"})
     assert about(driver.record("m@v2")) == (NOW_MS, "ann", {"step": "2"})
+
+
+class Twins(Hosts):
+    """Version 5 has the files of version 1, which all hosts run."""
+
+    def __init__(self, meta):
+        super().__init__(version=META_SINCE)
+        self.driver.ok(publish(BARE, "1", replace=True, meta=meta))
+        self.tag(5)
+
+    def report(self, *said, **more):
+        operation = super().report(*said, **more)
+        return replace(operation, content=content("1"))
+
+
+@pytest.mark.parametrize(("meta", "is_new_release"), [("step=2", True), ("", False)])
+def test_a_failure_on_other_metadata_halts_the_rollout_and_can_be_undone(meta, is_new_release):
+    hosts = Twins(meta)
+    hosts.restart_tracker()
+    assert hosts.asks("a")
+    assert hosts.fail("a").get("halted", False) == is_new_release
+    assert hosts.rollout().get("undo") == (1 if is_new_release else None)
 
 
 def test_a_binding_keeps_its_metadata_for_the_reader_also_after_a_restore():

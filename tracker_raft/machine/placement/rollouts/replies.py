@@ -128,10 +128,9 @@ class RolloutReplies:
             "blocked": self._blocked(rollout, now_ms),
         }
         if good is not None:
-            is_current = rollout.target is not None and rollout.is_good(rollout.target.content)
             found |= {
                 "last_good": good.version,
-                "undo": good.before if is_current else good.version,
+                "undo": good.before if rollout.repeats_good else good.version,
             }
         return {key: value for key, value in found.items() if value}
 

@@ -138,9 +138,7 @@ def is_held_back(rollout: Rollout, row: HostRow | None) -> bool:
 
 def _is_excused(rollout: Rollout, row: HostRow) -> bool:
     """Whether a failure on the target says more about the host than about the version."""
-    return row.is_skipped or (
-        rollout.target is not None and rollout.is_good(rollout.target.content)
-    )
+    return row.is_skipped or rollout.repeats_good
 
 
 def _with_back_off(rollout: Rollout, row: HostRow, now_ms: int) -> HostRow:

@@ -35,6 +35,8 @@ class Rollout:
         """The version that the reference names."""
         self.mark = b""
         """What an agent reports once its host runs the target."""
+        self.unlike: frozenset[int] = frozenset()
+        """The versions that have the files of the target, and other metadata."""
         self.good: GoodRow | None = None
         self.rows: dict[str, HostRow] = {}
         self.special: set[str] = set()
@@ -59,8 +61,8 @@ class Rollout:
 
     # -- indexes ----------------------------------------------------------------------------------
 
-    def aim_at(self, target: FileRecord | None) -> None:
-        self.target = target
+    def aim_at(self, target: FileRecord | None, unlike: frozenset[int]) -> None:
+        self.target, self.unlike = target, unlike
         self.mark = b"" if target is None else ready_mark(self.name, target)
 
     def add(self, row: HostRow) -> None:
@@ -101,16 +103,29 @@ class Rollout:
     def is_target(self, version: Version) -> bool:
         return self.target is not None and version == (self.target.version, self.target.content)
 
-    def is_good(self, content: bytes) -> bool:
-        """Whether these are the files of the last good version."""
-        return self.good is not None and content == self.good.content
+    def is_good(self, version: Version) -> bool:
+        """Whether a version is the last good one, or publishes it again."""
+        if self.is_target(version):
+            return self.repeats_good
+        return self.good is not None and version[1] == self.good.content
+
+    def _repeats(self, version: int, content: bytes) -> bool:
+        """Whether the target has the files and the metadata of this version. Switch commands read
+        the metadata, so a version can fail by that alone."""
+        target = self.target
+        return target is not None and target.content == content and version not in self.unlike
+
+    @property
+    def repeats_good(self) -> bool:
+        """Whether the target is the last good version, or publishes it again."""
+        return self.good is not None and self._repeats(self.good.version, self.good.content)
 
     @property
     def goes_back(self) -> bool:
-        """Whether the target has the files of the last good version, or of the one before."""
-        if self.target is None or self.good is None:
+        """Whether the target repeats the last good version, or the one before."""
+        if self.good is None:
             return False
-        return self.target.content in (self.good.content, self.good.before_content)
+        return self.repeats_good or self._repeats(self.good.before, self.good.before_content)
 
     def falls_back(self, row: HostRow | None) -> bool:
         """Whether a member with this row should take the last good version instead of the target.

@@ -118,9 +118,9 @@ class GoodRow(NamedTuple):
     awaits_ms: int = 0
     """After a restore, the hosts have until then to come back before a rollout can complete."""
 
-    def followed_by(self, newer: GoodRow) -> GoodRow:
-        """``newer``, which remembers the latest earlier version that has other files."""
-        if newer.content == self.content:
+    def followed_by(self, newer: GoodRow, *, is_repeat: bool) -> GoodRow:
+        """``newer``, which remembers the latest earlier version that it does not repeat."""
+        if is_repeat:
             return self._replace(version=newer.version, pointer=newer.pointer)
         return newer._replace(
             before=self.version, before_content=self.content, before_pointer=self.pointer

@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable
+from tracker_raft.machine.names.about import meta_in
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.holders import HolderTable
 from tracker_raft.machine.placement.agents.table import ENDED_MAX, AgentRow, AgentTable
@@ -37,6 +38,7 @@ from tracker_raft.machine.placement.rollouts.stored import StoredRows
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.copies import READY_MARK_BYTES
+from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.rollouts import ReportRunning, SkipHost
 from tracker_raft.protocol.turns import ReportTurn, TurnStep
@@ -380,7 +382,9 @@ class RolloutTable(Servers):
         name, target, good = rollout.name, rollout.target, rollout.good
         if target is not None and _is_open(rollout) and self._review.is_complete(rollout):
             newer = GoodRow(name, *_version(target), target.pointer)
-            self.stored.put_good(rollout, newer if good is None else good.followed_by(newer))
+            if good is not None:
+                newer = good.followed_by(newer, is_repeat=rollout.repeats_good)
+            self.stored.put_good(rollout, newer)
             if good is None or good.version != target.version:
                 self.events.append(
                     RolloutEvent(self.now_ms, Happened.COMPLETED, name, target.version)
@@ -454,9 +458,19 @@ class RolloutTable(Servers):
         kept = self._registry.versions_of(reference.partition("@")[0])
         return any((one.version, one.content) == (version, content) for one in kept)
 
+    def _unlike(self, target: FileRecord | None) -> frozenset[int]:
+        if target is None:
+            return frozenset()
+        meta, kept = meta_text(target.meta), self._registry.versions_of(target.name)
+        return frozenset(
+            one.version
+            for one in kept
+            if one.content == target.content and meta_in(one.about) != meta
+        )
+
     def _aim(self, rollout: Rollout, target: FileRecord | None) -> None:
         self._by_mark.pop(rollout.mark, None)
-        rollout.aim_at(target)
+        rollout.aim_at(target, self._unlike(target))
         if target is not None:
             self._by_mark[rollout.mark] = rollout
 

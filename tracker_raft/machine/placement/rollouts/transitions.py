@@ -100,7 +100,7 @@ def fell_silent(rollout: Rollout, row: HostRow) -> HostRow:
     """The agent of a host with a turn has gone, and has not come back in time."""
     if not rollout.is_limited:
         return _returned(rollout, row) if row.state == RETURNING else row.in_state(IDLE)
-    if not row.runs and rollout.is_good(row.content):  # no release has cost a server here
+    if not row.runs and rollout.is_good(row.target):  # no release has cost a server here
         return row.in_state(IDLE)._replace(is_down=False)
     return _taken_away(rollout, row, SILENT)
 
