@@ -18,8 +18,7 @@ echo "$P2P_SWITCH_VERSION|$P2P_SWITCH_META_STEP|$P2P_SWITCH_META_NOTE" >>"$HOME/
 [ "$P2P_SWITCH_META_STEP" != broken ]
 """
 OFFLINE = f"""
-import json, os, pathlib, sys
-os.environ["P2P_STORE"] = os.path.abspath(sys.argv[1])
+import json, pathlib, sys
 import peer
 from peer.store.local.bindings import Bindings
 text = peer.path("{TAGGED}", offline=True).read_text()
@@ -81,9 +80,9 @@ def test_hosts_of_both_releases_run_each_version_of_unchanged_files(old, new):
             assert [one["meta"]["step"] for one in listed] == ["1", "2", "broken"]
             row = new.run("ls", "m", "--versions").splitlines()[1]
             assert row.endswith(f"{first['publisher']}  note='{NOTE}' step=1")
-    # The older agent has stored its record without the metadata that the signature covers.
-    found = [json.loads(new.python("-c", OFFLINE, host)) for host in "ab"]
-    assert found == [["unchanged", 2, {}], ["unchanged", 2, {"step": "2"}]]
+        # The older agent has stored its record without the metadata that the signature covers.
+        found = [json.loads(replace(new, host=host).python("-c", OFFLINE, host)) for host in "ab"]
+        assert found == [["unchanged", 2, {}], ["unchanged", 2, {"step": "2"}]]
 
 
 def test_older_trackers_refuse_metadata_until_they_are_upgraded(old, new):

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Any
 
 from tracker_raft.config import NODE_ID, Address
@@ -38,7 +38,6 @@ TAGS_MAX = 1_000
 SIGNERS_MAX = 2
 PUBLISHED_MS_MAX = 253_402_300_799_999
 """The end of the year 9999, the last one that ``datetime`` has."""
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @deprecated.keywords(unsourced_ms="unseeded_ms")
@@ -86,7 +85,7 @@ class FileRecord(AsJson):
     def published_at(self) -> datetime | None:
         """The time of publication in UTC. It is None for a version that is only staged, or that was
         published before cluster version 7."""
-        return _EPOCH + timedelta(milliseconds=self.published_ms) if self.published_ms else None
+        return datetime.fromtimestamp(self.published_ms / 1000, UTC) if self.published_ms else None
 
     def __repr__(self) -> str:
         meta = f" {dict(self.meta)}" if self.meta else ""
