@@ -25,6 +25,8 @@ Applications use these calls of :class:`TrackerClient`::
     place, wait_for_rollout        put a version on hosts
     status                         read the state of a tracker
 
+:class:`AsyncTrackerClient` has the calls that read, tag and place, for asyncio.
+
 Tests use ``kill``, ``pause``, ``resume`` and ``restart`` of :class:`Cluster`. An error says whether
 the operation happened: :class:`Refused` (no), :class:`Unavailable` (no, but try again) or
 :class:`OutcomeUnknown` (perhaps). The package ``peer`` moves the files. ``docs/library.md`` is the
@@ -64,6 +66,7 @@ if TYPE_CHECKING:
     from tracker_raft.client import AgentRecord as AgentRecord
     from tracker_raft.client import Assignment as Assignment
     from tracker_raft.client import Assignments as Assignments
+    from tracker_raft.client import AsyncTrackerClient as AsyncTrackerClient
     from tracker_raft.client import AuditedChange as AuditedChange
     from tracker_raft.client import AuthorityState as AuthorityState
     from tracker_raft.client import Committed as Committed
@@ -162,7 +165,7 @@ else:
             "OriginUpdate OriginState Page PartClaim PeerPage Placement Published "
             "Quota QuotaUse Reply RequestedRole RetentionPolicy Rollout RolloutHost "
             "Switches SwitchFailure Tagged TrackerClient Turn Undone UserState Watch "
-            "Committed Draining MissingCopies Staged VersionCopies",
+            "Committed Draining MissingCopies Staged VersionCopies AsyncTrackerClient",
             "client.rollout_wait": "RolloutFailed",
             "cluster": "Cluster",
             "config": "Address ClientConfig",

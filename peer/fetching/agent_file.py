@@ -18,8 +18,9 @@ from peer.support.agent_socket.connection import (
     NoHashes,
     explained,
 )
+from tracker_raft.errors import LocalError
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.cancel import Cancel
+from tracker_raft.support.system.cancel import Cancel, interrupting
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse
@@ -69,7 +70,7 @@ class AgentFile(SeekableFile):
     """A file that the agent fetches. Reads wait for their bytes, which are fetched first.
 
     ``direct`` opens the content without the agent. It is called when the agent fails, and reads go
-    on at the same position.
+    on at the same position. The ambient token ends a wait for the agent, and the file stays usable.
     """
 
     def __init__(
@@ -110,13 +111,16 @@ class AgentFile(SeekableFile):
             view = view[: max(self.size - self._position, 0)]
             if not view:
                 return 0
-            began_s = time.monotonic()
+            began_s, cancel = time.monotonic(), interrupting() or Cancel()
             for may_ask_again in (True, False):
                 try:
-                    with explained():
+                    with explained(), cancel.waking(self._end_request.set):
                         return self._receive(view)
                 except AgentFailed as error:
                     self._response = None
+                    if cancel.is_set():
+                        self._request.close()
+                        raise LocalError("the read was cancelled") from None
                     # It closes connections on which nothing is read, so ask once more.
                     if isinstance(error, AgentSilent) or not may_ask_again:
                         _log.warning("reading without the agent: %s", error)
@@ -144,8 +148,9 @@ class AgentFile(SeekableFile):
 
     def _ask(self, position: int, cancel: Cancel | None = None) -> None:
         ranges = {"Range": f"bytes={position}-"} if position else {}
+        self._end_request: Cancel = Cancel(*filter(None, [cancel, interrupting()]))
         with ExitStack() as ends:
-            response = ends.enter_context(self._agent.get(self._place, ranges, cancel))
+            response = ends.enter_context(self._agent.get(self._place, ranges, self._end_request))
             length = response.length
             if length is None or response.headers["ETag"] != self._tag:
                 raise AgentFailed("the agent sends another file")

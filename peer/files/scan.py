@@ -33,6 +33,7 @@ from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import LocalError
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.cancel import interrupting
 
 SLICE_BYTES = 16 * 1024 * 1024
 """Hashed by one task; small files are combined to about this size."""
@@ -77,8 +78,17 @@ def scan(
 def hashed(
     listing: Listing, rehash: bool, progress: HashProgress | None, piece_bytes: int | None = None
 ) -> Scanned:
-    """Hash what is listed, with the user's hash cache. Arguments and errors as for :func:`scan`."""
-    return _manifest_of(listing, piece_bytes, progress, None, hash_cache.from_environment(), rehash)
+    """Hash what is listed, with the user's hash cache. Arguments and errors as for :func:`scan`.
+    The ambient token ends the hashing with a :class:`LocalError`."""
+    cancel = interrupting()
+
+    def report(done: int, total: int) -> None:
+        if progress is not None:
+            progress(done, total)
+        if cancel is not None and cancel.is_set():
+            raise LocalError("the call was cancelled while it hashed; nothing was published")
+
+    return _manifest_of(listing, piece_bytes, report, None, hash_cache.from_environment(), rehash)
 
 
 def _manifest_of(

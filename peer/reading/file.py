@@ -11,6 +11,7 @@ from peer.store.checked_file import HEALS_MAX, with_repairs
 from peer.tasks import Cancel
 from peer.transfer.download.arriving import ReadAhead
 from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.support.system.cancel import interrupting
 
 GRACE_S: Final = 10.0
 """A transfer outlasts its last reader by this time: clients read a file as a series of ranges."""
@@ -56,7 +57,7 @@ class Source(Protocol):
 
 class VerifiedFile:
     """It owns ``source``, and replaces it when that fails. A context manager; any thread.
-    ``cancel`` ends its waits."""
+    ``cancel`` ends its waits. The ambient token ends one read, and the file stays usable."""
 
     def __init__(self, source: Source, cancel: Cancel | None = None) -> None:
         self.size = source.size
@@ -74,18 +75,21 @@ class VerifiedFile:
             return memoryview(b"")
         with self._lock:
             wanted = min(self._ahead.wanted(position, count), self.size - position)
-            read = partial(self._read, position, count, wanted)
-            return with_repairs(read, self._replace, errors=(P2PError,), times=REPLACEMENTS_MAX)
+            ambient = interrupting()
+            cancel = self._left if ambient is None else Cancel(self._left, ambient)
+            read = partial(self._read, position, count, wanted, cancel)
+            replace = partial(self._replace, cancel)
+            return with_repairs(read, replace, errors=(P2PError,), times=REPLACEMENTS_MAX)
 
-    def _read(self, position: int, count: int, wanted: int) -> memoryview:
+    def _read(self, position: int, count: int, wanted: int, cancel: Cancel) -> memoryview:
         self._check_open()
-        pieces = self._source.pieces(position, wanted, self._left)
+        pieces = self._source.pieces(position, wanted, cancel)
         read = self._pieces.read_run if self._source.is_complete else self._pieces.read
         return read(pieces, position, count)
 
-    def _replace(self, error: P2PError) -> None:
+    def _replace(self, cancel: Cancel, error: P2PError) -> None:
         self._check_open()
-        before, self._source = self._source, self._source.replacement(error, self._left)
+        before, self._source = self._source, self._source.replacement(error, cancel)
         before.leave(complete=False)
         before.close()
 

@@ -8,7 +8,8 @@ import threading
 import pytest
 
 from tracker_raft.errors import LocalError
-from tracker_raft.support.awaiting import AsyncIteration, awaitable, awaited, completed
+from tracker_raft.support.async_wrappers import awaitable
+from tracker_raft.support.awaiting import AsyncIteration, awaited, completed
 from tracker_raft.support.system.cancel import interrupting
 
 LONG_S = 60

@@ -14,6 +14,7 @@ Terms
 Modules, in reading order
 -------------------------
 1. :mod:`.tracker_client` has the class that programs use, and :mod:`.results` what it returns.
+   :mod:`.async_client` has its counterpart for asyncio.
 2. :mod:`.calls` has its methods, grouped by subject.
 3. :mod:`.transport` brings a call to a live tracker.
 4. :mod:`.trust` signs writes, verifies who signed a name, and renews the client's certificate.
@@ -24,6 +25,7 @@ The other modules judge replies and arguments for those methods and for commands
   failures predate that wait. :mod:`.undo` decides to which version a rollout can go back.
 * :mod:`.shortfalls` finds versions that have too few copies.
 * :mod:`.colon_names` recognises ``NAME:TAG`` where ``NAME@TAG`` is meant.
+* :mod:`.references` reads a version from text, a record or a result.
 """
 
 from typing import TYPE_CHECKING
@@ -31,6 +33,7 @@ from typing import TYPE_CHECKING
 from tracker_raft.support import exports
 
 if TYPE_CHECKING:
+    from tracker_raft.client.async_client import AsyncTrackerClient as AsyncTrackerClient
     from tracker_raft.client.calls.copies import Draining as Draining
     from tracker_raft.client.calls.copies import MissingCopies as MissingCopies
     from tracker_raft.client.calls.copies import VersionCopies as VersionCopies
@@ -73,6 +76,7 @@ else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
         {
+            "async_client": "AsyncTrackerClient",
             "transport.call": "Reply",
             "calls.copies": "Draining MissingCopies VersionCopies",
             "calls.membership": "MemberState",

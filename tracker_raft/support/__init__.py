@@ -18,7 +18,8 @@ These modules keep the public API strict and compatible:
 * :mod:`.deprecated` keeps former names working, and :mod:`.former_modules` former module paths.
 * :mod:`.shown` chooses the names that ``help()`` shows, and :mod:`.as_json` turns results into
   JSON.
-* :mod:`.awaiting` lets asyncio await the blocking calls.
+* :mod:`.awaiting` lets asyncio await the blocking calls, and :mod:`.async_wrappers` builds the
+  asynchronous classes from the blocking ones.
 
 The others are small helpers:
 

@@ -8,18 +8,14 @@ sets that token. Only a running coroutine imports asyncio, so blocking programs 
 from __future__ import annotations
 
 import contextvars
-import functools
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar
+from typing import Generic, Self, TypeVar
 
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
-_P = ParamSpec("_P")
 _T = TypeVar("_T")
-_Blocking = TypeVar("_Blocking")
-_Blocking_co = TypeVar("_Blocking_co", covariant=True)
 
 
 class _Work(Generic[_T]):
@@ -105,27 +101,6 @@ async def awaited(call: Callable[[], _T]) -> _T:
 async def completed(call: Callable[[], _T]) -> _T:
     """Run ``call`` as :func:`awaited` does, but never interrupt it. This suits a ``close``."""
     return await _Work(call, is_stoppable=False).run()
-
-
-class Wrapper(Protocol[_Blocking_co]):
-    """An asynchronous object that leaves its work to a blocking one."""
-
-    @property
-    def blocking(self) -> _Blocking_co: ...
-
-
-def awaitable(
-    method: Callable[Concatenate[_Blocking, _P], _T],
-) -> Callable[Concatenate[Wrapper[_Blocking], _P], Coroutine[Any, Any, _T]]:
-    """Make a method of a :class:`Wrapper` that awaits ``method`` of its blocking object. The new
-    method has the same arguments, types and docstring."""
-    name = method.__name__
-
-    @functools.wraps(method)
-    async def call(self: Wrapper[_Blocking], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
-        return await awaited(functools.partial(getattr(self.blocking, name), *arguments, **named))
-
-    return call
 
 
 class AsyncClosing:

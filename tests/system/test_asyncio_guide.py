@@ -1,0 +1,29 @@
+"""docs/asyncio.md: its examples run in order, and its table has every call."""
+
+import inspect
+import re
+from pathlib import Path
+
+import pytest
+from processes import python
+
+from peer.async_peer import AsyncPeer
+from tracker_raft import AsyncTrackerClient
+
+TEXT = (Path(__file__).parents[2] / "docs/asyncio.md").read_text(encoding="utf-8")
+
+
+@pytest.mark.full
+def test_the_examples_run_in_order(own_machine):
+    examples = re.findall(r"^```python\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
+    (own_machine / "guide.py").write_text("\n".join(examples), encoding="utf-8")
+    said = python("-W", "error", "guide.py", cwd=own_machine)
+    assert said == "8000 b'weights'\nnothing yet\nmodels/b\n8000 of 8000\n"
+
+
+@pytest.mark.parametrize(("column", "cls"), [(2, AsyncPeer), (3, AsyncTrackerClient)])
+def test_the_table_has_every_call(column, cls):
+    rows = TEXT.partition("## Calls\n\n")[2].partition("\n\n")[0].splitlines()[2:]
+    listed = {name for row in rows for name in re.findall(r"`(\w+)`", row.split("|")[column])}
+    calls = {name for name, one in vars(cls).items() if inspect.isfunction(one)}
+    assert listed == calls - {"__init__"}
