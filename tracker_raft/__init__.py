@@ -153,6 +153,7 @@ if TYPE_CHECKING:
     from tracker_raft.protocol.commands import RotateMode as RotateMode
     from tracker_raft.protocol.commands import SwitchState as SwitchState
     from tracker_raft.protocol.commands import TurnStep as TurnStep
+    from tracker_raft.protocol.meta import Meta as Meta
     from tracker_raft.protocol.operation import Operation as Operation
     from tracker_raft.protocol.publishers import PublisherList as PublisherList
     from tracker_raft.settings import Settings as Settings
@@ -183,6 +184,7 @@ else:
             "cluster.status": "NodeReport",
             "identity.credentials": "Credentials",
             "identity.signer_trust": "SignerTrust",
+            "protocol.meta": "Meta",
             "protocol.operation": "Operation",
             "protocol.publishers": "PublisherList",
             "settings": "Settings",

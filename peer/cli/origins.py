@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from peer.cli.checks import checked
+from peer.cli.publishing import meta_option
 from tracker_raft.cli.common import check_no_path, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import DIGEST, RATE
@@ -18,6 +19,7 @@ from tracker_raft.protocol.commands import (
     check_new_name,
     check_new_url,
 )
+from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.origins import READERS, READERS_MAX
 from tracker_raft.protocol.placed_repos import is_repo, repo_url
 from tracker_raft.support.output.hints import quoted_command
@@ -88,6 +90,7 @@ def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
     metavar="RATE",
     help="Limit on reading from the origin, across all machines: 12M, 50MiB/s, 100Mbit.",
 )
+@meta_option
 @trackers_option
 @json_option
 def publish(
@@ -96,12 +99,13 @@ def publish(
     sha256: str | None,
     readers: int,
     rate: int | None,
+    meta: Metadata,
     trackers: str | None,
     as_json: bool,
 ) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         limits: dict[str, int] = {"readers": readers, "bytes_s": rate or 0}
-        created = client.bind_origin(name, url, sha256=sha256, **limits)
+        created = client.bind_origin(name, url, sha256=sha256, meta=meta, **limits)
     if as_json:
         emit_json({"name": name, "origin": url, "created": created})
         return
@@ -145,7 +149,14 @@ def origin_row(state: OriginState) -> tuple[str, str, str, str, str]:
 def origin_json(state: OriginState) -> dict[str, Any]:
     """As a record with version 0."""
     done = {"pieces": state.pieces, "pieces_read": state.known, "reason": state.reason}
-    return {"name": state.name, "version": 0, "size": state.size, "origin": state.url, **done}
+    return {
+        "name": state.name,
+        "version": 0,
+        "size": state.size,
+        "origin": state.url,
+        "meta": state.meta,
+        **done,
+    }
 
 
 def unbound(client: TrackerClient, name: str) -> bool:

@@ -30,7 +30,7 @@ from peer.cli.options import (
     signed_by_option,
     timeout_option,
 )
-from peer.cli.publishing import print_listing, selection_options
+from peer.cli.publishing import meta_option, print_listing, selection_options
 from peer.cli.served import ServedContents
 from peer.cli.status_files import StatusFile
 from peer.content.file_filter import PATTERNS_MAX, compile_patterns, patterns_of
@@ -55,7 +55,8 @@ from tracker_raft.cli.selection import trackers_option
 from tracker_raft.client.shortfalls import unserved
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import BadRequest, Conflict, P2PError
-from tracker_raft.protocol.commands import BATCH_FILES_MAX
+from tracker_raft.protocol.commands import BATCH_FILES_MAX, check_tag
+from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.support.output.units import duration, size
@@ -98,6 +99,10 @@ LEAVING_S = 0.5
 )
 @click.option("--replace", is_flag=True, help="Publish a new version if NAME already exists.")
 @click.option(
+    "--tag", metavar="TAG", callback=checked(check_tag), help="Move this tag to the version."
+)
+@meta_option
+@click.option(
     "--follow-links", is_flag=True, help="Share the targets of links instead of the links."
 )
 @selection_options
@@ -129,6 +134,8 @@ def share(
     each: bool,
     prefix: str,
     replace: bool,
+    tag: str | None,
+    meta: Metadata,
     follow_links: bool,
     include: tuple[str, ...],
     exclude: tuple[str, ...],
@@ -140,6 +147,8 @@ def share(
     **settings: Any,
 ) -> None:
     _check_each(path, name, each, prefix, copies)
+    if each and tag is not None:
+        raise click.UsageError("--each publishes many files; --tag is for a single one")
     if dry_run:
         listing = list_path(path, follow_links, Selection(include, exclude))
         if each:
@@ -157,6 +166,7 @@ def share(
         ):
             options: dict[str, Any] = {
                 "replace": replace,
+                "meta": meta or None,
                 "follow_links": follow_links,
                 "include": include,
                 "exclude": exclude,
@@ -170,7 +180,7 @@ def share(
                 if each:
                     shared = peer.share_each(path, prefix, **options)
                 else:
-                    shared = [peer.share(path, name, **options)]
+                    shared = [peer.share(path, name, tag=tag, **options)]
             except Conflict as error:
                 if name is not None and "@" in name:
                     raise
@@ -226,7 +236,7 @@ def _print_shared(all_shared: list[Shared], peer: str, as_json: bool, *, each: b
     for shared in all_shared:
         if as_json:
             place = {"path": shared.path, "address": shared.address, "peer": peer}
-            emit_json({**shared.record.to_wire(), **place})
+            emit_json({**shared.record.to_dict(), **place})
         elif each:
             echo(f"{shared.record.versioned}  {size(shared.record.size)}")
         else:

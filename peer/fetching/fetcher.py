@@ -38,7 +38,7 @@ from peer.transfer.download.interfaces import PieceSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import for_trackers
 from tracker_raft.errors import LocalError, NotFound, Unavailable
-from tracker_raft.protocol.commands import PIECE_BYTES_MIN, FileRecord, parse_content_hex
+from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord, parse_content_hex
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupting
@@ -269,7 +269,7 @@ class Fetcher:
 
         def start(content: bytes, source: PieceSource) -> Download:
             if given is None:
-                unsigned = FileRecord(name, 1, content, 0, 1, PIECE_BYTES_MIN)
+                unsigned = FileRecord(name, 1, ContentId(content), 0, 1, PIECE_BYTES_MIN)
                 self.resolver.check_unsigned(unsigned, request.signed_by)
             sources.service.start()  # what is read here must reach the others
             resolved = request.resolved(content, None, Path(place(content)))

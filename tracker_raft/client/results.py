@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from tracker_raft.client.trust.decision import is_refusal
 from tracker_raft.protocol.commands import (
@@ -15,6 +15,7 @@ from tracker_raft.protocol.commands import (
     RolloutState,
     SwitchState,
 )
+from tracker_raft.protocol.meta import NO_META
 from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
@@ -527,6 +528,8 @@ class OriginState(AsJson):
     """The origin serves no ranges, so one peer reads all of it."""
     known: int
     """Pieces that were read."""
+    meta: Mapping[str, str] = NO_META
+    """The metadata that the version gets."""
 
 
 @dataclass(frozen=True, slots=True)

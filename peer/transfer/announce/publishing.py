@@ -190,6 +190,7 @@ def publish_each(
     replace: bool,
     on_withdrawn: Withdrawn | None,
     holder: Hashable = None,
+    meta: Mapping[str, Any] | None = None,
 ) -> list[FileRecord]:
     """Serve each file of a directory, and publish all of them or none in one operation. The holder
     of each file is the pair of ``holder`` and the file's name."""
@@ -208,7 +209,8 @@ def publish_each(
             )
             for (name, _), content in zip(named, offered, strict=True)
         ]
-        return [published.file for published in trackers.publish_many(files)]
+        described: dict[str, Any] = {"meta": meta} if meta else {}
+        return [published.file for published in trackers.publish_many(files, **described)]
     except BaseException:
         for (name, _), content in zip(named, offered, strict=False):
             serving.release(content.id, (holder, name))

@@ -18,7 +18,7 @@ If the files change meanwhile, all peers begin anew, :data:`ATTEMPTS_MAX` times.
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
@@ -42,6 +42,7 @@ from peer.transfer.origin.work import FinalManifest, OriginWork
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.meta import NO_META
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
@@ -67,6 +68,8 @@ class Read:
     """That of the content."""
     encoded: bytes
     store: Store
+    meta: Mapping[str, str] = NO_META
+    """The metadata of its binding."""
 
     def scanned(self) -> Scanned:
         """The content where it was written, to be served. Raises
@@ -150,7 +153,7 @@ class BoundFetch:
         encoded = manifest.encode()
         content = ContentId(content_id(encoded))
         fetched = replace(fetched, content=content, bytes_read=work.bytes_read)
-        return Read(fetched, store.encoded, manifest, encoded, store)
+        return Read(fetched, store.encoded, manifest, encoded, store, state.meta)
 
     # -- the description --------------------------------------------------------------------------
 

@@ -31,7 +31,15 @@ def publish_read(
     Raises what trackers raise.
     """
     try:
-        publish_one(trackers, service, name, scanned, replace=False, on_withdrawn=on_withdrawn)
+        publish_one(
+            trackers,
+            service,
+            name,
+            scanned,
+            replace=False,
+            on_withdrawn=on_withdrawn,
+            meta=read.meta or None,
+        )
     except Refused as error:
         _log.info("%s was read and is served, but not published: %s", name, error)
         service.serve(scanned, on_withdrawn)

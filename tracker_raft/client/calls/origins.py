@@ -14,6 +14,7 @@ from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import check_name, content_bytes
 from tracker_raft.protocol.fields import CONTENT_ID_BYTES
 from tracker_raft.protocol.hashed_files import hashed_name
+from tracker_raft.protocol.meta import Meta, checked_meta, meta_text
 from tracker_raft.protocol.origins import READERS
 from tracker_raft.support.arguments import (
     Duration,
@@ -32,6 +33,7 @@ class OriginCalls(Shown, shows=""):
     """The methods of :class:`~tracker_raft.client.TrackerClient` for origins."""
 
     call: Callable[..., Reply]
+    _rest_after_check: Callable[..., float]
 
     def bind_origin(
         self,
@@ -41,6 +43,7 @@ class OriginCalls(Shown, shows=""):
         sha256: str | bytes | None = None,
         readers: int = READERS,
         bytes_s: Rate = 0,
+        meta: Meta | None = None,
         deadline_s: Duration | None = None,
     ) -> bool:
         """Bind a name to the files at a URL.
@@ -54,6 +57,7 @@ class OriginCalls(Shown, shows=""):
             sha256: The expected hash of the file, as hexadecimal text or bytes. None checks none.
             readers: How many parts all peers together read at a time.
             bytes_s: The rate limit of all those reads together. 0 sets no limit.
+            meta: The metadata that the version gets, as in :meth:`publish`.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
 
@@ -71,8 +75,11 @@ class OriginCalls(Shown, shows=""):
         """
         sha256 = digest_of(sha256) if isinstance(sha256, str) else sha256
         digest = b"" if sha256 is None else content_bytes(sha256)
-        operation = commands.BindOrigin(name, url, digest, readers, in_bytes_s(bytes_s))
+        text = meta_text(checked_meta(meta))
+        operation = commands.BindOrigin(name, url, digest, readers, in_bytes_s(bytes_s), text)
         commands.parse(operation.to_wire())  # credentials are not even sent
+        if text:
+            deadline_s = self._rest_after_check(meta, deadline_s)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: flag_of(body, "created"))
 
@@ -195,6 +202,7 @@ def _state_of(row: dict[str, Any]) -> OriginState:
         str(row["reason"]),
         bytes_of(row, "draft"),
         in_order=flag_of(row, "in_order"),
+        meta=checked_meta(row.get("meta")),
         **{key: count_of(row, key) for key in counts},
     )
 

@@ -23,7 +23,7 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import ClientConfig
-from tracker_raft.errors import BadRequest, UnknownOperation, Unsupported
+from tracker_raft.errors import BadRequest, NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import check_labels, join_labels, parse_labels
 from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
@@ -300,7 +300,24 @@ class PlacementCalls(Shown, shows=""):
             attempt_s=wait_s + self.config.attempt_timeout_s,
             silence_s=max(SILENCE_S, self.config.silence_s),
         )
-        return read_reply(operation, reply, _assignments)
+
+        def read(body: dict[str, Any]) -> Assignments:
+            for row in (*body["assignments"], *body.get("kept", ())):
+                if "short" in row:
+                    row["file"] = self._described(row["file"])
+            return _assignments(body)
+
+        return read_reply(operation, reply, read)
+
+    def _described(self, file: dict[str, Any]) -> dict[str, Any]:
+        """A record with what the trackers left out of the assignments, to fit a frame."""
+        lookup = commands.Lookup(FileRecord.from_wire(file).versioned)
+        try:
+            found = self.call(lookup).body["files"][0]
+        except NotFound:  # the next assignments lack it
+            return file
+        about = "published_ms", "publisher", "meta"
+        return file | {key: found[key] for key in about if key in found}
 
 
 def ordered_selector(on: str) -> str:

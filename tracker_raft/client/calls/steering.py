@@ -14,6 +14,7 @@ from tracker_raft.client.undo import check_movable, no_way_back
 from tracker_raft.errors import Conflict, P2PError, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.meta import meta_text
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.shown import Shown
@@ -32,7 +33,7 @@ class SteeringCalls(Shown, shows=""):
     keep: Callable[..., VersionCopies]
     lookup: Callable[..., FileRecord]
     peers: Callable[..., PeerPage]
-    publish: Callable[..., Published]
+    _publish: Callable[..., Published]
     rollout: Callable[..., Rollout]
     signer_refusal: Callable[..., str | None]
     status: Callable[..., dict[str, Any]]
@@ -132,17 +133,16 @@ class SteeringCalls(Shown, shows=""):
             )
         refusal = self.signer_refusal(name, deadline_s=deadline_s)
         warnings = [f"some hosts may refuse this version: {refusal}"] if refusal else []
-        if self.lookup(name, deadline_s=deadline_s).version != newest:
+        present = self.lookup(name, deadline_s=deadline_s)
+        if present.version != newest:
             raise _moved_meanwhile(name)
-        file = self.publish(
-            name,
-            content=good.content,
-            size=good.size,
-            manifest_bytes=good.manifest_bytes,
-            piece_bytes=good.piece_bytes,
+        again = commands.Publish(
+            *(name, bytes(good.content), good.size, good.manifest_bytes, good.piece_bytes),
             replace=True,
-            deadline_s=deadline_s,
-        ).file
+            meta=meta_text(good.meta),
+            clear_meta=bool(present.meta),  # the newest version may differ in nothing else
+        )
+        file = self._publish(again, deadline_s).file
         try:  # the copies of the good version end when retention drops it
             self.keep(file.versioned, kept.wanted or COPIES, or_fewer=True, deadline_s=deadline_s)
         except P2PError as error:

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from machine_client import MachineClient
 from machine_driver import Driver, content, join, publish
 from rollout_driver import BARE, Hosts
 from signer import Signer
@@ -187,3 +188,14 @@ def test_a_snapshot_with_invalid_metadata_is_damaged(monkeypatch):
         driver.ok(publish("m", "1", meta="a=\x1b"))
     with pytest.raises(Damaged):
         TrackerMachine.restore(driver.machine.snapshot())
+
+
+def test_an_agent_looks_up_the_metadata_that_its_assignments_lack(monkeypatch):
+    monkeypatch.setattr("tracker_raft.machine.placement.placements.ASSIGNMENTS_BYTES_MAX", 0)
+    client = MachineClient()
+    client.call(ops.Publish("m", content("1"), 10, 100, 524288, meta="step=1"))
+    client.call(ops.RegisterAgent("a", "a"))
+    client.call(ops.AddPlacement("m"))
+    (assignment,) = client.assignments("a").assignments
+    assert assignment.record.meta == {"step": "1"}
+    assert client.operations[-1] == ops.Lookup("m@v1")
