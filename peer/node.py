@@ -61,6 +61,7 @@ from tracker_raft.protocol.commands import (
     content_bytes,
     parse_content_hex,
 )
+from tracker_raft.protocol.meta import Meta
 from tracker_raft.settings import NO_AGENT, PieceEncryption, Settings, pieces_of, trackers_meant
 from tracker_raft.support.arguments import (
     Duration,
@@ -230,6 +231,8 @@ class Peer:
         name: str | None = None,
         *,
         replace: bool = False,
+        tag: str | None = None,
+        meta: Meta | None = None,
         follow_links: bool = False,
         rehash: bool = False,
         include: str | Sequence[str] = (),
@@ -247,6 +250,8 @@ class Peer:
                 ``NAME@TAG`` serves an existing version again, if the path has the same files.
             replace: Publish a new version if the name already has other files.
                 The retention policy may then drop an old version.
+            tag: A tag to move to the version.
+            meta: The metadata of a new version, such as ``{"step": 120}``.
             follow_links: Publish the targets of symbolic links instead of the links.
             rehash: Hash every file again, and ignore the hash cache.
             include: Take only the matching files of a directory. One pattern or a list, such as
@@ -273,6 +278,8 @@ class Peer:
         """
         name = check_new_name(scan.share_name(path)) if name is None else name
         version = version_meant(self.trackers, name)
+        if meta:
+            self.trackers.require_meta(meta)
         address = self._service.start().address  # fail before hashing, which takes long
         listing = list_path(path, follow_links, Selection(include, exclude))
         scanned = scan.hashed(listing, rehash, progress, version.piece_bytes if version else None)
@@ -284,6 +291,8 @@ class Peer:
             version=version,
             replace=replace,
             on_withdrawn=on_withdrawn,
+            tag=tag,
+            meta=meta,
         )
         return Shared(record, Path(path), address, self._service.withdraw)
 
@@ -293,6 +302,7 @@ class Peer:
         prefix: str = "",
         *,
         replace: bool = False,
+        meta: Meta | None = None,
         follow_links: bool = False,
         rehash: bool = False,
         include: str | Sequence[str] = (),
@@ -309,6 +319,7 @@ class Peer:
             prefix: The start of each name. The file's path inside the directory follows it.
             replace: Publish a new version if the name already has other files.
                 The retention policy may then drop an old version.
+            meta: The metadata of a new version, such as ``{"step": 120}``.
             follow_links: Publish the targets of symbolic links instead of the links.
             rehash: Hash every file again, and ignore the hash cache.
             include: Take only the matching files of a directory. One pattern or a list, such as
@@ -333,12 +344,20 @@ class Peer:
             >>> with peer.Peer() as one:
             ...     shards = one.share_each("shards", "data/")
         """
+        if meta:
+            self.trackers.require_meta(meta)
         address = self._service.start().address
         listing = list_path(directory, follow_links, Selection(include, exclude))
         check_each(prefix, listing.kind, listing.files, listing.links)
         tree = scan.hashed(listing, rehash, progress)
         records = publish_each(
-            self.trackers, self._service, prefix, tree, replace=replace, on_withdrawn=on_withdrawn
+            self.trackers,
+            self._service,
+            prefix,
+            tree,
+            replace=replace,
+            on_withdrawn=on_withdrawn,
+            meta=meta,
         )
         inside = [Path(directory, record.name.removeprefix(prefix)) for record in records]
         withdraw = self._service.withdraw
