@@ -15,6 +15,7 @@ import os
 import secrets
 import threading
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Self
 
@@ -33,6 +34,7 @@ from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
 from peer.support.collector import close_outside_collector
 from peer.support.counters import FetchCounters
+from peer.support.lifetime import managed, weakly
 from peer.tasks import Scope
 from peer.trackers import Trackers, adapted, native
 from peer.transfer.announce.file_monitor import INTERVAL_S
@@ -83,6 +85,7 @@ if TYPE_CHECKING:
     from tracker_raft.support.http.port import Handler
 
 
+@managed
 @checked_methods
 class Peer:
     """A peer that shares and fetches any number of versions.
@@ -214,7 +217,7 @@ class Peer:
             self._fetches,
             host,
         )
-        self._fetcher = Fetcher(self._resolver, sources, self.publish_read)
+        self._fetcher = Fetcher(self._resolver, sources, weakly(self.publish_read))
         self._openers: dict[int, Opener] = {}
 
     def _serve_http(self, bind: str) -> PeerMonitoring:
@@ -283,6 +286,7 @@ class Peer:
         address = self._service.start().address  # fail before hashing, which takes long
         listing = list_path(path, follow_links, Selection(include, exclude))
         scanned = scan.hashed(listing, rehash, progress, version.piece_bytes if version else None)
+        holder = object()
         record = publish_one(
             self.trackers,
             self._service,
@@ -293,8 +297,9 @@ class Peer:
             on_withdrawn=on_withdrawn,
             tag=tag,
             meta=meta,
+            holder=holder,
         )
-        return Shared(record, Path(path), address, self._service.withdraw)
+        return Shared(record, Path(path), address, partial(self._service.release, holder=holder))
 
     def share_each(
         self,

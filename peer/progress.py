@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from pathlib import Path
 
-from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.commands import ContentId, FileRecord
 from tracker_raft.support import deprecated
 from tracker_raft.support.structs import dataclass
 
@@ -73,6 +73,8 @@ class Fetched:
     tag_version: int | None = None
     """The version that the trackers name, if this host has given the version of its link instead.
     ``fresh`` gives that one."""
+    record: FileRecord | None = None
+    """The version that arrived. None: no name is known for the content."""
 
     taken = deprecated.attribute("taken", "bytes_by_peer")
     kept = deprecated.attribute("kept", "bytes_resumed")

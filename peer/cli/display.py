@@ -107,21 +107,22 @@ def print_fetched(fetched: Fetched, peer: str, as_json: bool) -> None:
     if as_json:
         emit_json({**events.of_fetched(fetched), "peer": peer})
         return
+    named = "" if fetched.record is None else f" ({fetched.record.versioned})"
     if fetched.already_there and fetched.verified_s is None:
-        echo(f"{fetched.path}: already there, {size(fetched.bytes)}, verified")
+        echo(f"{fetched.path}: already there, {size(fetched.bytes)}, verified{named}")
         return
     if fetched.verified_s is not None:
         age = duration(max(time.time() - fetched.verified_s, 0))
         already = "already " if fetched.already_there else ""
         echo(
             f"{fetched.path}: {size(fetched.bytes)} {already}linked from the store of this "
-            f"machine's agent, not read; last verified {age} ago (--verify hashes them now)"
+            f"machine's agent, not read; last verified {age} ago (--verify hashes them now){named}"
         )
         return
     if fetched.by_agent and not fetched.peers:
         echo(
             f"{fetched.path}: {size(fetched.bytes)} in {fetched.seconds:.2f} s, from the store of "
-            f"this machine's agent"
+            f"this machine's agent{named}"
         )
         return
     local = f", {size(fetched.bytes_resumed)} of it was here" if fetched.bytes_resumed else ""
@@ -137,7 +138,7 @@ def print_fetched(fetched: Fetched, peer: str, as_json: bool) -> None:
         source = f"its origin{f' and {source}' if fetched.peers else ''}"
     echo(
         f"{fetched.path}: {size(fetched.bytes)} in {fetched.seconds:.2f} s, {rate}/s, "
-        f"from {source}, verified{local}"
+        f"from {source}, verified{local}{named}"
     )
     for banned in fetched.banned:
         echo(f"banned: {banned}", err=True)

@@ -37,7 +37,7 @@ from peer.transfer.download.downloader import Cancelled, Download, DownloadOptio
 from peer.transfer.download.interfaces import PieceSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import for_trackers
-from tracker_raft.errors import LocalError, NotFound, Unavailable
+from tracker_raft.errors import LocalError, NotFound, P2PError, Unavailable
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord, parse_content_hex
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system import real_time as time
@@ -76,7 +76,7 @@ class Fetcher:
             if (read := self.read_origin(request, place)) is not None:
                 if request.seed:
                     self._publish_read(request.name, read, read.scanned(), request.on_withdrawn)
-                return read.fetched
+                return replace(read.fetched, record=self._published(request, read.fetched))
             request, found = self._resolve(request)  # it may be published by now
         content, record = found.content, found.record
         needs_name = request.dest is None or os.fspath(request.dest).endswith("/")
@@ -92,7 +92,17 @@ class Fetcher:
         if request.seed and files is not None:
             self.sources.service.serve(files, request.on_withdrawn, will_move=request.will_move)
         self.sources.counters.found(already_there=fetched.already_there)
-        return replace(fetched, binding_age_s=found.age_s, tag_version=found.tag_version)
+        return replace(
+            fetched, record=record, binding_age_s=found.age_s, tag_version=found.tag_version
+        )
+
+    def _published(self, request: FetchRequest, read: Fetched) -> FileRecord | None:
+        """The version that holds what was read at an origin. None: nobody has published it yet."""
+        with suppress(P2PError):
+            record = self.sources.trackers.lookup(request.name, deadline_s=ASK_S)
+            if record.content == read.content:
+                return self.resolver.verified(record, request.name, request.signed_by)
+        return None
 
     def _goes_inside(self, request: ResolvedRequest) -> bool:
         """Whether the version is a single file, and the destination a directory that takes it."""

@@ -73,6 +73,8 @@ def test_get_tells_a_script_what_it_did(run: Run, shared: Peer, tmp_path: Path) 
     assert told.pop("peer")
     assert told == {
         "event": "done",
+        "name": "models/a",
+        "version": 1,
         "path": str(tmp_path / "copy"),
         "bytes": 7000,
         "peers": 1,
