@@ -34,6 +34,7 @@ Read the parts in this order, from the lowest layer up:
 * :mod:`.node` puts a :class:`Peer` together.
 * :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
   destination at the newest version, and :mod:`.pushing` has :func:`push`.
+* :mod:`.async_peer` has :class:`AsyncPeer`, for asyncio.
 * :mod:`.gateways` serves files to HTTP, Hugging Face, S3 and fsspec clients.
 * :mod:`.cli` has the commands.
 """
@@ -50,11 +51,14 @@ if TYPE_CHECKING:
     from peer.api import open as open
     from peer.api import path as path
     from peer.api import share as share
+    from peer.async_peer import AsyncFile as AsyncFile
+    from peer.async_peer import AsyncPeer as AsyncPeer
     from peer.content.manifest import FileEntry as FileEntry
     from peer.content.manifest import Kind as Kind
     from peer.content.manifest import Manifest as Manifest
     from peer.content.manifest import Symlink as Link  # noqa: F401 deprecated
     from peer.content.manifest import Symlink as Symlink
+    from peer.fetching.follower import Following as Following
     from peer.fetching.resolver import Resolved as Resolved
     from peer.files.partial import BeingFetched as BeingFetched
     from peer.limits import PeerLimits as PeerLimits
@@ -78,8 +82,10 @@ else:
         {
             "transfer.announce.publishing": "Shared",
             "api": "fetch follow list_files open path share",
+            "async_peer": "AsyncFile AsyncPeer",
             "content.manifest": "FileEntry Kind Manifest Symlink",
             "transfer.download.downloader": "Cancelled Download NoSource",
+            "fetching.follower": "Following",
             "fetching.resolver": "Resolved",
             "limits": "PeerLimits",
             "node": "Peer Settings",

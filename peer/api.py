@@ -10,14 +10,17 @@ import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, BinaryIO, TypedDict, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, cast
 
 from peer import following
 from peer.content.manifest import Manifest
+from peer.fetching.follower import Following
 from peer.node import Peer
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.publishing import Shared
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.config import Address
+from tracker_raft.protocol.meta import Meta
 from tracker_raft.settings import Settings
 from tracker_raft.support.arguments import (
     Duration,
@@ -25,7 +28,10 @@ from tracker_raft.support.arguments import (
     checked,
     in_seconds,
 )
-from tracker_raft.support.unused import must_enter, must_iterate
+from tracker_raft.support.unused import must_enter
+
+if TYPE_CHECKING:
+    from peer.reading.file_object import VersionFile
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
@@ -66,8 +72,10 @@ def with_peer_settings(function: _Function) -> _Function:
 @must_enter
 def share(
     path: str | os.PathLike[str],
-    name: str | None = None,
+    name: Reference | None = None,
     *,
+    tag: str | None = None,
+    meta: Meta | None = None,
     replace: bool = False,
     follow_links: bool = False,
     rehash: bool = False,
@@ -84,6 +92,8 @@ def share(
         path: The file or directory.
         name: The name to publish. The default is the last segment of the path. ``NAME@vN`` or
             ``NAME@TAG`` serves an existing version again, if the path has the same files.
+        tag: A tag to move to the version.
+        meta: The metadata of a new version, such as ``{"step": 120}``.
         replace: Publish a new version if the name already has other files.
             The retention policy may then drop an old version.
         follow_links: Publish the targets of symbolic links instead of the links.
@@ -113,6 +123,8 @@ def share(
         yield peer.share(
             path,
             name,
+            tag=tag,
+            meta=meta,
             replace=replace,
             follow_links=follow_links,
             rehash=rehash,
@@ -123,13 +135,14 @@ def share(
 
 @with_peer_settings
 def fetch(
-    name_or_id: str | bytes,
+    name_or_id: Reference | bytes,
     dest: str | os.PathLike[str] | None = None,
     *,
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,
     offline: bool | None = None,
     include: str | Sequence[str] | None = (),
+    exclude: str | Sequence[str] | None = (),
     update: bool = False,
     link: bool = False,
     verify: bool = False,
@@ -147,8 +160,8 @@ def fetch(
     destination, the call waits for that process.
 
     Args:
-        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version, the
-            first 16 digits of the id are enough.
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
+            version, the first 16 digits of the id are enough.
         dest: Where to write. The default is the last segment of the name, in the current directory.
             A path that ends with a slash is the parent directory.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
@@ -159,6 +172,7 @@ def fetch(
         offline: Ask no tracker, and use only the store of this host. None uses the setting.
         include: Take only the matching files of a directory. One pattern or a list, such as
             ``"*.json"``.
+        exclude: Leave out the matching files of a directory.
         update: Replace other files at ``dest`` once the download is complete. With ``include``,
             only matching files change. The call logs a warning if it deletes files.
         link: Make read-only hard links to the agent's store instead of copies.
@@ -175,7 +189,7 @@ def fetch(
             ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
 
     Returns:
-        A :class:`Fetched`, with the ``path`` and the ``content`` id.
+        A :class:`Fetched`, with the ``path``, the ``version`` and its ``meta``.
 
     Raises:
         BadRequest: An argument is invalid.
@@ -198,6 +212,7 @@ def fetch(
             fresh=fresh,
             offline=offline,
             include=include,
+            exclude=exclude,
             update=update,
             link=link,
             verify=verify,
@@ -212,7 +227,7 @@ def fetch(
 
 @with_peer_settings
 def open(  # meant to be used as ``peer.open``
-    name_or_id: str | bytes,
+    name_or_id: Reference | bytes,
     path: str = "",
     *,
     signed_by: str | Sequence[str] = (),
@@ -223,15 +238,15 @@ def open(  # meant to be used as ``peer.open``
     timeout_s: Duration | None = None,
     on_demand: bool = False,
     **own: Unpack[PeerSettings],
-) -> BinaryIO:
+) -> VersionFile:
     """Open a version as a read-only, seekable binary file, without waiting for the download.
 
     The pieces that the program reads arrive first. They stay in the directory for temporary files
     while the file is open. Reads raise the same errors as this call.
 
     Args:
-        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version, the
-            first 16 digits of the id are enough.
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
+            version, the first 16 digits of the id are enough.
         path: The file to open, if the version is a directory.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
@@ -285,7 +300,7 @@ def open(  # meant to be used as ``peer.open``
 
 @with_peer_settings
 def path(
-    name_or_id: str | bytes,
+    name_or_id: Reference | bytes,
     *,
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,
@@ -302,8 +317,8 @@ def path(
     and lasts until the store evicts the version.
 
     Args:
-        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version, the
-            first 16 digits of the id are enough.
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
+            version, the first 16 digits of the id are enough.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
@@ -348,9 +363,8 @@ def path(
 
 
 @with_peer_settings
-@must_iterate
 def follow(
-    name: str,
+    name: Reference,
     dest: str | os.PathLike[str] | None = None,
     *,
     signed_by: str | Sequence[str] = (),
@@ -363,11 +377,12 @@ def follow(
     deadline_s: Duration | None = None,
     cancel: threading.Event | None = None,
     **own: Unpack[PeerSettings],
-) -> Iterator[Fetched]:
+) -> Following:
     """Download a name, and then each version that replaces it.
 
     The call does nothing until the program iterates, and warns if it never does. It retries failed
-    downloads, and waits for a name that does not exist yet.
+    downloads, and waits for a name that does not exist yet. Other files in ``dest`` stay. If a
+    version needs the path of one, that file becomes ``NAME.kept``, with a warning.
 
     Args:
         name: ``NAME`` or ``NAME@TAG``.
@@ -391,7 +406,7 @@ def follow(
             ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
 
     Returns:
-        An iterator that gives a :class:`Fetched` for each complete version.
+        A :class:`Following`, which gives a :class:`Fetched` for each complete version.
 
     Raises:
         BadRequest: An argument is invalid.
@@ -401,30 +416,28 @@ def follow(
 
     Example:
         >>> for fetched in peer.follow("models/a", "current.bin"):
-        ...     print("now at", fetched.content)
+        ...     print("now at", fetched.version)
         ...     break
     """
-    with Peer(**own) as peer:
-        yield from following.follow(
-            name,
-            dest,
-            peer=peer,
-            client=peer.client,
-            signed_by=signed_by,
-            fresh=fresh,
-            offline=offline,
-            link=link,
-            seed=seed,
-            progress=progress,
-            stall_timeout_s=in_seconds(stall_timeout_s),
-            deadline_s=in_seconds(deadline_s),
-            cancel=cancel,
-        )
+    return following.iterator(
+        reference_of(name),
+        dest,
+        lambda: Peer(**own),
+        cancel,
+        signed_by=signed_by,
+        fresh=fresh,
+        offline=offline,
+        link=link,
+        seed=seed,
+        progress=progress,
+        stall_timeout_s=in_seconds(stall_timeout_s),
+        deadline_s=in_seconds(deadline_s),
+    )
 
 
 @with_peer_settings
 def list_files(
-    name_or_id: str | bytes,
+    name_or_id: Reference | bytes,
     *,
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,
@@ -436,8 +449,8 @@ def list_files(
     """List the files of a version without downloading them.
 
     Args:
-        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version, the
-            first 16 digits of the id are enough.
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
+            version, the first 16 digits of the id are enough.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the

@@ -13,7 +13,7 @@ from peer.tasks.foreign import cancelled_by
 from tracker_raft.client.async_client import AsyncTrackerClient
 from tracker_raft.config import Address
 from tracker_raft.protocol.commands import FileRecord
-from tracker_raft.support.async_wrappers import Wrapper, arguments_of, awaitable, opening
+from tracker_raft.support.async_wrappers import Wrapper, arguments_of, awaitable, immediate, opening
 from tracker_raft.support.awaiting import awaited, completed
 from tracker_raft.support.system.cancel import interrupting
 
@@ -90,10 +90,12 @@ class AsyncPeer(Wrapper[Peer]):
 
     share = opening(Peer.share, lambda shared: shared)
     share_each = awaitable(Peer.share_each)
+    push = awaitable(Peer.push, _with_cancel)
     wait_for_copies = awaitable(Peer.wait_for_copies, _with_stop)
 
     fetch = awaitable(Peer.fetch, _with_cancel)
     path = awaitable(Peer.path, _with_cancel)
+    follow = immediate(Peer.follow)
     open = opening(Peer.open, AsyncFile.around)
     list_files = awaitable(Peer.list_files)
     resolve = awaitable(Peer.resolve)

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from peer.fetching.cancelling import cancellable
+from peer.fetching.follower import Following
 from peer.files.destination import partials_of_others
 from peer.files.partial import remove_left
-from peer.node import Peer
+from peer.node import Peer, fetcher_of
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel, interrupted_by
+from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.latest_version import RETRY_S, Follow, check_followed
+from peer.transfer.download.request import FetchRequest
 from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.errors import BadRequest, LocalError, NotFound, NotTrusted, P2PError
@@ -112,10 +115,10 @@ class _Link(Cancel):
                     self._name, signed_by=signed_by, offline=False, deadline_s=deadline_s
                 ).record
                 signed_by = _after_first(signed_by)
-            if record is not None and not follower.is_fetched(record.content):
+            if record is not None and not follower.is_fetched(record):
                 yield record
             content = None if record is None else record.content
-            is_idle = content is None or follower.is_fetched(content)
+            is_idle = record is None or follower.is_fetched(record)
             if on_wait is not None and is_idle and notified != (content,):
                 notified = (content,)
                 on_wait(record)
@@ -123,6 +126,40 @@ class _Link(Cancel):
             while self.version() == linked and time.monotonic() < retry_at_s:
                 if self._cancel.wait(LINK_S):
                     return
+
+
+def iterator(
+    name: str,
+    dest: str | os.PathLike[str] | None,
+    owner: Callable[[], AbstractContextManager[Peer]],
+    cancel: threading.Event | None,
+    *,
+    signed_by: str | Sequence[str],
+    progress: Callable[[Progress], object] | None,
+    **options: Any,
+) -> Following:
+    """Return :func:`follow` as the iterator that programs get. ``owner`` gives it its peer."""
+
+    def versions(peer: Peer, stop: Cancel, last: Fetched | None) -> Generator[Fetched, None, None]:
+        def report(moment: Progress) -> None:
+            if progress is not None:
+                progress(moment)
+            if cancel is not None and cancel.is_set():  # the callback may have set it
+                stop.set()
+
+        return follow(
+            name,
+            dest,
+            peer=peer,
+            client=peer.client,
+            signed_by=signed_by if last is None else _after_first(signed_by),
+            progress=report,
+            cancel=stop,
+            after=last,
+            **options,
+        )
+
+    return Following(name, owner, versions, cancel)
 
 
 def follow(
@@ -144,7 +181,8 @@ def follow(
     stall_timeout_s: float | None = None,
     deadline_s: float | None = None,
     cancel: threading.Event | None = None,
-) -> Iterator[Fetched]:
+    after: Fetched | None = None,
+) -> Generator[Fetched, None, None]:
     """Fetch ``name`` or ``name@tag`` to ``dest``, then each version that replaces it. Each version
     is yielded once it is complete. Ends when ``cancel`` is set. A name that is bound to an origin
     is read there, as by :meth:`Peer.fetch`.
@@ -157,6 +195,7 @@ def follow(
     ``on_version`` gets each record before its version is yielded.
     ``on_withdrawn`` is called when a version served by ``seed`` is withdrawn, but not replaced.
     ``stall_timeout_s`` is for each fetch, ``deadline_s`` for silence of all trackers.
+    ``after`` is the last version of an earlier run, which this run does not repeat.
 
     Raises :class:`BadRequest`, :class:`LocalError`, :class:`NotTrusted`, and
     :class:`~tracker_raft.errors.Unavailable` when no tracker answered for that long.
@@ -167,7 +206,13 @@ def follow(
         placed = _Link(peer, check_followed(name), stop, fresh=fresh)
         follower = Follow(client, name, deadline_s=deadline_s, on_wait=on_wait, cancel=placed)
         offline = peer.is_offline(fresh, offline)
-        if offline or (not fresh and not seed and peer.has(follower.name)):
+        if after is not None:
+            if offline:
+                return
+            follower.fetched(
+                after.record or FileRecord(follower.name, 1, after.content, 0, 1, PIECE_BYTES_MIN)
+            )
+        elif offline or (not fresh and not seed and peer.has(follower.name)):
             first = None
             with suppress(NotFound):
                 first = peer.resolve(
@@ -179,14 +224,8 @@ def follow(
                 )
             if first is not None and first.record is not None and first.is_local:
                 here = first.record
-                fetched = peer.fetch(
-                    here.versioned,
-                    dest,
-                    update=True,
-                    offline=True,
-                    link=link,
-                    seed=seed,
-                    cancel=token,
+                fetched = _fetch(
+                    peer, here.versioned, dest, offline=True, link=link, seed=seed, cancel=token
                 )
                 follower.fetched(here)
                 on_version(here)
@@ -219,12 +258,11 @@ def follow(
             by_version = published is not None and placed.version() is None
             signers = signed_by if published is None else _after_first(signed_by)
             try:
-                fetched = peer.fetch(
+                fetched = _fetch(
+                    peer,
                     record.versioned if by_version else follower.name,
                     dest,
                     signed_by=() if by_version else signers,
-                    update=True,
-                    offline=False,
                     link=link,
                     seed=seed,
                     progress=superseded,
@@ -250,7 +288,7 @@ def follow(
             served.append(record.content)
             if not published:
                 record = binding.read(record, fetched)
-                if follower.is_fetched(record.content):
+                if follower.is_fetched(record):
                     continue
             elif fetched.content != record.content:  # the link has just moved
                 follower.fetched(replace(record, content=_NO_CONTENT))
@@ -258,6 +296,12 @@ def follow(
             follower.fetched(record)
             on_version(record)
             yield fetched
+
+
+def _fetch(peer: Peer, name: str, dest: str | os.PathLike[str] | None, **options: Any) -> Fetched:
+    """Replace what earlier versions wrote at ``dest``, and keep every other file."""
+    request = FetchRequest(name, DownloadOptions(update=True), dest, follows=True, **options)
+    return fetcher_of(peer).fetch(request)
 
 
 class _Binding:

@@ -15,13 +15,16 @@ import os
 import secrets
 import threading
 from collections.abc import Callable, Collection, Sequence
+from contextlib import closing, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Self
 
+from peer.content.file_filter import patterns_of
 from peer.content.manifest import Manifest
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
+from peer.fetching.follower import Following
 from peer.fetching.host import Host
 from peer.fetching.resolver import Resolved, Resolver
 from peer.fetching.sources import Sources
@@ -53,6 +56,8 @@ from peer.transfer.download.request import FetchRequest
 from peer.transfer.protocol.replies import asked_text
 from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.calls.copies import VersionCopies
+from tracker_raft.client.references import Reference, record_of, reference_of
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
@@ -68,15 +73,20 @@ from tracker_raft.settings import NO_AGENT, PieceEncryption, Settings, pieces_of
 from tracker_raft.support.arguments import (
     Duration,
     Rate,
+    Selector,
+    as_text,
     checked_methods,
     in_seconds,
 )
+from tracker_raft.support.shown import Shown
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
     from peer.fetching.opening import Opener
+    from peer.pushing import Pushed
+    from peer.reading.file_object import VersionFile
     from peer.reading.index import Index
     from peer.store import ContentStore
     from peer.transfer.monitoring import PeerMonitoring
@@ -87,7 +97,11 @@ if TYPE_CHECKING:
 
 @managed
 @checked_methods
-class Peer:
+class Peer(
+    Shown,
+    shows="push share share_each fetch follow open path list_files resolve wait_for_copies close "
+    "client id address http bytes_served",
+):
     """A peer that shares and fetches any number of versions.
 
     Use it in a ``with`` statement, or call :meth:`close`. Any thread may use it. An argument that
@@ -133,6 +147,12 @@ class Peer:
         ...     one.fetch("models/a", "copy.bin")
     """
 
+    zone: str
+    settings: Settings
+    scope: Scope
+    trackers: Trackers
+    host: Host
+    sources: Sources
     _lingering: Lingering | None = None
 
     def __init__(
@@ -231,7 +251,7 @@ class Peer:
     def share(
         self,
         path: str | os.PathLike[str],
-        name: str | None = None,
+        name: Reference | None = None,
         *,
         replace: bool = False,
         tag: str | None = None,
@@ -279,7 +299,7 @@ class Peer:
             ...     shared = one.share("model.bin", "models/b")
             ...     one.wait_for_copies(shared.content, 1, deadline_s="1s")
         """
-        name = check_new_name(scan.share_name(path)) if name is None else name
+        name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
         version = version_meant(self.trackers, name)
         if meta:
             self.trackers.require_meta(meta)
@@ -355,6 +375,7 @@ class Peer:
         listing = list_path(directory, follow_links, Selection(include, exclude))
         check_each(prefix, listing.kind, listing.files, listing.links)
         tree = scan.hashed(listing, rehash, progress)
+        holder = object()
         records = publish_each(
             self.trackers,
             self._service,
@@ -363,10 +384,104 @@ class Peer:
             replace=replace,
             on_withdrawn=on_withdrawn,
             meta=meta,
+            holder=holder,
         )
         inside = [Path(directory, record.name.removeprefix(prefix)) for record in records]
-        withdraw = self._service.withdraw
-        return [Shared(*one, address, withdraw) for one in zip(records, inside, strict=True)]
+        release = self._service.release
+        return [
+            Shared(record, place, address, partial(release, holder=(holder, record.name)))
+            for record, place in zip(records, inside, strict=True)
+        ]
+
+    def push(
+        self,
+        path: str | os.PathLike[str],
+        name: Reference | None = None,
+        *,
+        tag: str | Sequence[str] | None = None,
+        meta: Meta | None = None,
+        copies: int | None = None,
+        on: Selector | None = None,
+        follow_links: bool = False,
+        rehash: bool = False,
+        include: str | Sequence[str] = (),
+        exclude: str | Sequence[str] = (),
+        allow_empty: bool = False,
+        anew: bool = False,
+        ask_hosts: bool = False,
+        wait: bool = False,
+        progress: Callable[[VersionCopies], object] | None = None,
+        deadline_s: Duration | None = None,
+        cancel: threading.Event | None = None,
+    ) -> Pushed:
+        """Publish a file or directory as a new version that agents keep.
+
+        The version appears, and its tags move, only after the agents have verified and synced their
+        copies. The trackers replace copies that are lost later.
+
+        Args:
+            path: The file or directory.
+            name: The name to publish. The default is the last segment of the path. ``NAME@vN``
+                restores the copies of that version.
+            tag: A tag to move to the version, or a list of tags.
+            meta: Your own facts about the version, such as ``{"step": 120}``. They become text.
+                Unchanged files with other metadata make a new version.
+            copies: How many agents keep the version. None means two on other hosts, or as many as
+                exist, or else the agent of this machine.
+            on: Labels that those agents must have, as ``{"zone": "a"}`` or ``"zone=a"``.
+            follow_links: Publish the targets of symbolic links instead of the links.
+            rehash: Hash every file again, and ignore the hash cache.
+            include: Take only the matching files of a directory. One pattern or a list, such as
+                ``"*.json"``.
+            exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
+            allow_empty: Let a directory without files replace a placed version.
+            anew: Push these files even though a later push has overtaken them.
+            ask_hosts: Push even if the hosts are expected to refuse the signer, and let them
+                decide.
+            wait: Also wait until the hosts of each placement that the push moved run the version.
+            progress: Receives the state of the copies.
+            deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
+            cancel: Set this event from another thread to stop the call.
+
+        Returns:
+            A :class:`Pushed`, with the ``record`` of the version and its ``holders``.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            NotPushed: Agents are missing, failed or took too long; the files changed; or ``wait``
+                has no placement to wait for. No tag has moved.
+            NotRolledOut: The push succeeded, but not all hosts run the version.
+            Conflict: A later push has overtaken this one.
+            LocalError: The files cannot be read, or the peer cannot listen.
+            Cancelled: ``cancel`` was set.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     one.push("model.bin", "models/c", tag="stable", meta={"step": 120})
+        """
+        from peer.pushing import Push, PushRequest  # most programs push nothing
+
+        request = PushRequest(
+            path,
+            scan.share_name(path) if name is None else reference_of(name),
+            tag,
+            copies,
+            None if on is None else as_text(on),
+            follow_links,
+            rehash,
+            Selection(include, exclude),
+            allow_empty,
+            anew,
+            ask_hosts,
+            wait,
+            meta=meta,
+        )
+        job = Push(self, request, self.settings.agent, in_seconds(deadline_s), cancel)
+        with closing(job):
+            pushed = job.run(on_copies=progress)
+            return job.wait(pushed) if wait else pushed
 
     def serve(
         self, scanned: scan.Scanned, on_withdrawn: Callable[[str], object] | None = None
@@ -396,7 +511,7 @@ class Peer:
 
     def wait_for_copies(
         self,
-        content: bytes | str,
+        content: Reference | bytes,
         copies: int,
         *,
         poll_s: Duration = COPIES_POLL_S,
@@ -408,7 +523,7 @@ class Peer:
         A peer counts even if it has left since. The call keeps asking trackers that do not answer.
 
         Args:
-            content: The content id, as bytes or hexadecimal text.
+            content: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id.
             copies: How many other peers to wait for.
             poll_s: The time between two requests to the trackers.
             deadline_s: Give up after this time. None sets no limit.
@@ -425,6 +540,10 @@ class Peer:
             ...     shared = one.share("model.bin", "models/b")
             ...     one.wait_for_copies(shared.content, 2, deadline_s="1h")
         """
+        if not isinstance(content, str | bytes):
+            content = record_of(content).content
+        elif isinstance(content, str) and parse_content_hex(content) is None:
+            content = self.trackers.lookup(content).content
         return wait_for_copies(
             self.trackers,
             self.id,
@@ -437,13 +556,14 @@ class Peer:
 
     def fetch(
         self,
-        name_or_id: str | bytes,
+        name_or_id: Reference | bytes,
         dest: str | os.PathLike[str] | None = None,
         *,
         signed_by: str | Sequence[str] = (),
         fresh: bool = False,
         offline: bool | None = None,
         include: str | Sequence[str] | None = (),
+        exclude: str | Sequence[str] | None = (),
         update: bool = False,
         sequential: bool = False,
         seed: bool = False,
@@ -467,8 +587,8 @@ class Peer:
         destination, the call waits for that process.
 
         Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version,
-                the first 16 digits of the id are enough.
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
+                version, the first 16 digits of the id are enough.
             dest: Where to write. The default is the last segment of the name, in the current
                 directory. A path that ends with a slash is the parent directory.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
@@ -479,6 +599,7 @@ class Peer:
             offline: Ask no tracker, and use only the store of this host. None uses the setting.
             include: Take only the matching files of a directory. One pattern or a list, such as
                 ``"*.json"``.
+            exclude: Leave out the matching files of a directory.
             update: Replace other files at ``dest`` once the download is complete. With ``include``,
                 only matching files change.
             sequential: Fetch the pieces in order.
@@ -500,7 +621,7 @@ class Peer:
                 this peer has stopped serving it.
 
         Returns:
-            A :class:`Fetched`, with the ``path`` and the ``content`` id.
+            A :class:`Fetched`, with the ``path``, the ``version`` and its ``meta``.
 
         Raises:
             BadRequest: An argument is invalid.
@@ -516,12 +637,12 @@ class Peer:
             ...     fetched = one.fetch("models/a", "copy.bin", deadline_s="10m")
             ...     print(fetched.path)
         """
-        include = (include,) if isinstance(include, str) else include or ()
+        include = patterns_of(include, exclude)
         if seed and include:
             raise BadRequest("a part of a directory cannot be seeded; fetch all of it")
         until_s = _until(deadline_s)
         request = FetchRequest(
-            asked_text(name_or_id),
+            _asked(name_or_id),
             DownloadOptions(
                 include=include,
                 update=update,
@@ -546,9 +667,80 @@ class Peer:
         with cancellable(cancel, progress) as (token, report):
             return self._fetcher.fetch(dataclasses.replace(request, cancel=token, progress=report))
 
+    def follow(
+        self,
+        name: Reference,
+        dest: str | os.PathLike[str] | None = None,
+        *,
+        signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
+        link: bool = False,
+        seed: bool = False,
+        progress: Callable[[Progress], object] | None = None,
+        stall_timeout_s: Duration | None = None,
+        deadline_s: Duration | None = None,
+        cancel: threading.Event | None = None,
+    ) -> Following:
+        """Download a name, and then each version that replaces it.
+
+        The call does nothing until the program iterates, and warns if it never does. It retries
+        failed downloads, and waits for a name that does not exist yet. Other files in ``dest``
+        stay. If a version needs the path of one, that file becomes ``NAME.kept``, with a warning.
+
+        Args:
+            name: ``NAME`` or ``NAME@TAG``.
+            dest: Where to write. The default is the last segment of the name, in the current
+                directory. A path that ends with a slash is the parent directory.
+            signed_by: The key or name of a publisher, or a list. One of them must have signed the
+                version. The default is the first signer that this user saw for the name.
+            fresh: Ask the trackers for the first version too. By default, the stored version may
+                come first if no tracker answers. A fresh call also follows the tag instead of the
+                link of a name that is placed on this host with a limit.
+            offline: Ask no tracker, give only the stored version, and end. None uses the setting.
+            link: Make read-only hard links to the agent's store instead of copies.
+            seed: Serve each version to other peers.
+            progress: Receives a :class:`Progress` about ten times a second.
+            stall_timeout_s: Retry a download after this time without progress. The default is 30
+                seconds.
+            deadline_s: Fail when no tracker has answered for this time.
+            cancel: Set this event from another thread to end the iteration.
+
+        Returns:
+            A :class:`Following`, which gives a :class:`Fetched` for each complete version.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            NotTrusted: No accepted publisher signed the version.
+            LocalError: ``dest`` cannot be written.
+            Unavailable: No tracker answered for ``deadline_s``.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     for fetched in one.follow("models/a", "current.bin"):
+            ...         print("now at", fetched.version)
+            ...         break
+        """
+        from peer import following  # it builds on this class
+
+        return following.iterator(
+            reference_of(name),
+            dest,
+            lambda: nullcontext(self),
+            cancel,
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            link=link,
+            seed=seed,
+            progress=progress,
+            stall_timeout_s=in_seconds(stall_timeout_s),
+            deadline_s=in_seconds(deadline_s),
+        )
+
     def open(
         self,
-        name_or_id: str | bytes,
+        name_or_id: Reference | bytes,
         path: str = "",
         *,
         signed_by: str | Sequence[str] = (),
@@ -559,15 +751,15 @@ class Peer:
         timeout_s: Duration | None = None,
         on_close: Callable[[], object] | None = None,
         on_demand: bool = False,
-    ) -> BinaryIO:
+    ) -> VersionFile:
         """Open a version as a read-only, seekable binary file, without waiting for the download.
 
         The pieces that the program reads arrive first. They stay in the directory for temporary
         files while the file is open. Reads raise the same errors as this call.
 
         Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version,
-                the first 16 digits of the id are enough.
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
+                version, the first 16 digits of the id are enough.
             path: The file to open, if the version is a directory.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
@@ -601,7 +793,7 @@ class Peer:
         """
         include = (f"/{glob.escape(path)}",) if path else ()
         request = FetchRequest(
-            asked_text(name_or_id),
+            _asked(name_or_id),
             DownloadOptions(include, until_s=_until(deadline_s)),
             cancel=interrupting(),
             signed_by=signed_by,
@@ -624,7 +816,7 @@ class Peer:
 
     def list_files(
         self,
-        name_or_id: str | bytes,
+        name_or_id: Reference | bytes,
         *,
         signed_by: str | Sequence[str] = (),
         fresh: bool = False,
@@ -635,8 +827,8 @@ class Peer:
         """List the files of a version without downloading them.
 
         Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version,
-                the first 16 digits of the id are enough.
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
+                version, the first 16 digits of the id are enough.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
             fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
@@ -671,7 +863,7 @@ class Peer:
 
     def path(
         self,
-        name_or_id: str | bytes,
+        name_or_id: Reference | bytes,
         *,
         signed_by: str | Sequence[str] = (),
         fresh: bool = False,
@@ -687,8 +879,8 @@ class Peer:
         moves, and lasts until the store evicts the version.
 
         Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version,
-                the first 16 digits of the id are enough.
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
+                version, the first 16 digits of the id are enough.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
             fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
@@ -730,7 +922,7 @@ class Peer:
 
     def locate(
         self,
-        name_or_id: str | bytes,
+        name_or_id: Reference | bytes,
         *,
         signed_by: str | Sequence[str],
         fresh: bool,
@@ -748,7 +940,7 @@ class Peer:
 
     def resolve(
         self,
-        name_or_id: str | bytes,
+        name_or_id: Reference | bytes,
         *,
         signed_by: str | Sequence[str] = (),
         fresh: bool = False,
@@ -758,8 +950,8 @@ class Peer:
         """Find the version that :meth:`fetch` would download, and check its signature.
 
         Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a content id. For a stored version,
-                the first 16 digits of the id are enough.
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
+                version, the first 16 digits of the id are enough.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
             fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
@@ -806,14 +998,14 @@ class Peer:
 
     def _request(
         self,
-        name_or_id: str | bytes,
+        name_or_id: Reference | bytes,
         signed_by: str | Sequence[str],
         fresh: bool,
         offline: bool | None,
         deadline_s: Duration | None,
     ) -> FetchRequest:
         return FetchRequest(
-            asked_text(name_or_id),
+            _asked(name_or_id),
             DownloadOptions(until_s=_until(deadline_s)),
             signed_by=signed_by,
             fresh=fresh,
@@ -955,6 +1147,10 @@ def opener_of(peer: Peer) -> Opener:
         if (opener := peer._openers.setdefault(os.getpid(), made)) is not made:
             made.close()
     return opener
+
+
+def _asked(wanted: Reference | bytes) -> str:
+    return asked_text(wanted) if isinstance(wanted, bytes) else reference_of(wanted)
 
 
 def _until(deadline_s: Duration | None) -> float | None:

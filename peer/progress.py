@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Mapping
 from pathlib import Path
 
 from tracker_raft.protocol.commands import ContentId, FileRecord
 from tracker_raft.support import deprecated
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 RATE_WINDOW_S = 3.0
@@ -34,7 +36,7 @@ class Progress:
 
 @deprecated.keywords(taken="bytes_by_peer", kept="bytes_resumed")
 @dataclass(frozen=True, slots=True)
-class Fetched:
+class Fetched(AsJson):
     """A finished download."""
 
     path: Path
@@ -75,6 +77,20 @@ class Fetched:
     ``fresh`` gives that one."""
     record: FileRecord | None = None
     """The version that arrived. None: no name is known for the content."""
+
+    @property
+    def version(self) -> int:
+        """The number of the version. It is 0 if the trackers know no name for the content."""
+        return 0 if self.record is None else self.record.version
+
+    @property
+    def meta(self) -> Mapping[str, str]:
+        """The metadata that the publisher gave the version."""
+        return {} if self.record is None else self.record.meta
+
+    def __repr__(self) -> str:
+        what = self.content.hex()[:16] if self.record is None else self.record.versioned
+        return f"<Fetched {what} at {str(self.path)!r}, {self.bytes} bytes>"
 
     taken = deprecated.attribute("taken", "bytes_by_peer")
     kept = deprecated.attribute("kept", "bytes_resumed")

@@ -27,7 +27,8 @@ Modules, in reading order
   :mod:`hedged` asks the trackers when time is short, and :mod:`short_ids` completes a short id.
 * :mod:`sources` is step 2, and builds the download.
 * :mod:`through_agent` replaces steps 3 and 4 by a copy from the store, which the agent fills.
-* :mod:`followed` finds out which files at the destination a follower may replace.
+* :mod:`followed` finds out which files at the destination a follower may replace, and
+  :mod:`follower` is the iterator that ``follow`` returns.
 * :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use.
 * :mod:`opening` replaces steps 2 to 5 for a program that reads one file in place. The file comes
   from the store (:mod:`stored_file`), from the agent while it arrives (:mod:`agent_file`), or from

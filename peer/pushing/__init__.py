@@ -21,14 +21,13 @@ from collections.abc import Callable, Sequence
 from typing import Unpack
 
 from peer.api import PeerSettings, with_peer_settings
-from peer.files.scan import share_name
-from peer.files.selection import Selection
 from peer.node import Peer
 from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.run import Push
 from tracker_raft.client.calls.copies import VersionCopies
-from tracker_raft.settings import NO_AGENT, Settings
-from tracker_raft.support.arguments import Duration, Selector, as_text, in_seconds
+from tracker_raft.client.references import Reference
+from tracker_raft.protocol.meta import Meta
+from tracker_raft.support.arguments import Duration, Selector
 
 __all__ = ["NotPushed", "NotRolledOut", "Push", "PushRequest", "Pushed", "push"]
 
@@ -36,9 +35,10 @@ __all__ = ["NotPushed", "NotRolledOut", "Push", "PushRequest", "Pushed", "push"]
 @with_peer_settings
 def push(
     path: str | os.PathLike[str],
-    name: str | None = None,
+    name: Reference | None = None,
     *,
     tag: str | Sequence[str] | None = None,
+    meta: Meta | None = None,
     copies: int | None = None,
     on: Selector | None = None,
     follow_links: bool = False,
@@ -64,6 +64,8 @@ def push(
         name: The name to publish. The default is the last segment of the path. ``NAME@vN`` restores
             the copies of that version.
         tag: A tag to move to the version, or a list of tags.
+        meta: Your own facts about the version, such as ``{"step": 120}``. They become text.
+            Unchanged files with other metadata make a new version.
         copies: How many agents keep the version. None means two on other hosts, or as many as
             exist, or else the agent of this machine.
         on: Labels that those agents must have, as ``{"zone": "a"}`` or ``"zone=a"``.
@@ -101,13 +103,23 @@ def push(
         >>> pushed = peer.push("model.bin", "models/c", tag="stable", deadline_s="10m")
         >>> print(pushed.record.versioned)
     """
-    name = share_name(path) if name is None else name
-    how = follow_links, rehash, Selection(include, exclude), allow_empty, anew, ask_hosts
-    request = PushRequest(path, name, tag, copies, None if on is None else as_text(on), *how, wait)
-    agent = own.get("agent")
-    if not isinstance(agent, str):
-        agent = NO_AGENT if agent is False else (own.get("settings") or Settings.load()).agent
     with Peer(**own) as peer:
-        job = Push(peer, request, agent, in_seconds(deadline_s), cancel)
-        pushed = job.run(on_copies=progress)
-        return job.wait(pushed) if wait else pushed
+        return peer.push(
+            path,
+            name,
+            tag=tag,
+            meta=meta,
+            copies=copies,
+            on=on,
+            follow_links=follow_links,
+            rehash=rehash,
+            include=include,
+            exclude=exclude,
+            allow_empty=allow_empty,
+            anew=anew,
+            ask_hosts=ask_hosts,
+            wait=wait,
+            progress=progress,
+            deadline_s=deadline_s,
+            cancel=cancel,
+        )

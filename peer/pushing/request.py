@@ -19,6 +19,7 @@ from tracker_raft.protocol.commands import (
     split_reference,
 )
 from tracker_raft.protocol.meta import Meta, checked_meta
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.values import labels_of
 
@@ -34,7 +35,7 @@ class NotPushed(P2PError):
 
 
 @dataclass(frozen=True, slots=True)
-class Pushed:
+class Pushed(AsJson):
     """A version that agents hold verified and synced."""
 
     record: FileRecord
@@ -58,6 +59,9 @@ class Pushed:
     """After a wait: one for each placed name that the push has moved."""
     advice: str = ""
     """How to get a base for deltas, if this push lacked one; empty: it did not."""
+
+    def __repr__(self) -> str:
+        return f"<Pushed {self.record.versioned}, held by {len(self.holders)}>"
 
 
 class NotRolledOut(RolloutFailed):

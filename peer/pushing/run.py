@@ -138,6 +138,7 @@ class Push:
         self._about_local: dict[str, Any] = {}
         """What this machine's agent says about itself, if it answers."""
         self._base: LeftBase | None = None
+        self._served: bytes | None = None
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
         self._doubt: OutcomeUnknown | None = None
@@ -209,6 +210,11 @@ class Push:
             record, holders, failed, is_local, tag, former, warning or doubt, sent, tags
         )
         return replace(pushed, advice=self._leave_base(sent))
+
+    def close(self) -> None:
+        """Stop serving the files, for a peer that outlives this push."""
+        if self._served is not None:
+            self._peer.sources.service.release(self._served, self)
 
     def _patiently(self, call: Callable[[], _T]) -> _T:
         """Repeat ``call`` while the trackers are slow or absent: until the time limit, or without
@@ -419,7 +425,9 @@ class Push:
             check_holds(version, scanned)
         encoded = scanned.encoded or manifest.encode()
         content = content_id(encoded)
-        self._patiently(lambda: self._peer.serve(scanned, self._withdrawn.append))
+        self._served = content
+        service = self._peer.sources.service
+        self._patiently(lambda: service.serve(scanned, self._withdrawn.append, holder=self))
         pushed_files.remember(content, scanned)
         if version is None and manifest.size >= BYTES_MIN:  # an old version is no base
             self._base = self._base_of(scanned, content)

@@ -217,3 +217,29 @@ async def test_cancelling_ends_each_call_that_waits_for_a_silent_tracker(
         cluster.resume("leader")
         with pytest.raises(NotFound):
             await one.resolve("m")
+
+
+@in_loop
+async def test_a_cancelled_push_publishes_nothing(cluster, model, monkeypatch):
+    gate = Gate().hold_all(monkeypatch, "pusher")
+    async with async_client(cluster) as client, async_peer(client, peer_id="pusher") as one:
+        aborts = calls_of(monkeypatch, client.blocking, "abort_stage")
+        with (
+            socket_directory() as directory,
+            running_agent(model.parent / "store", client.blocking, directory / "s"),
+        ):
+            await cancelled_when(lambda: gate.waiting, one.push(model, "m", tag="t", copies=1))
+            assert aborts
+            assert not await client.list()
+            gate.open()
+            pushed = await one.push(model, "m", tag="t", copies=1)
+            assert (await client.lookup("m@t")).content == pushed.record.content
+
+
+@in_loop
+async def test_a_cancelled_step_of_follow_loses_no_version(cluster, model, monkeypatch):
+    gate, copy = Gate().hold_all(monkeypatch, "seeder"), model.with_name("copy")
+    async with reader_of(cluster, model) as one, one.follow("m", copy) as versions:
+        await cancelled_when(lambda: gate.waiting, anext(versions))
+        gate.open()
+        assert (await anext(versions)).path.read_bytes() == DATA

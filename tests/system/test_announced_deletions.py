@@ -50,7 +50,9 @@ def test_get_follow_and_share_say_what_they_delete(own_machine):
         add_own_files()
         assert deleted in stderr_of("get", "m", "-o", copy, "--update")
         add_own_files()
-        assert deleted in stderr_of("follow", "m", "-o", copy, event="already_there")
+        before = sorted(copy.rglob("*"))
+        assert deleted not in stderr_of("follow", "m", "-o", copy, event="already_there")
+        assert sorted(copy.rglob("*")) == before
 
         peer.client.set_retention(versions_kept=1)
         (copy / "kept").write_text("two")

@@ -122,6 +122,19 @@ def awaitable(
     return call
 
 
+def immediate(
+    method: Callable[Concatenate[Any, _P], _T],
+) -> Callable[Concatenate[Wrapper[Any], _P], _T]:
+    """Make a plain method of one that never waits, because its result does the work."""
+
+    @functools.wraps(method)
+    def call(self: Wrapper[Any], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
+        result: _T = getattr(self.blocking, method.__name__)(*arguments, **named)
+        return result
+
+    return call
+
+
 def opening(
     method: Callable[Concatenate[Any, _P], _T], wrap: Callable[[_T], _Opened]
 ) -> Callable[Concatenate[Wrapper[Any], _P], Opening[_Opened]]:

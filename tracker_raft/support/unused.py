@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import warnings
 import weakref
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from types import TracebackType
 from typing import Any, NoReturn, ParamSpec, TypeVar
@@ -83,21 +83,5 @@ def must_enter(function: Callable[_P, Iterator[_T]]) -> Callable[_P, Block[_T]]:
     @functools.wraps(function)
     def call(*arguments: _P.args, **named: _P.kwargs) -> Block[_T]:
         return Block(make(*arguments, **named), until_entered(function.__name__))
-
-    return call
-
-
-def must_iterate(function: Callable[_P, Iterator[_T]]) -> Callable[_P, Iterator[_T]]:
-    """Make a generator function warn if its result is never iterated."""
-    name = function.__name__
-    text = f"{name}() does nothing until it is iterated; write 'for ... in {name}(...):'"
-
-    def iterate(inner: Iterator[_T], reminder: Reminder) -> Generator[_T, None, None]:
-        reminder.cancel()
-        yield from inner
-
-    @functools.wraps(function)
-    def call(*arguments: _P.args, **named: _P.kwargs) -> Iterator[_T]:
-        return iterate(function(*arguments, **named), Reminder(text))
 
     return call

@@ -57,7 +57,7 @@ class Follow:
         self._client = client
         self._deadline_s = deadline_s
         self._retry_s = retry_s
-        self._content: bytes | None = None
+        self._fetched: FileRecord | None = None
         self._missed = False
         """The present version was not fetched."""
         self._on_wait = on_wait
@@ -69,10 +69,12 @@ class Follow:
 
     def fetched(self, record: FileRecord) -> None:
         """The reported version was fetched. Without this call it is reported again."""
-        self._content = record.content
+        self._fetched = record
 
-    def is_fetched(self, content: bytes) -> bool:
-        return content == self._content
+    def is_fetched(self, record: FileRecord) -> bool:
+        """Tell whether the last fetched version has the files and the metadata of ``record``."""
+        last = self._fetched
+        return last is not None and (last.content, last.meta) == (record.content, record.meta)
 
     def look_again(self) -> None:
         """The reported version was abandoned for a newer one: look it up at once."""
@@ -110,9 +112,9 @@ class Follow:
             return
         # Moved tags and passing time make no other version.
         self._seen = replace(record, tags=(), unseeded_ms=0)
-        if record.content != self._content:
+        if not self.is_fetched(record):
             yield record
-        self._missed = record.content != self._content
+        self._missed = not self.is_fetched(record)
 
     def _notify_wait(self) -> None:
         if self._on_wait is not None and not self._missed and self._notified != (self._seen,):
