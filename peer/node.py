@@ -95,8 +95,8 @@ if TYPE_CHECKING:
     from tracker_raft.support.http.port import Handler
 
 
-@managed
 @checked_methods
+@managed
 class Peer(
     Shown,
     shows="push share share_each fetch follow open path list_files resolve wait_for_copies close "

@@ -43,7 +43,7 @@ class Following(AsyncIteration[Fetched], Generator[Fetched, None, None]):
         self._lock = threading.RLock()
         self._is_stepping = False
         self._reminder = Reminder(
-            "follow() does nothing until it is iterated; write 'for ... in follow(...):'", 2
+            "follow() does nothing until it is iterated; write 'for ... in follow(...):'", 3
         )
 
     def __next__(self) -> Fetched:

@@ -28,6 +28,8 @@ WRONG = {
     "Labels": [True, 1, b"a=b", ["a=b"], {"gpu": None}],
     "str": [True, 1, ["a"], b"a"],
     "str | bytes": [True, 1, ["a"]],
+    "Reference": [True, 1, ["a"], b"a"],
+    "Reference | bytes": [True, 1, ["a"]],
     "bytes | str": [True, 1, ["a"]],
     "bytes": [True, 1, "a"],
     "int": [True, "1", 1.5, -2, [1]],

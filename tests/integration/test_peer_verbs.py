@@ -100,3 +100,9 @@ def test_a_step_that_times_out_neither_repeats_nor_loses_a_version(trackers, nam
                 assert (await anext(versions)).version == 2
 
     asyncio.run(main())
+
+
+def test_a_prefix_that_no_name_can_have_is_refused(one):
+    for call in (one.client.files, one.client.origins, one.client.audit):
+        with pytest.raises(BadRequest, match="has an '@'"):
+            list(call(prefix="m@stable"))

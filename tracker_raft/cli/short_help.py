@@ -37,7 +37,7 @@ RARE_OPTIONS: Final = {
     "--log-level --log-format",
     "path": f"--signed-by --deadline {_CLUSTER}",
     "push": f"--follow-links --rehash --allow-empty --anew --ask-hosts {_SERVING} {_CLUSTER}",
-    "share": f"--follow-links --rehash {_TUNING} {_CLUSTER}",
+    "share": f"--advertise --follow-links --rehash {_TUNING} {_CLUSTER}",
     "up": "--authorities --secure --election-timeout --log-format",
 }
 """For each command with many options: those that ``--help`` names but does not explain."""

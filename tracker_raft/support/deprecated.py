@@ -11,7 +11,13 @@ from types import FrameType
 from typing import Any, TypeVar, cast
 
 _Callable = TypeVar("_Callable", bound=Callable[..., Any])
-_WRAPPERS = (__name__, "tracker_raft.support.arguments", "tracker_raft.support.unused")
+_WRAPPERS = (
+    __name__,
+    "tracker_raft.support.arguments",
+    "tracker_raft.support.unused",
+    "tracker_raft.support.async_wrappers",
+    "peer.support.lifetime",
+)
 
 
 def warn(old: str, new: str | None, stacklevel: int = 2) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, milliseconds, read_reply
 from tracker_raft.client.calls.pages import check_advance, pages
+from tracker_raft.client.references import check_prefix
 from tracker_raft.client.results import AuditedChange, KeyState, OpenJoinLine
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.requester import Requester
@@ -124,6 +125,7 @@ class AccessCalls(Shown, shows=""):
         ``user``: a name, or 8 or more digits of a key id. ``prefix``: of file names. ``within_s``:
         only changes of the last so many seconds. ``deadline_s`` applies to each page.
         """
+        check_prefix(prefix)
         place: tuple[int, int] | None = (0, 0)
         while place is not None:
             operation = commands.Audit(*place, user, prefix, milliseconds("within_s", within_s))

@@ -8,6 +8,7 @@ from typing import Any
 
 from tracker_raft.client.calls.decode import LevelOrWord, bytes_of, count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.references import check_prefix
 from tracker_raft.client.results import OriginState, OriginUpdate, PartClaim
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.protocol import commands
@@ -95,6 +96,7 @@ class OriginCalls(Shown, shows=""):
         deadline_s: Duration | None = None,
     ) -> Iterator[OriginState]:
         """The names that are bound and not published. ``deadline_s`` applies to each page."""
+        check_prefix(prefix)
         call = partial(self.call, level=level, deadline_s=deadline_s)
         make = partial(commands.Origins, prefix, limit=PAGE)
         for _, page in pages(call, make, "origins", _state_of, lambda one: (one.name,)):
