@@ -523,7 +523,7 @@ class Peer(
         A peer counts even if it has left since. The call keeps asking trackers that do not answer.
 
         Args:
-            content: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id.
+            content: ``NAME@TAG``, ``NAME@vN``, a record or a content id.
             copies: How many other peers to wait for.
             poll_s: The time between two requests to the trackers.
             deadline_s: Give up after this time. None sets no limit.
@@ -542,7 +542,7 @@ class Peer(
         """
         if not isinstance(content, str | bytes):
             content = record_of(content).content
-        elif isinstance(content, str) and parse_content_hex(content) is None:
+        elif isinstance(content, str) and "@" in content:
             content = self.trackers.lookup(content).content
         return wait_for_copies(
             self.trackers,

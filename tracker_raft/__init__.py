@@ -18,7 +18,7 @@ Most programs need two names::
 
 Applications use these calls of :class:`TrackerClient`::
 
-    publish, tag, untag, remove    change names
+    tag, untag, remove             change names
     lookup, versions, files        read names
     watch                          iterate over changes as they happen
     peers                          list the peers that serve a version

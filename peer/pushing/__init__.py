@@ -21,13 +21,14 @@ from collections.abc import Callable, Sequence
 from typing import Unpack
 
 from peer.api import PeerSettings, with_peer_settings
+from peer.files.scan import share_name
 from peer.node import Peer
 from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.run import Push
 from tracker_raft.client.calls.copies import VersionCopies
-from tracker_raft.client.references import Reference
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.protocol.meta import Meta
-from tracker_raft.support.arguments import Duration, Selector
+from tracker_raft.support.arguments import Duration, Selector, as_text
 
 __all__ = ["NotPushed", "NotRolledOut", "Push", "PushRequest", "Pushed", "push"]
 
@@ -103,6 +104,9 @@ def push(
         >>> pushed = peer.push("model.bin", "models/c", tag="stable", deadline_s="10m")
         >>> print(pushed.record.versioned)
     """
+    name = share_name(path) if name is None else reference_of(name)
+    # A wrong argument is reported even where no tracker is known.
+    PushRequest(path, name, tag, copies, None if on is None else as_text(on), meta=meta)
     with Peer(**own) as peer:
         return peer.push(
             path,

@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import inspect
-import threading
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -79,25 +77,16 @@ def test_what_is_hashed_is_a_phase(tmp_path: Path) -> None:
     assert {(each.phase, each.bytes_total) for each in moments} == {("hashing", 100)}
 
 
-def test_a_cancelled_task_ends_its_fetch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Broken: docs/library.md shows asyncio a way that goes on fetching; the loop would wait for
-    its thread, here for an hour."""
-    page = (Path(__file__).parents[2] / "docs" / "library.md").read_text(encoding="utf-8")
-    section = page.split("## Use it from asyncio", 1)[1]
-    written = section.split("```python\n", 1)[1].split("\nassert ", 1)[0]
+def test_a_cancelled_task_ends_its_fetch(tmp_path: Path) -> None:
+    """Without that, the loop would wait for the fetch, here for an hour."""
     trackers = FakeClient()
     with Peer(client=trackers) as peer:
-
-        def fetch(name: bytes, dest: Path, *, trackers: object, cancel: threading.Event) -> object:
-            return peer.fetch(name, dest, cancel=cancel, stall_timeout_s=3600)
-
-        room = {"peer": SimpleNamespace(fetch=fetch), "cluster": SimpleNamespace(endpoints=[])}
-        exec(written, room)
+        fetch = peer_package.AsyncPeer.around(peer).fetch
 
         async def cancelled() -> None:
             loop, fetches = asyncio.get_running_loop(), asyncio.Event()
             trackers.on_peers = lambda: loop.call_soon_threadsafe(fetches.set)
-            task = asyncio.create_task(room["fetch"](CONTENT, tmp_path / "x"))
+            task = asyncio.create_task(fetch(CONTENT, tmp_path / "x", stall_timeout_s=3600))
             await fetches.wait()
             task.cancel()
             with pytest.raises(asyncio.CancelledError):

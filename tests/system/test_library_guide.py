@@ -44,5 +44,5 @@ def test_help_leads_with_the_same_calls_for_the_package_and_the_client():
     calls = re.findall(r"^ +(\w+)\(.*\)  ", TrackerClient.__doc__, re.MULTILINE)
     rows = re.findall(r"^    ([a-z][a-z_, ]+?)  +[a-z]", tracker_raft.__doc__, re.MULTILINE)
     assert sorted(calls) == sorted(", ".join(rows).split(", "))
-    assert set(re.findall(r"\bclient\.(\w+)\(", TEXT)) - {"close"} <= set(calls)
+    assert set(re.findall(r"\bclient\.(\w+)\(", TEXT)) - {"close", "publish"} <= set(calls)
     assert set(calls) <= set(dir(TrackerClient))

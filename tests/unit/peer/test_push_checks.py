@@ -70,11 +70,12 @@ def test_a_late_tracker_delays_the_serving(tmp_path, monkeypatch):
     (tmp_path / "a").write_text("a")
     push, errors = job(tmp_path), [NoTracker("late")] * 2
 
-    def serve(*_):
+    def serve(*_, holder):
         if errors:
             raise errors.pop()
 
-    push._peer.serve, push._client._requester = serve, SimpleNamespace(has_reached=True)
+    push._peer.sources = SimpleNamespace(service=SimpleNamespace(serve=serve))
+    push._client._requester = SimpleNamespace(has_reached=True)
     file, _ = push._serve(walk(tmp_path, False, None), None, None)
     assert (file.size, errors) == (1, [])
 
