@@ -247,7 +247,8 @@ def open(  # meant to be used as ``peer.open``
     Args:
         name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
             version, the first 16 digits of the id are enough.
-        path: The file to open, if the version is a directory.
+        path: The file to open, if the version is a directory. Without it, a directory gives the
+            list of its files as JSON.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
         fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import threading
 from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
+from pathlib import Path
 from typing import Any, Final
 
 from peer.fetching.cancelling import cancellable
 from peer.fetching.follower import Following
 from peer.files.destination import partials_of_others
 from peer.files.partial import remove_left
+from peer.files.written import WrittenVersions
 from peer.node import Peer, fetcher_of
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel, interrupted_by
@@ -35,6 +38,8 @@ LINK_S: Final = 0.1
 ORIGIN_RETRY_MAX_S: Final = 300.0
 """An origin that has failed may be large, and its hash wrong."""
 _NO_CONTENT: Final = ContentId(bytes(32))
+
+_log = logging.getLogger(__name__)
 
 
 class CancelWhenSuperseded(Cancel):
@@ -147,6 +152,10 @@ def iterator(
             if cancel is not None and cancel.is_set():  # the callback may have set it
                 stop.set()
 
+        def note_absence(present: FileRecord | None) -> None:
+            if present is None:
+                _log.warning("%s is not published; waiting for it. Check the name and tag", name)
+
         return follow(
             name,
             dest,
@@ -154,6 +163,7 @@ def iterator(
             client=peer.client,
             signed_by=signed_by if last is None else _after_first(signed_by),
             progress=report,
+            on_wait=note_absence,
             cancel=stop,
             after=last,
             **options,
@@ -200,7 +210,8 @@ def follow(
     Raises :class:`BadRequest`, :class:`LocalError`, :class:`NotTrusted`, and
     :class:`~tracker_raft.errors.Unavailable` when no tracker answered for that long.
     """
-    with cancellable(cancel, progress) as (token, report):
+    with cancellable(cancel, progress) as (token, report), ExitStack() as held:
+        claim = cache(partial(_claim, held))
         served: list[bytes] = []
         stop = token or Cancel()
         placed = _Link(peer, check_followed(name), stop, fresh=fresh)
@@ -228,6 +239,7 @@ def follow(
                     peer, here.versioned, dest, offline=True, link=link, seed=seed, cancel=token
                 )
                 follower.fetched(here)
+                claim(fetched.path)
                 on_version(here)
                 yield replace(fetched, tag_version=first.tag_version)
             if offline:
@@ -294,8 +306,18 @@ def follow(
                 follower.fetched(replace(record, content=_NO_CONTENT))
                 continue
             follower.fetched(record)
+            claim(fetched.path)
             on_version(record)
             yield fetched
+
+
+def _claim(held: ExitStack, place: Path) -> None:
+    if not held.enter_context(WrittenVersions(place).claimed()):
+        _log.warning(
+            "another follower writes to %s, so its files may change while you read them. Give "
+            "each follower its own destination",
+            place,
+        )
 
 
 def _fetch(peer: Peer, name: str, dest: str | os.PathLike[str] | None, **options: Any) -> Fetched:

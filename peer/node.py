@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import closing, nullcontext
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO, Self
+from typing import TYPE_CHECKING, Any, BinaryIO, NoReturn, Self
 
 from peer.content.file_filter import patterns_of
 from peer.content.manifest import Manifest
@@ -760,7 +760,8 @@ class Peer(
         Args:
             name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
                 version, the first 16 digits of the id are enough.
-            path: The file to open, if the version is a directory.
+            path: The file to open, if the version is a directory. Without it, a directory gives
+                the list of its files as JSON.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
             fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
@@ -791,6 +792,10 @@ class Peer(
             ...     with one.open("models/a", on_demand=True) as file:
             ...         header = file.read(8)
         """
+        name, _, selector = _asked(name_or_id).partition("@")
+        if "/" in selector:
+            tag, _, inside = selector.partition("/")
+            raise BadRequest(f"the path is a second argument: open('{name}@{tag}', {inside!r})")
         include = (f"/{glob.escape(path)}",) if path else ()
         request = FetchRequest(
             _asked(name_or_id),
@@ -1102,6 +1107,12 @@ class Peer(
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(
+            "a Peer cannot be pickled. Send the worker a record or a result, and let it call "
+            "peer.open or peer.fetch with that"
+        )
 
     def __repr__(self) -> str:
         return f"<Peer {self.id} at {self.address}, {len(self._service.contents)} contents>"

@@ -25,9 +25,9 @@ Versions = Callable[[_Owner, Cancel, Fetched | None], Generator[Fetched, None, N
 class Following(AsyncIteration[Fetched], Generator[Fetched, None, None]):
     """Gives each version of a name once it has arrived, in a ``for`` or ``async for`` loop.
 
-    The files stay as they are until the loop asks for the next version. A step that is cancelled
-    or times out under asyncio loses no version. ``close()``, from any thread, ends the loop, and
-    so does the end of a ``with`` or ``async with`` block.
+    It changes the files only when the loop asks for the next version, so give each follower its
+    own destination. A step that is cancelled or times out under asyncio loses no version.
+    ``close()``, from any thread, ends the loop, and so does the end of a ``with`` block.
     """
 
     def __init__(

@@ -45,6 +45,8 @@ _PARTIAL = re.compile(r"\..*\.[0-9a-f]{8}\.part(\.old)?", re.DOTALL)
 
 FreeBytes = Callable[[Path], int]
 
+_INTO = "To write below it, under the version's name: end the path with '/'. "
+
 
 def free_bytes(directory: Path) -> int:
     """Bytes that an unprivileged user may still write there."""
@@ -194,7 +196,7 @@ def check_destination(destination: Path, *, update: bool = False, keeps: bool = 
         elif exists(destination):
             _check_file_or_directory(destination)
             if not update:
-                into = "To write into it: end the path with '/'. " if destination.is_dir() else ""
+                into = _INTO if destination.is_dir() else ""
                 deletes = ", deleting what this version lacks" if into else ""
                 raise LocalError(
                     f"{destination} exists; nothing was fetched. {into}"

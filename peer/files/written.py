@@ -7,16 +7,18 @@ recognised counts as the user's.
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
 import logging
 import os
 import stat
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from peer.content.manifest import FileEntry, Manifest, content_id, decode, parents_of
 from tracker_raft.errors import P2PError
+from tracker_raft.support.system import forks
 from tracker_raft.support.system.own_files import write_whole
 from tracker_raft.support.system.user_dirs import user_state
 
@@ -62,6 +64,22 @@ class WrittenVersions:
             if file.stem != content.hex():
                 with suppress(OSError):
                     file.unlink()
+
+    @contextmanager
+    def claimed(self) -> Iterator[bool]:
+        """Mark the destination as followed during the block. Gives False if another follower of
+        this user has marked it."""
+        with ExitStack() as held:
+            is_alone = True
+            if self._directory is not None:
+                mark = self._directory / "follower"
+                try:
+                    fd = forks.uninherited(lambda: os.open(mark, os.O_RDWR | os.O_CREAT, 0o600))
+                    held.callback(forks.close, fd)
+                    fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except OSError as error:
+                    is_alone = not isinstance(error, BlockingIOError)
+            yield is_alone
 
     def _files(self) -> list[Path]:
         with suppress(OSError):

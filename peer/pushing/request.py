@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Final
 
@@ -59,6 +59,16 @@ class Pushed(AsJson):
     """After a wait: one for each placed name that the push has moved."""
     advice: str = ""
     """How to get a base for deltas, if this push lacked one; empty: it did not."""
+
+    @property
+    def version(self) -> int:
+        """The number of the version."""
+        return self.record.version
+
+    @property
+    def meta(self) -> Mapping[str, str]:
+        """The metadata of the version, as text."""
+        return self.record.meta
 
     def __repr__(self) -> str:
         return f"<Pushed {self.record.versioned}, held by {len(self.holders)}>"

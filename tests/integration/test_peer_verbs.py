@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import pickle
 import threading
 
 import pytest
@@ -106,3 +107,39 @@ def test_a_prefix_that_no_name_can_have_is_refused(one):
     for call in (one.client.files, one.client.origins, one.client.audit):
         with pytest.raises(BadRequest, match="has an '@'"):
             list(call(prefix="m@stable"))
+
+
+def test_a_second_follower_of_one_destination_is_warned(one, name, tree, tmp_path, caplog):
+    one.share(tree, name)
+    with (
+        one.follow(name, tmp_path / "dest") as first,
+        one.follow(name, tmp_path / "dest") as second,
+    ):
+        next(first)
+        assert "another follower" not in caplog.text
+        next(second)
+        assert "another follower" in caplog.text
+    caplog.clear()
+    with one.follow(name, tmp_path / "dest") as later:
+        next(later)
+    assert "another follower" not in caplog.text
+
+
+def test_a_follower_of_a_mistyped_tag_says_what_it_waits_for(one, name, tree, tmp_path, caplog):
+    one.share(tree, name, tag="latest")
+    versions = one.follow(f"{name}@lastest", tmp_path / "dest")
+    caplog.handler.addFilter(close := lambda record: versions.close() or True)
+    try:
+        assert list(versions) == []
+    finally:
+        caplog.handler.removeFilter(close)
+    assert f"{name}@lastest is not published" in caplog.text
+
+
+def test_the_mistakes_of_a_pool_get_their_cure(one, name, tree):
+    shared = one.share(tree, name, meta={"rows": 5})
+    assert (shared.version, shared.meta["rows"]) == (1, "5")
+    with pytest.raises(TypeError, match="Send the worker a record"):
+        pickle.dumps(one)
+    with pytest.raises(BadRequest, match=f"open\\('{name}@v1', 'weights'\\)"):
+        one.open(f"{name}@v1/weights")

@@ -30,7 +30,8 @@ def packages():
 
 @pytest.mark.full
 @pytest.mark.seconds(40)
-def test_the_chaos_test_of_the_trainer_and_the_server_passes(packages, own_machine):
+def test_the_chaos_test_of_the_trainer_and_the_server_passes(packages, own_machine, monkeypatch):
+    monkeypatch.setenv("TORCHINDUCTOR_CACHE_DIR", str(own_machine / "torch"))
     copy = shutil.copytree(EXAMPLES, own_machine / "examples")
     assert "1 passed" in run("-m", "pytest", "-q", "-p", "no:cacheprovider", cwd=copy)
 

@@ -69,6 +69,16 @@ class Shared(AsyncClosing):
         """``str()`` of it is 64 hexadecimal digits."""
         return _SharedContent(self.record.content)
 
+    @property
+    def version(self) -> int:
+        """The number of the version."""
+        return self.record.version
+
+    @property
+    def meta(self) -> Mapping[str, str]:
+        """The metadata of the version, as text."""
+        return self.record.meta
+
     def close(self) -> None:
         """End this share. The name stays published, and every other share of the peer stays served,
         even one with equal bytes. Idempotent."""

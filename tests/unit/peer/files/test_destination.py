@@ -351,7 +351,7 @@ def test_without_update_what_is_there_stays(tmp_path: Path) -> None:
 def test_a_directory_in_the_way_is_offered_as_the_place_to_write_into(tmp_path: Path) -> None:
     """Broken: the only way out that the error names is to replace the whole directory."""
     (tmp_path / "models/other").mkdir(parents=True)
-    with pytest.raises(LocalError, match="To write into it: end the path with '/'"):
+    with pytest.raises(LocalError, match="under the version's name: end the path with '/'"):
         check_destination(tmp_path / "models")
 
 
