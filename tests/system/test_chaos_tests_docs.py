@@ -24,7 +24,7 @@ def blocks(language: str) -> list[str]:
 def test_the_programs_run(tmp_path: Path) -> None:
     """Broken: a test written after the guide does not run."""
     programs = [block for block in blocks("python") if "def test_" not in block]
-    assert len(programs) == 2
+    assert len(programs) == 3
     said = python("-c", "\n".join([*programs, 'history.save("run.jsonl")']), cwd=tmp_path)
     assert said.startswith("not linearizable")
     assert len(list(History.load(tmp_path / "run.jsonl"))) == 3

@@ -157,7 +157,8 @@ def test_a_tracker_without_its_directory_stops(tmp_path: Path, how: str) -> None
         place, log = cluster.data_dir / "n1", cluster.data_dir / "n1.log"
         wait_until((place / "identity" / "trackers.txt").exists, "a thread has written its file")
         if how == "removed":
-            shutil.rmtree(place)
+            while place.exists():  # the tracker may create or delete a temporary file meanwhile
+                shutil.rmtree(place, ignore_errors=True)
         else:
             place.rename(cluster.data_dir / "elsewhere")
         wait_until(lambda: cluster.pid("n1") is None, "the tracker has ended")
