@@ -322,7 +322,7 @@ def _claim(held: ExitStack, place: Path) -> None:
 
 def _fetch(peer: Peer, name: str, dest: str | os.PathLike[str] | None, **options: Any) -> Fetched:
     """Replace what earlier versions wrote at ``dest``, and keep every other file."""
-    request = FetchRequest(name, DownloadOptions(update=True), dest, follows=True, **options)
+    request = FetchRequest(name, DownloadOptions(), dest, follows=True, **options)
     return fetcher_of(peer).fetch(request)
 
 

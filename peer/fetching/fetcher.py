@@ -97,7 +97,7 @@ class Fetcher:
         )
 
     def _published(self, request: FetchRequest, read: Fetched) -> FileRecord | None:
-        """The version that holds what was read at an origin. None: nobody has published it yet."""
+        """Return the version of what was read at an origin, or None if it is not published."""
         with suppress(P2PError):
             record = self.sources.trackers.lookup(request.name, deadline_s=ASK_S)
             if record.content == read.content:

@@ -19,7 +19,7 @@ from tracker_raft.protocol.commands import ContentId, FileRecord
 
 ASK_S = 2.0
 MANIFESTS_MAX = 5
-"""So many earlier versions are asked for their files."""
+"""A follower reads the file lists of at most this many earlier versions."""
 
 
 def recognise_earlier(
