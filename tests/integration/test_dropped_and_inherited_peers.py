@@ -1,24 +1,16 @@
 """A forked child can use a peer of its parent, and a dropped peer frees what it has."""
 
 import gc
-import multiprocessing
 import socket
 import threading
 import warnings
 
 import pytest
+from forked import in_child
 
 import peer
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
-FORK = multiprocessing.get_context("fork")
-
-
-def in_child(work):
-    child = FORK.Process(target=work)
-    child.start()
-    child.join()
-    assert child.exitcode == 0
 
 
 @pytest.fixture

@@ -1,17 +1,16 @@
 """A forked child keeps no lock or port of its parent alive."""
 
 import fcntl
-import multiprocessing
 import os
 import socket
 from contextlib import contextmanager
 
 import pytest
+from forked import FORK, in_child
 
 from tracker_raft.support.system import forks
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
-FORK = multiprocessing.get_context("fork")
 
 
 @contextmanager
@@ -25,13 +24,6 @@ def idle_child():
     finally:
         end.set()
         child.join()
-
-
-def in_child(work):
-    child = FORK.Process(target=work)
-    child.start()
-    child.join()
-    assert child.exitcode == 0
 
 
 @pytest.fixture
