@@ -186,6 +186,19 @@ def test_a_node_replaces_only_a_key_of_another_cluster(api, host, tmp_path):  # 
 
 
 @pytest.mark.full
+def test_a_node_learns_a_replaced_authority_before_it_starts(api, host, tmp_path):  # noqa: F811
+    """Broken: the pod of a node that was away during 'rotate-ca' starts with the old authority."""
+    assert look(api, host) == []
+    before = admit(api, tmp_path / "node").principal
+    state = host.operator.rotate_authorities(deadline_s=60)
+    assert look(api, host) == []
+    assert line_of(api, NODES_SECRET).authority.hex() == state.id
+    admit(api, tmp_path / "node")
+    own = Credentials(tmp_path / "node")
+    assert (own.authority.hex(), own.principal) == (state.id, before)
+
+
+@pytest.mark.full
 def test_a_kept_identity_is_renewed_until_it_is_revoked(api, host, tmp_path):  # noqa: F811
     """Broken: Prometheus stops scraping after a week."""
     assert look(api, host) == []
