@@ -11,6 +11,7 @@ from tracker_raft import TrackerClient
 from tracker_raft.testing import Chaos, ChaosCluster
 
 STEPS = 3
+WAIT_S = 120
 
 
 @pytest.mark.tracker_cluster(agents=2)
@@ -26,11 +27,13 @@ def test_no_checkpoint_and_no_request_is_lost(
         for _ in chaos.until(faults=2):
             train(STEPS)
             newest += STEPS
+            until = time.monotonic() + WAIT_S
             while True:
                 answer = web.get("/predict", params={"x": 1}).raise_for_status().json()
                 assert answer["step"] == (answer["version"] - 1) % STEPS + 1
                 if answer["version"] == newest:
                     break
+                assert time.monotonic() < until, f"the server stays at v{answer['version']}"
                 time.sleep(0.01)
 
     with TrackerClient() as client:
