@@ -444,3 +444,21 @@ def test_a_target_that_dies_when_told_leaves_the_leader_in_place(seed: int) -> N
         before = it.acknowledged()
         it.wait(1.0)
         assert it.leader() is not None and it.acknowledged() > before
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_hand_over_to_anybody_passes_over_a_member_that_has_just_died(seed: int) -> None:
+    """Broken: the leader tells a member whose death it has not noticed yet, and then waits for it
+    in vain although another one would do."""
+    with scene(seed) as it:
+        leader = it.begin()
+        dead, alive = it.followers()
+        told = transfer_leadership(it, leader, None)
+        assert leader.replica is not None
+        transfer = leader.replica._transfer
+        assert it.until(lambda: transfer._notified is not None)
+        if transfer._notified == alive.node:
+            dead, alive = alive, dead
+        dead.kill()
+        assert it.until(lambda: bool(told))
+        assert told == [(alive.node, None)]

@@ -7,12 +7,16 @@ from typing import Any
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address
-from tracker_raft.errors import NoLeader, P2PError, Unavailable
+from tracker_raft.errors import NoLeader, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.protocol import commands
 
 ASK_S = 1.0
 """Time for one tracker to return its status, before the others are asked again."""
 PAUSE_S = 0.05
+TRANSFERS_MAX = 3
+"""Attempts of one transfer. Writes wait during each, so a dead target must not get many."""
+AGAIN = (Unavailable, OutcomeUnknown)
+"""Errors after which an idempotent request is repeated."""
 
 
 def find_leader(requester: Requester, deadline: Deadline) -> tuple[Address, dict[str, Any]]:
@@ -33,6 +37,17 @@ def find_leader(requester: Requester, deadline: Deadline) -> tuple[Address, dict
             roles = [f"{address} is a {status.get('role')}" for address, status in said.items()]
             found = "; ".join([*roles, *problems.values()])
             raise NoLeader(f"no tracker leads, nothing was done: {found}")
+        requester.pause(PAUSE_S)
+
+
+def leader_soon(requester: Requester, deadline: Deadline) -> tuple[Address, dict[str, Any]]:
+    """Find the leader as :func:`find_leader` does, but wait for an election."""
+    while True:
+        try:
+            return find_leader(requester, deadline)
+        except AGAIN:
+            if deadline.left_s() <= PAUSE_S:
+                raise
         requester.pause(PAUSE_S)
 
 
@@ -66,9 +81,32 @@ def _leads(status: dict[str, Any]) -> bool:
 def transfer(requester: Requester, to: str | None, deadline: Deadline) -> str:
     """Transfer leadership to ``to``, None: to the most up-to-date follower; the new leader's id.
 
-    Raises the leader's refusal, or :class:`NoLeader`.
+    A failed attempt is repeated. Raises the leader's refusal, or :class:`NoLeader`.
     """
-    address, _ = find_leader(requester, deadline)
+    address, first = find_leader(requester, deadline)
+    failures: list[P2PError] = []
+    while True:
+        try:
+            if failures:
+                address, status = leader_soon(requester, deadline)
+                if to is None and status.get("node") != first.get("node"):
+                    return str(status.get("node"))  # another transfer might lead back
+            return _ask_to_transfer(requester, address, to, deadline)
+        except AGAIN as error:
+            if failures and deadline.left_s() <= PAUSE_S:  # the deadline has cut this one short
+                raise OutcomeUnknown(
+                    f"{failures[-1].message}. Another attempt did not end within "
+                    f"{deadline.seconds:g} s; see the status"
+                ) from error
+            failures.append(error)
+            if len(failures) == TRANSFERS_MAX or deadline.left_s() <= 2 * PAUSE_S:
+                raise
+        requester.pause(PAUSE_S)
+
+
+def _ask_to_transfer(
+    requester: Requester, address: Address, to: str | None, deadline: Deadline
+) -> str:
     request = commands.TransferLeadership(to)
     reply = requester.ask(address, request, deadline, attempt_s=deadline.left_s())
     leader = reply.body.get("leader")

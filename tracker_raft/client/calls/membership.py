@@ -10,21 +10,12 @@ from collections.abc import Callable
 from typing import Any
 
 from tracker_raft.client.calls.decode import address_of, count_of, flag_of
-from tracker_raft.client.calls.leadership import PAUSE_S, find_leader
+from tracker_raft.client.calls.leadership import AGAIN, PAUSE_S, find_leader, leader_soon
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address
-from tracker_raft.errors import (
-    BadRequest,
-    Busy,
-    NoLeader,
-    NotFound,
-    NoTracker,
-    OutcomeUnknown,
-    P2PError,
-    Unavailable,
-)
+from tracker_raft.errors import BadRequest, NotFound, NoTracker, P2PError, Unavailable
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import Operation
 from tracker_raft.protocol.plain_words import in_words
@@ -37,10 +28,8 @@ from tracker_raft.support.structs import dataclass
 
 CHANGE_S = 60.0
 """Default deadline of a change, including catching up."""
-REFUSAL_S = 2.0
-"""Refusals within this time are retried: a new leader may not have heard from all members yet."""
-AGAIN = (NoLeader, Busy, NoTracker, OutcomeUnknown)
-"""Errors after which the request is retried, because it is idempotent."""
+ATTEMPT_S = 2.0
+"""The leader has this long for one request."""
 
 Progress = Callable[[str], None]
 
@@ -93,11 +82,11 @@ class MemberCalls(Shown, shows=""):
         leadership.
 
         Raises :class:`NotFound` for a node that never was a member. Raises :class:`Unavailable`,
-        and does nothing, if the remaining members would have no live majority.
+        and does nothing, if the remaining members have no live majority by the deadline.
         """
-        _change(self._requester, commands.RemoveNode(node), self._deadline(deadline_s))
-        if progress is not None:
-            progress(f"{node} is removed")
+        report = progress or (lambda text: None)
+        _change(self._requester, commands.RemoveNode(node), self._deadline(deadline_s), report)
+        report(f"{node} is removed")
 
     def replace_node(
         self,
@@ -120,10 +109,10 @@ class MemberCalls(Shown, shows=""):
         report = progress or (lambda text: None)
         new = str(_status(requester, address, deadline)["node"])
         if new == node:
-            _change(requester, removal, deadline)
+            _change(requester, removal, deadline, report)
             report(f"the old {node} is removed")
             return _add(requester, address, deadline, report)
-        there = [one.node for one in _members(_leader_soon(requester, deadline)[1])]
+        there = [one.node for one in _members(leader_soon(requester, deadline)[1])]
         if node not in there and new not in there:  # with the new one there, the old one was
             raise NotFound(
                 f"node {node!r} is not a member; the members are {', '.join(there)}; nothing was "
@@ -131,7 +120,7 @@ class MemberCalls(Shown, shows=""):
             )
         _add(requester, address, deadline, report)
         try:
-            _change(requester, removal, deadline)
+            _change(requester, removal, deadline, report)
         except P2PError as error:
             text = f"{new} was added and votes; {node} may not be removed: {error.message}"
             raise type(error)(text) from error
@@ -170,14 +159,19 @@ def _members(status: dict[str, Any]) -> list[MemberState]:
         ) from error
 
 
-def _change(requester: Requester, operation: Operation, deadline: Deadline) -> dict[str, Any]:
-    """Send ``operation`` to the leader until it is done, refused, or the deadline passes."""
-    patient_s = max(deadline.left_s() - REFUSAL_S, 0.0)
-    cause: Exception | None = None  # of the last attempt that the deadline did not cut short
+def _change(
+    requester: Requester, operation: Operation, deadline: Deadline, report: Progress
+) -> dict[str, Any]:
+    """Send ``operation`` to the leader until it is done, refused for good, or the deadline passes.
+
+    A missing majority and a failed transfer of the leadership may pass: a member may be restarting.
+    """
+    cause: P2PError | None = None  # of the last attempt that the deadline did not cut short
+    shown = ""
     while True:
         try:
             leader, _ = find_leader(requester, deadline)
-            within = min(deadline.left_s(), 2.0)
+            within = min(deadline.left_s(), ATTEMPT_S)
             return requester.ask(leader, operation, deadline.within(within), attempt_s=within).body
         except AGAIN as error:
             if deadline.left_s() <= PAUSE_S:
@@ -186,9 +180,9 @@ def _change(requester: Requester, operation: Operation, deadline: Deadline) -> d
                     f"{what} may not be done after {deadline.seconds:g} s: {cause or error}"
                 ) from error
             cause = error
-        except Unavailable:
-            if deadline.left_s() <= patient_s:
-                raise
+            if type(error) is Unavailable and error.message != shown:  # an operator may have to act
+                shown = error.message
+                report(f"trying again: {shown}")
         requester.pause(PAUSE_S)
 
 
@@ -201,7 +195,7 @@ def _add(requester: Requester, address: Address, deadline: Deadline, report: Pro
             f"it there with 'node --join'"
         ) from error
     node, birth = str(status.get("node")), str(status.get("birth") or "")
-    _, leading = _leader_soon(requester, deadline)
+    _, leading = leader_soon(requester, deadline)
     known = next((one for one in _members(leading) if one.node == node), None)
     if status.get("cluster") != leading.get("cluster"):
         raise BadRequest(
@@ -214,7 +208,7 @@ def _add(requester: Requester, address: Address, deadline: Deadline, report: Pro
             f"--join and an empty directory"
         )
     operation = commands.AddNode(node, birth, str(status["raft"]), str(status["endpoint"]))
-    _change(requester, operation, deadline)
+    _change(requester, operation, deadline, report)
     report(f"{node} is added as a learner")
     shown = None
     while True:
@@ -234,14 +228,4 @@ def _add(requester: Requester, address: Address, deadline: Deadline, report: Pro
                 f"{node} was added as a learner and does not vote yet ({shown} entries behind). It "
                 f"will vote once it has caught up. 'remove-node {node}' undoes this"
             )
-        requester.pause(PAUSE_S)
-
-
-def _leader_soon(requester: Requester, deadline: Deadline) -> tuple[Address, dict[str, Any]]:
-    while True:
-        try:
-            return find_leader(requester, deadline)
-        except AGAIN:
-            if deadline.left_s() <= PAUSE_S:
-                raise
         requester.pause(PAUSE_S)

@@ -7,8 +7,9 @@ The stages of one attempt, which advances in full steps of the replica:
    campaign (``timeout_now``). Its vote requests are forced, so nobody holds them.
 3. *Confirm*: wait for the new leader's first append. The operations that waited go to it.
 
-An attempt is abandoned when it is not confirmed in time, or when this node is elected again.
-Nothing is lost either way; only the wait is bounded.
+If the link to the member that was told closes, the attempt returns to stage 2, where another member
+may be chosen. An attempt is abandoned when it is not confirmed in time, or when this node is
+elected again. Nothing is lost either way; only the wait is bounded.
 """
 
 from __future__ import annotations
@@ -85,8 +86,10 @@ class LeadershipTransfer:
             self._abandon("no other member caught up and was elected in time; this one still leads")
         elif self._notified is not None and engine.raftCurrentTerm != self._notified_term:
             self._abandon(f"{self._notified} campaigned and was not elected; this one still leads")
-        elif self._notified is None and engine.raftCommitIndex == engine.last_log[1]:
-            self._notify_target(now_s)
+        elif self._notified not in self._links.connected:  # nobody was told, or that one is gone
+            self._notified = None
+            if engine.raftCommitIndex == engine.last_log[1]:
+                self._notify_target(now_s)
 
     def _notify_target(self, now_s: float) -> None:
         engine = self._engine
