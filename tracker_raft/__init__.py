@@ -87,6 +87,7 @@ if TYPE_CHECKING:
     from tracker_raft.client import Published as Published
     from tracker_raft.client import Quota as Quota
     from tracker_raft.client import QuotaUse as QuotaUse
+    from tracker_raft.client import Release as Release
     from tracker_raft.client import Reply as Reply
     from tracker_raft.client import RequestedRole as RequestedRole
     from tracker_raft.client import RetentionPolicy as RetentionPolicy
@@ -156,6 +157,7 @@ if TYPE_CHECKING:
     from tracker_raft.protocol.meta import Meta as Meta
     from tracker_raft.protocol.operation import Operation as Operation
     from tracker_raft.protocol.publishers import PublisherList as PublisherList
+    from tracker_raft.protocol.releases import ReleaseState as ReleaseState
     from tracker_raft.settings import Settings as Settings
 else:
     __getattr__, __dir__, __all__ = exports.attach(
@@ -164,7 +166,7 @@ else:
             "client": "AgentRecord Assignment Assignments AuditedChange AuthorityState "
             "KeyState MemberState NamespaceMember NamespaceState OpenJoinLine "
             "OriginUpdate OriginState Page PartClaim PeerPage Placement Published "
-            "Quota QuotaUse Reply RequestedRole RetentionPolicy Rollout RolloutHost "
+            "Quota QuotaUse Release Reply RequestedRole RetentionPolicy Rollout RolloutHost "
             "Switches SwitchFailure Tagged TrackerClient Turn Undone UserState Watch "
             "Committed Draining MissingCopies Staged VersionCopies AsyncTrackerClient",
             "client.rollout_wait": "RolloutFailed",
@@ -187,6 +189,7 @@ else:
             "protocol.meta": "Meta",
             "protocol.operation": "Operation",
             "protocol.publishers": "PublisherList",
+            "protocol.releases": "ReleaseState",
             "settings": "Settings",
         },
         renamed={"Swarm": "PeerPage"},

@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     from tracker_raft.client.results import Published as Published
     from tracker_raft.client.results import Quota as Quota
     from tracker_raft.client.results import QuotaUse as QuotaUse
+    from tracker_raft.client.results import Release as Release
     from tracker_raft.client.results import RequestedRole as RequestedRole
     from tracker_raft.client.results import RetentionPolicy as RetentionPolicy
     from tracker_raft.client.results import Rollout as Rollout
@@ -83,7 +84,7 @@ else:
             "calls.staging": "Committed Staged",
             "results": "AgentRecord Assignment Assignments AuditedChange AuthorityState KeyState "
             "NamespaceMember NamespaceState OpenJoinLine OriginState OriginUpdate Page "
-            "PartClaim PeerPage Placement Published Quota QuotaUse RequestedRole "
+            "PartClaim PeerPage Placement Published Quota QuotaUse Release RequestedRole "
             "RetentionPolicy Rollout RolloutHost Switches SwitchFailure Tagged Turn Undone "
             "UserState",
             "rollout_wait": "RolloutFailed",

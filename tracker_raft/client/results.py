@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
 
 from tracker_raft.client.trust.decision import is_refusal
 from tracker_raft.protocol.commands import (
@@ -16,6 +17,7 @@ from tracker_raft.protocol.commands import (
     SwitchState,
 )
 from tracker_raft.protocol.meta import NO_META
+from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
@@ -141,6 +143,36 @@ class SwitchFailure(AsJson):
 
 
 @dataclass(frozen=True, slots=True)
+class Release(AsJson):
+    """One period in which a placed reference named one version. It needs cluster version 7."""
+
+    number: int
+    """It counts the releases of the reference."""
+    version: int
+    state: ReleaseState
+    time_ms: int = 0
+    """When it began, in milliseconds since 1970; 0: unknown."""
+    by: str = ""
+    """The user who released it; empty: unknown."""
+    back: bool = False
+    """It returns to an earlier complete release."""
+    proven: bool = False
+    """A switch command has succeeded on it."""
+    host: str = ""
+    """The host on which it failed first; empty: it has not failed."""
+    message: str = ""
+    """Why it failed there."""
+
+    def __repr__(self) -> str:
+        return f"<Release {self.number} of v{self.version}: {self.state.value}>"
+
+    @property
+    def released_at(self) -> datetime | None:
+        """:attr:`time_ms` as a date in UTC; None: unknown."""
+        return datetime.fromtimestamp(self.time_ms / 1000, UTC) if self.time_ms else None
+
+
+@dataclass(frozen=True, slots=True)
 class Switches(AsJson):
     """How many hosts are queued, switch or have failed to switch a placed name."""
 
@@ -160,6 +192,10 @@ class Switches(AsJson):
     """Hosts that are out of service after a failure, without the skipped ones."""
     blocked: SwitchFailure | None = None
     """As :attr:`Rollout.blocked`."""
+    release: Release | None = None
+    """As :attr:`Rollout.release`."""
+    unproven: bool = False
+    """As :attr:`Rollout.unproven`."""
 
 
 _NO_TURN = Turn()
@@ -222,6 +258,12 @@ class RolloutHost(AsJson):
     """Its switch has failed, which halts nothing. It tries again by itself."""
     switching_s: float | None = None
     """How long it has had its turn; None: it has none."""
+    server: bool = False
+    """It has a switch command, so it can prove a version. False below cluster version 7."""
+    restarting: bool = False
+    """Its agent is gone, but the release waits for it as long as a restart may take."""
+    behind: int = 0
+    """How many releases have begun since the one that it runs."""
 
     @property
     def refuses_signer(self) -> bool:
@@ -253,6 +295,10 @@ class Rollout(AsJson):
     undo: int = 0
     """The version to go back to: the last good one, or the one before it if the reference names
     that; 0: none."""
+    release: Release | None = None
+    """The present release; None: there is none, or the cluster is below version 7."""
+    unproven: bool = False
+    """No server is left that could prove the version, and none is restarting."""
 
     def __repr__(self) -> str:
         version = "no version" if self.file is None else f"v{self.file.version}"

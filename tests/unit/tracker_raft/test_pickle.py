@@ -126,6 +126,7 @@ VALUES: dict[str, Any] = {
     "OriginUpdate": tracker_raft.OriginUpdate(ORIGIN, ((1, ID),), 2, True, 3),
     "PartClaim": tracker_raft.PartClaim(1, 2, 6.0, 0),
     "Placement": tracker_raft.Placement("a", "gpu=a", None, 1, 1.5),
+    "Release": tracker_raft.Release(2, 1, tracker_raft.ReleaseState.HALTED, 5, "ann"),
     "Rollout": tracker_raft.Rollout("a", FILE, (), 1),
     "RolloutHost": tracker_raft.RolloutHost("p", "h", tracker_raft.RolloutState.FAILED),
     "SwitchFailure": tracker_raft.SwitchFailure("p", "h", "no", 1),

@@ -9,7 +9,7 @@ from typing import Any
 from tracker_raft.client.calls.decode import count_of, lease_of, milliseconds, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
-from tracker_raft.client.calls.turns import failure_of, turn_of
+from tracker_raft.client.calls.turns import failure_of, release_of, turn_of
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import (
     AgentRecord,
@@ -356,6 +356,8 @@ def _rollout_state(body: dict[str, Any]) -> dict[str, Any]:
         "blocked": failure_of(body["blocked"]) if "blocked" in body else None,
         "last_good": _optional(body, "last_good"),
         "undo": _optional(body, "undo"),
+        "release": release_of(body["release"]) if "release" in body else None,
+        "unproven": body.get("unproven") is True,
     }
 
 
@@ -389,6 +391,9 @@ def rollout_host(row: dict[str, Any]) -> RolloutHost:
         skipped=row.get("skipped") is True,
         retries=row.get("retries") is True,
         switching_s=count_of(row, "switching_ms") / 1000 if "switching_ms" in row else None,
+        server=row.get("server") is True,
+        restarting=row.get("restarting") is True,
+        behind=_optional(row, "behind"),
     )
 
 

@@ -9,11 +9,13 @@ from typing import Any
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.references import Reference, reference_of
-from tracker_raft.client.results import Switches, SwitchFailure, Turn
+from tracker_raft.client.results import Release, Switches, SwitchFailure, Turn
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import UnknownOperation
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.agents import MESSAGE_BYTES_MAX
+from tracker_raft.protocol.records import PUBLISHED_MS_MAX
+from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.protocol.turns import SwitchState, TurnStep, turns_too_early
 from tracker_raft.support.arguments import (
     Duration,
@@ -153,6 +155,21 @@ def failure_of(row: dict[str, Any]) -> SwitchFailure:
     return SwitchFailure(peer, str(row["host"]), str(row["message"]), count_of(row, "previous"))
 
 
+def release_of(row: dict[str, Any]) -> Release:
+    """Decode a release. The trackers leave out its false and empty keys."""
+    return Release(
+        count_of(row, "number"),
+        count_of(row, "version"),
+        ReleaseState(row["state"]),
+        commands.check_int("time_ms", row.get("time_ms", 0), 0, PUBLISHED_MS_MAX),
+        str(row.get("by", "")),
+        back=row.get("back") is True,
+        proven=row.get("proven") is True,
+        host=str(row.get("host", "")),
+        message=str(row.get("message", "")),
+    )
+
+
 def _switches(row: dict[str, Any]) -> Switches:
     return Switches(
         str(row["name"]),
@@ -165,4 +182,6 @@ def _switches(row: dict[str, Any]) -> Switches:
         failure_of(row["failure"]) if "failure" in row else None,
         down=count_of(row, "down") if "down" in row else 0,
         blocked=failure_of(row["blocked"]) if "blocked" in row else None,
+        release=release_of(row["release"]) if "release" in row else None,
+        unproven=row.get("unproven") is True,
     )
