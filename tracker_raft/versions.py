@@ -77,6 +77,9 @@ ROLLOUTS_SINCE: Final = 6
 META_SINCE: Final = 7
 """From this version on each new version records its time, its publisher and its metadata."""
 
+RELEASES_SINCE: Final = 7
+"""From this version on the trackers record releases, and only servers prove a version."""
+
 MEMBERS: Final = "members"
 """An entry with the cluster's configuration (:mod:`tracker_raft.raft.membership.configuration`),
 which is not an operation."""

@@ -23,8 +23,9 @@ from tracker_raft.protocol.commands import (
 )
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, Body, Entry, operation_name
 from tracker_raft.protocol.meta import META_FIELDS
+from tracker_raft.protocol.releases import RELEASE_FIELDS
 from tracker_raft.protocol.wide_tags import check_logged_tags
-from tracker_raft.versions import META_SINCE, NEWEST, RAISE_VERSION, beyond
+from tracker_raft.versions import META_SINCE, NEWEST, RAISE_VERSION, RELEASES_SINCE, beyond
 
 _LOGGED: Final = {op: cls for op, cls in DECLARED.items() if cls.declared.since is not None}
 OUTSIDE_SESSIONS: Final = (
@@ -87,6 +88,8 @@ def parse(body: Body, version: int) -> Operation:
         raise early
     if version < META_SINCE:  # as the releases that may apply the same entry
         body = {key: value for key, value in body.items() if key not in META_FIELDS}
+    if version < RELEASES_SINCE:
+        body = {key: value for key, value in body.items() if key not in RELEASE_FIELDS}
     operation = _LOGGED[op].from_wire(body)
     check_logged_tags(operation, version)
     check_labels_allowed(operation, version)

@@ -45,6 +45,7 @@ from tracker_raft.protocol.placements import *
 from tracker_raft.protocol.publishers import *
 from tracker_raft.protocol.quotas import *
 from tracker_raft.protocol.records import *
+from tracker_raft.protocol.releases import *
 from tracker_raft.protocol.retention import *
 from tracker_raft.protocol.role_requests import *
 from tracker_raft.protocol.rollouts import *

@@ -98,6 +98,7 @@ WORDS: Final = {
     "stage": "beginning the push",
     "stats": "reading the statistics",
     "status": "reading the status",
+    "releases": "listing the releases",
     "switches": "listing the hosts' switches",
     "tag": "setting the tag",
     "tokens": "listing the join lines",

@@ -1,15 +1,65 @@
-"""The releases of placed references, from cluster version 7 on. Pure."""
+"""The history of releases, and the fields that agents send from cluster version 7 on. Pure.
+
+A *release* begins whenever a placed reference comes to name another version.
+"""
 
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Final
+
+from tracker_raft.protocol.fields import (
+    LABEL_BYTES_MAX,
+    NAME_BYTES_MAX,
+    check_int,
+    check_name,
+    check_text,
+)
+from tracker_raft.protocol.operation import Operation, read
+from tracker_raft.protocol.roles import READER
+
+RELEASES_KEPT: Final = 32
+"""The trackers remember this many releases of each placed reference."""
+RELEASE_FIELDS: Final = "no_command", "lagging"
+"""A cluster below version 7 ignores these fields, as trackers of release 0.5.0 do."""
 
 
 class ReleaseState(StrEnum):
-    """How far a release has come, or how it ended."""
+    """Says what has become of a release."""
 
     IN_PROGRESS = "in_progress"
+    """The reference names its version, and some hosts do not run it yet."""
     COMPLETE = "complete"
+    """All hosts have come to run its version."""
     HALTED = "halted"
+    """A switch to its version has failed, so no further host takes it."""
     SUPERSEDED = "superseded"
+    """Another release began before it was complete."""
     UNDONE = "undone"
+    """The reference has gone back to an earlier release."""
+
+
+@read("releases", role=READER)
+class ReadReleases(Operation):
+    """Lists the placed references with their releases, by name.
+
+    Reply: ``{"references": [{"name", "releases": [{"number", "version", "state", "time_ms", "by",
+    "back", "proven", "host", "message"}...]}...], "more": bool}``, the newest release first and
+    without the keys that are false or empty. A page may have fewer references than ``limit``. The
+    list is empty before cluster version 7.
+    """
+
+    name: str = ""
+    """Only the references of this name, which has no tag and no version."""
+    prefix: str = ""
+    """Only the references that begin with this text."""
+    after: str = ""
+    """Only those after this reference."""
+    limit: int = 100
+
+    def __post_init__(self) -> None:
+        if self.name != "":
+            check_name(self.name)
+        for field, text in (("prefix", self.prefix), ("after", self.after)):
+            check_text(field, text, NAME_BYTES_MAX + LABEL_BYTES_MAX + 1)
+        check_int("limit", self.limit, 1, 1_000)

@@ -37,11 +37,18 @@ class ReportSwitch(ReportTurn):
     """The last command failed or was interrupted, so the server may be out of service."""
     interrupted: bool = False
     """With the step ``done``: the command began, and ended without a verdict."""
+    no_command: bool = False
+    """The host only moves a link, so it proves no version. This needs cluster version 7."""
+    lagging: bool = False
+    """With the step ``ask``: the host wants this version even if a later one supersedes it. From
+    cluster version 7 on, the reply has ``stale`` if it may not take that version."""
 
     def __post_init__(self) -> None:
         ReportTurn.__post_init__(self)
         check_int("runs", self.runs, 0, INTEGER_MAX)
         check_bool("down", self.down)
+        check_bool("no_command", self.no_command)
+        check_bool("lagging", self.lagging)
         if check_bool("interrupted", self.interrupted) and self.step != TurnStep.DONE:
             raise BadRequest(f"interrupted is given with the step {self.step}, expected done")
 
@@ -59,6 +66,7 @@ class ReportRunning(Operation):
     runs: int = 0
     down: bool = False
     serial: int = 0
+    no_command: bool = False
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
@@ -67,6 +75,7 @@ class ReportRunning(Operation):
         check_int("runs", self.runs, 0, INTEGER_MAX)
         check_bool("down", self.down)
         check_int("serial", self.serial, 0, INTEGER_MAX)
+        check_bool("no_command", self.no_command)
 
 
 @write(

@@ -79,6 +79,11 @@ def switches(op: ops.ReadSwitches, tables: Tables, call: Call) -> Reply:
 
 
 @handler
+def releases(op: ops.ReadReleases, tables: Tables, call: Call) -> Reply:
+    return {"references": [], "more": False}
+
+
+@handler
 def register_agent(op: ops.RegisterAgent, tables: Tables, call: Call) -> Reply:
     return tables.placements.report(op, call.actor, call.time_ms)
 
