@@ -1,4 +1,4 @@
-"""Seeded logs of placements, agents and their switches, at cluster version 5 or 6.
+"""Seeded logs of placements, agents and their switches, at cluster version 5 or later.
 
 The draws depend only on the seed and on the replies, and those of version 5 use only what release
 0.4.0 has. So two programs that apply logs alike get the same log from a seed.
@@ -47,6 +47,8 @@ def assignments(machine):
 def reads(machine):
     """What people and agents are told."""
     wanted = [ops.ReadSwitches(), ops.ReadPlacements(), *map(ops.ReadRollout, REFERENCES)]
+    if machine.version >= 7:
+        wanted.append(ops.ReadReleases())
     return [answer(machine, read) for read in wanted], assignments(machine)
 
 
@@ -133,7 +135,9 @@ class RolloutLog:
         zone = "ab"[(PEERS.index(peer) + (self.random.random() < 0.1)) % 2]
         lease_ms = self.random.choice([1_000, 60_000, 600_000, 600_000])
         labels, run = f"zone={zone}", self.runs[peer]
-        return ops.RegisterAgent(peer, f"host-{peer}", labels, lease_ms=lease_ms, run=run)
+        is_twin = self.machine.version >= 7 and peer == "e"  # it may replace d
+        host = "host-d" if is_twin else f"host-{peer}"
+        return ops.RegisterAgent(peer, host, labels, lease_ms=lease_ms, run=run)
 
     def report(self, peer, assignment, revision, is_calm):
         """Mostly what an agent would say next, and sometimes anything."""
@@ -160,8 +164,15 @@ class RolloutLog:
         if self.machine.version < 6 or peer in "af":  # agents of release 0.4.0
             return ops.ReportTurn(*said, **more)
         is_down = self.random.random() < (0.5 if step == "failed" else 0.03)
+        kind = {"no_command": peer == "b"} if self.machine.version >= 7 else {}
         if self.random.random() < 0.1:
-            return ops.ReportRunning(*said[:3], runs, is_down, more["serial"])
+            return ops.ReportRunning(*said[:3], runs, is_down, more["serial"], **kind)
+        if kind and peer in "cd" and step == "ask":  # these hosts lag
+            older = answer(self.machine, ops.Versions(NAME))["files"][-3:]
+            taken = one([*older, {"version": version, "content": files}])
+            said = *said[:3], taken["version"], taken["content"], step
+            kind["lagging"] = True
+        more |= kind
         interrupted = step == "done" and self.random.random() < 0.1
         return ops.ReportSwitch(*said, **more, runs=runs, down=is_down, interrupted=interrupted)
 

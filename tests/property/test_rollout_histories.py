@@ -1,4 +1,4 @@
-"""Seeded logs at cluster version 6: all replicas agree, and no agent misses a change."""
+"""Seeded logs at cluster versions 6 and 7: all replicas agree, and no agent misses a change."""
 
 from __future__ import annotations
 
@@ -65,19 +65,22 @@ class Replicas(RolloutLog):
             blocks.append(block)
 
 
-def play(log, entries):
-    """A log that begins at version 5 rises to 6 after a third of the entries."""
+def play(log, entries, version=6):
+    """A log that begins at an older version rises after a third of the entries."""
     for number in range(entries):
         if number == entries // 3:
-            log.raise_to(6)
+            log.raise_to(version)
         log.step()
     return log
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("seed", "version"), [(0, 6), (1, 6), (2, 5), (3, 5)])
-def test_replicas_agree_and_wake_every_agent_whose_assignments_change(seed, version):
-    log = play(Replicas(seed, version), 600)
+@pytest.mark.parametrize(
+    ("seed", "first", "last"),
+    [(0, 6, 6), (1, 6, 6), (2, 5, 6), (3, 5, 6), (4, 7, 7), (5, 7, 7), (6, 6, 7), (7, 5, 7)],
+)
+def test_replicas_agree_and_wake_every_agent_whose_assignments_change(seed, first, last):
+    log = play(Replicas(seed, first), 600, last)
     assert {"began", "switched", "halted", "completed"} <= {*log.seen}
 
 
@@ -92,5 +95,5 @@ def test_the_hash_seed_of_the_process_changes_nothing():
 
 
 if __name__ == "__main__":
-    for seed in map(int, sys.argv[1:] or "45"):
-        print(play(RolloutLog(seed, 5 + seed % 2), 600).trace.hexdigest())
+    for seed in map(int, sys.argv[1:] or "456"):
+        print(play(RolloutLog(seed, 5 + seed % 2), 600, max(6, min(seed + 1, 7))).trace.hexdigest())

@@ -70,6 +70,7 @@ from tracker_raft.versions import (
     NEWEST,
     OLDEST,
     RAISE_VERSION,
+    RELEASES_SINCE,
     ROLLOUTS_SINCE,
     SESSIONS_GUARDED,
     SWARMS_BOUNDED,
@@ -228,6 +229,7 @@ class TrackerMachine:
             self.namespaces.check(actor, names_written(operation))
             call = Call(actor, self.time_ms, self.time_ms, position)
             ok = HANDLERS[type(operation)](operation, self._tables, call)
+            self.placements.rollouts.current.written_by(actor)
             if actor is not None:
                 self._tables.audit.note_write(position, actor, operation, ok)
             reply = {"ok": ok}
@@ -284,6 +286,8 @@ class TrackerMachine:
             self.placements.shows_pending = True
         if version >= ROLLOUTS_SINCE:
             self.placements.know_hosts(self.time_ms)
+        if version >= RELEASES_SINCE:
+            self.placements.rollouts.current.keep_releases()
         self._tables.access.keeps_long = version >= KEYS_RENEWABLE_SINCE
 
     def on_changes(self, changed: Callable[[], None] | None) -> None:

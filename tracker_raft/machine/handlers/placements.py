@@ -80,7 +80,9 @@ def switches(op: ops.ReadSwitches, tables: Tables, call: Call) -> Reply:
 
 @handler
 def releases(op: ops.ReadReleases, tables: Tables, call: Call) -> Reply:
-    return {"references": [], "more": False}
+    return tables.placements.rollouts.current_replies.histories(
+        op, tables.namespaces.view(call.actor)
+    )
 
 
 @handler

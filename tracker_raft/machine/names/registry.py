@@ -171,6 +171,11 @@ class Registry(StatePart):
     def _account_of(self, actor: Actor | None) -> Account:
         return self.accounts.of("" if actor is None else actor.key)
 
+    @property
+    def versions_max(self) -> int:
+        """The number of versions that a name can have."""
+        return self._limits.versions_per_name_max
+
     def _kept_max(self) -> tuple[int, int]:
         return self._limits.versions_per_name_max, self._settings.versions_kept
 

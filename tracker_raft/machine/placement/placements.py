@@ -160,6 +160,8 @@ class PlacementTable(TimedPart):
         self._chosen.enter(agent.peer, agent.labels)
         if before is None or before.gone or not before.is_like(agent):
             self.rollouts.table.agent_changed(agent.peer)
+        if before is None:
+            self.rollouts.current.agent_is_new(agent.peer, said.host)
         if isinstance(said, RegisterAgent):
             self.rollouts.table.agent_registers(said.peer, said.run)
             self.copies.register(said.peer, said.run, now_ms)
@@ -509,6 +511,8 @@ class PlacementTable(TimedPart):
         reply = {"assignments": found, "kept": kept, "run": holder.run}
         if held:
             reply["held"] = held
+        if self.rollouts.current.keeps_releases:
+            reply["releases"] = True
         return {"revision": _revision(reply), **reply, "copies": holder.revision}
 
     def _with_turn(self, assignment: dict[str, Any], peer: str) -> dict[str, Any]:
@@ -635,7 +639,7 @@ class PlacementTable(TimedPart):
         row, chosen = self._rows[key], self._agents_of(key)
         peers = dict.fromkeys(chosen)
         if not row.copies:  # else another host took the place of one that is gone
-            peers.update(dict.fromkeys(self.progress.gone_from(row.on)))
+            peers.update(dict.fromkeys(self._gone_from(row)))
         peers.update(dict.fromkeys(self._silent_in_turn(row.name)))
         file, unassigned = self._file(row.name), max(0, row.copies - len(chosen))
         record = None if file is None else FileRecord.from_wire(file)
@@ -652,6 +656,13 @@ class PlacementTable(TimedPart):
             fetched_mark=ready_mark(row.name, record, fetch_only=True),
             hosts=self.rollouts.replies.hosts(row.name, now_ms),
         )
+
+    def _gone_from(self, row: PlacementRow) -> Iterable[str]:
+        """The gone agents of a placement, without those whose hosts were set up again."""
+        gone, replies = self.progress.gone_from(row.on), self.rollouts.current_replies
+        if not self.rollouts.knows_hosts:
+            return gone
+        return (peer for peer in gone if not replies.is_replaced(row.name, peer))
 
     def _silent_in_turn(self, reference: str) -> list[str]:
         """The gone agents that keep their turns. No other host takes their place in a wait."""

@@ -108,6 +108,11 @@ class AgentRow:
         return {one.content: one for one in reversed(self.about.reports)}
 
     @property
+    def heard_ms(self) -> int:
+        """The time of its last heartbeat."""
+        return self.expires_ms - self.ttl_ms
+
+    @property
     def alive_until_ms(self) -> int:
         """When its next heartbeat is due. If none comes, it has ended before."""
         return self.expires_ms - self.ttl_ms + self.ttl_ms // 3

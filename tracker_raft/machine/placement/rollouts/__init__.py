@@ -10,7 +10,10 @@ Terms
 * The *limit* (``--at-once``) is the number of servers that releases may take out of service.
 * A *turn* is the permission of one host to switch. Members that wait for one are in the *queue*.
 * A host is *down* from a failure until a command succeeds there. It counts against the limit.
-* The *last good* version is the latest one that all members came to run.
+* A *release* is the period in which the reference names one version. It *completes* when all
+  members run that version, and a *server*, a host with a switch command, is among them.
+* The *last good* version is that of the latest complete release that was not undone.
+* A host *lags* if releases come faster than it can follow. It may finish a superseded version.
 * A failure on any other version is a *verdict*, and *halts* the rollout: no host gets a turn. A
   failure on the last good version halts nothing, and the host tries again after a pause.
 
@@ -28,6 +31,8 @@ Modules, in the order to read them
 * :mod:`rollout`: the rows of one reference, and which hosts may begin
 * :mod:`transitions`: how a row changes when its host reports, falls silent or restarts
 * :mod:`review`: what the rest of the state means for a row, and when a rollout is complete
+* :mod:`machines`: which failures have ended with their machines
+* :mod:`releases`: the history of a reference and its ways back; :mod:`recorder` keeps it
 * :mod:`table`: applies operations and events to all rollouts; :mod:`stored` stores their rows
 * :mod:`members` finds the members, and :mod:`limits` stores the limits
 * :mod:`replies`, :mod:`progress` and :mod:`events`: what agents and people are told

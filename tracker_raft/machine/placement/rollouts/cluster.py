@@ -54,7 +54,7 @@ class Rollouts:
             digest, registry, namespaces, agents, copies.holders, limits, members, signals
         )
         """Empty before cluster version 6."""
-        self._current_replies = RolloutReplies(
+        self.current_replies = RolloutReplies(
             self.current, registry, agents, copies.failures, members
         )
         self.table: TurnTable | RolloutTable = self.version5
@@ -81,7 +81,7 @@ class Rollouts:
         if self.knows_hosts:
             return
         turns = self.version5.take_all()
-        self.table, self.replies = self.current, self._current_replies
+        self.table, self.replies = self.current, self.current_replies
         self._copies.servers = self.current
         self._registry.spared = self.current.spared
         self.current.now_ms = now_ms
@@ -157,6 +157,8 @@ class Rollouts:
         turn = self.replies.hint(said.name, said.peer)
         if is_granted:
             turn["granted"] = True
+        elif isinstance(said, ReportTurn) and self.current_replies.is_stale(said):
+            turn["stale"] = True
         if "paced" in turn and self.replies.is_halted(said.name):
             turn["halted"] = True
         return {"turn": turn}

@@ -13,7 +13,7 @@ from typing import Final
 
 from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.placement.agents.rendezvous import ChosenAgents, PlacementKey
-from tracker_raft.machine.placement.agents.table import AgentTable
+from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
 from tracker_raft.machine.placement.copies.demands import DemandTable
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.keyed import KeyedRows
@@ -80,6 +80,11 @@ class Members:
             and self._may_know(key, peer)
             and selector_of(key[1]).items() <= agent.labels.items()
         )
+
+    def may_select(self, name: str, agent: AgentRow) -> bool:
+        """Whether an agent, live or gone, has the labels of a placement that is no preheat."""
+        labels = agent.labels.items()
+        return any(selector_of(on).items() <= labels for _, on in self.placements(name))
 
     def _may_know(self, key: PlacementKey, peer: str) -> bool:
         agent, name = self._agents.live(peer), key[0].partition("@")[0]

@@ -6,11 +6,13 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
+from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.placement.agents.table import AgentTable
 from tracker_raft.machine.placement.copies.conditions import AWAY_MS, Failures
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.progress import HostView
+from tracker_raft.machine.placement.rollouts.releases import COMPLETE, behind
 from tracker_raft.machine.placement.rollouts.review import is_held_back
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import (
@@ -25,8 +27,13 @@ from tracker_raft.machine.placement.rollouts.rows import (
 from tracker_raft.machine.placement.rollouts.table import RolloutTable
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.releases import ReadReleases
+from tracker_raft.protocol.rollouts import ReportSwitch
+from tracker_raft.protocol.turns import ReportTurn, TurnStep
 
 UNFINISHED: Final = "its last switch did not finish"
+HISTORIES_MAX: Final = 40
+"""This many full histories with the longest texts fit into a frame."""
 
 
 class RolloutReplies:
@@ -56,6 +63,9 @@ class RolloutReplies:
         if row is None and not self._members.is_placed(name, peer):
             return {}
         hint: dict[str, Any] = {"paced": True} if rollout.is_limited else {}
+        if rollout.keeps_releases and not self._members.only_fetches(name, peer):
+            floor = rollout.history[-1].floor if rollout.history else 0
+            hint |= {key: one for key, one in (("good", rollout.to_keep), ("floor", floor)) if one}
         if row is None:
             is_asked = rollout.is_limited and not self._table.stored.is_full
             return hint | {"runs": 0} if is_asked and self._members.is_member(name, peer) else hint
@@ -76,6 +86,16 @@ class RolloutReplies:
 
     def is_halted(self, name: str) -> bool:
         return name in self._table.all and self._table.all[name].is_halted
+
+    def is_stale(self, said: ReportTurn) -> bool:
+        """Whether a lagging host has asked for a version that it may not take."""
+        rollout = self._table.all.get(said.name)
+        if rollout is None or not (isinstance(said, ReportSwitch) and said.lagging):
+            return False
+        row = rollout.rows.get(said.peer) or HostRow(said.name, said.peer, "")
+        version = said.version, said.content
+        is_due = rollout.is_due(row._replace(is_lagging=True), version)
+        return said.step == TurnStep.ASK and not is_due
 
     def fallback(self, name: str, peer: str) -> FileRecord | None:
         """The last good version, if this agent should take it instead of the target."""
@@ -114,9 +134,30 @@ class RolloutReplies:
             row = rollout.rows.get(peer)
             if self._members.only_fetches(name, peer) and not (row and row.has_turn):
                 return HostView(only_fetches=True, is_parked=bool(row and row.state == PARKED))
-            return HostView() if row is None else _view(rollout, row, now_ms)
+            if row is None:
+                return HostView()
+            found = _view(rollout, row, now_ms)
+            return found._replace(more={**found.more, **self._in_release(rollout, row, now_ms)})
 
         return view
+
+    def _in_release(self, rollout: Rollout, row: HostRow, now_ms: int) -> dict[str, Any]:
+        """The keys that a host's row has from cluster version 7 on."""
+        if (release := rollout.release) is None:
+            return {}
+        until_ms = self._table.review.machines.restarts_until_ms(rollout, row)
+        is_awaited = until_ms > now_ms or 0 < release.awaits_ms == until_ms
+        found = {
+            "server": row.has_command,
+            "restarting": is_awaited and release.state != COMPLETE,
+            "behind": behind(rollout.history, row.runs) if row.runs else 0,
+        }
+        return {key: value for key, value in found.items() if value}
+
+    def is_replaced(self, name: str, peer: str) -> bool:
+        """Whether another agent has taken the place of one that is gone."""
+        row = self._table.all[name].rows.get(peer)
+        return row is not None and bool(row.replaced_ms) and not (row.verdict or row.has_turn)
 
     def of_rollout(self, name: str, now_ms: int) -> dict[str, Any]:
         """The keys of the reply to ``rollout`` that are about the whole reference."""
@@ -132,7 +173,26 @@ class RolloutReplies:
                 "last_good": good.version,
                 "undo": good.before if rollout.repeats_good else good.version,
             }
+        if rollout.keeps_releases:
+            found["undo"] = self._table.recorder.way_back(rollout)
+        if self._members.placements(name):  # a preheat releases nothing
+            found |= _of_release(rollout)
         return {key: value for key, value in found.items() if value}
+
+    def histories(self, wanted: ReadReleases, sees: View | None) -> dict[str, Any]:
+        """The reply to ``releases``."""
+        names = sorted(
+            name
+            for name, rollout in self._table.all.items()
+            if rollout.history and wanted.name in ("", rollout.bare)
+            if name.startswith(wanted.prefix) and name > wanted.after
+            if self._members.placements(name) and (sees is None or sees(name))
+        )
+        rows = [
+            {"name": name, "releases": [one.shown() for one in self._table.all[name].history[::-1]]}
+            for name in names[: min(wanted.limit, HISTORIES_MAX)]
+        ]
+        return {"references": rows, "more": len(names) > len(rows)}
 
     def _blocked(self, rollout: Rollout, now_ms: int) -> dict[str, Any] | None:
         """The host that keeps a rollout from going on without an operator."""
@@ -189,12 +249,19 @@ class RolloutReplies:
             )
         if (blocked := self._blocked(rollout, now_ms)) is not None:
             found["blocked"] = blocked
-        return found
+        return found | _of_release(rollout)
+
+
+def _of_release(rollout: Rollout) -> dict[str, Any]:
+    if (release := rollout.release) is None:
+        return {}
+    return {"release": release.shown(), **({"unproven": True} if release.lacks_proof else {})}
 
 
 def _is_listed(rollout: Rollout) -> bool:
     is_moving = any(rollout.states[one] for one in (QUEUED, SWITCHING, RETURNING, FAILED))
-    return is_moving or bool(rollout.verdicts) or bool(rollout.down)
+    lacks_proof = rollout.release is not None and rollout.release.lacks_proof
+    return is_moving or lacks_proof or bool(rollout.verdicts) or bool(rollout.down)
 
 
 def _view(rollout: Rollout, row: HostRow, now_ms: int) -> HostView:

@@ -12,6 +12,7 @@ from typing import Final
 
 from tracker_raft.machine.placement.agents.holders import HolderTable
 from tracker_raft.machine.placement.agents.table import AgentTable
+from tracker_raft.machine.placement.rollouts.machines import Machines
 from tracker_raft.machine.placement.rollouts.members import Members
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
 from tracker_raft.machine.placement.rollouts.rows import FAILED, IDLE, PARKED, QUEUED, HostRow
@@ -31,6 +32,7 @@ class Review:
         self._agents = agents
         self._holders = holders
         self._members = members
+        self.machines = Machines(agents, members)
 
     def row(self, rollout: Rollout, row: HostRow, now_ms: int) -> HostRow | None:
         """The row as it should be now; None: there is nothing to record."""
@@ -38,6 +40,8 @@ class Review:
             row = row._replace(verdict=0)
         if row.has_turn:
             return row._replace(is_leaving=False)
+        if rollout.keeps_releases:
+            row = self.machines.row(rollout, row)
         is_member = self._members.is_member(row.name, row.peer)
         if is_member:
             row = self._with_mark(rollout, row)
@@ -51,11 +55,12 @@ class Review:
             row = row._replace(is_down=False)
         row = row._replace(is_leaving=not is_member and self._awaits_successor(rollout, row))
         if row.is_plain:
-            row = row.plain()
+            row = _plain(rollout, row)
         agent = self._agents.get(row.peer)
         may_come_back = agent is not None and agent.gone
         if is_member or may_come_back:
-            return row if row.runs or not row.is_plain else None
+            is_known = row.runs or row.has_command or row.replaced_ms
+            return row if is_known or not row.is_plain else None
         counts = row.is_down and not row.is_skipped and rollout.is_limited
         return row if counts or row.verdict or row.is_leaving or row.state == PARKED else None
 
@@ -134,6 +139,18 @@ def is_held_back(rollout: Rollout, row: HostRow | None) -> bool:
         row.is_exact and rollout.target is not None and row.runs != rollout.target.version
     )
     return row.state != IDLE or row.is_down or bool(row.verdict) or runs_another
+
+
+def _plain(rollout: Rollout, row: HostRow) -> HostRow:
+    """A server remembers that it has failed on the target, so that nobody awaits its restart."""
+    if (
+        row.has_command
+        and row.message
+        and row.runs != row.version
+        and rollout.is_target(row.target)
+    ):
+        return row.plain()._replace(version=row.version, content=row.content, message=row.message)
+    return row.plain()
 
 
 def _is_excused(rollout: Rollout, row: HostRow) -> bool:

@@ -17,6 +17,7 @@ from sortedcontainers import SortedList
 
 from tracker_raft.machine.placement.rollouts.limits import Limit, LimitTable
 from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.releases import History, ReleaseRow, may_pass
 from tracker_raft.machine.placement.rollouts.rows import QUEUED, GoodRow, HostRow, Version
 from tracker_raft.protocol.copies import ready_mark
 from tracker_raft.protocol.records import FileRecord
@@ -31,6 +32,13 @@ class Rollout:
 
     def __init__(self, name: str, limits: LimitTable, members: Members) -> None:
         self.name = name
+        self.bare = name.partition("@")[0]
+        """The name without its tag or version."""
+        self.keeps_releases = False
+        """Whether the rules of cluster version 7 apply."""
+        self.history: History = ()
+        self.servers = 0
+        """The number of hosts with a switch command, also those that are gone and may come back."""
         self.target: FileRecord | None = None
         """The version that the reference names."""
         self.mark = b""
@@ -89,6 +97,7 @@ class Rollout:
 
     def _count(self, row: HostRow, change: int) -> None:
         self.states[row.state] += change
+        self.servers += change * row.has_command
         self.versions[row.runs] += change
         if row.has_turn:
             self.versions[row.version] += change
@@ -99,6 +108,11 @@ class Rollout:
                 del self.versions[version]
 
     # -- the versions -----------------------------------------------------------------------------
+
+    @property
+    def release(self) -> ReleaseRow | None:
+        """The release of the target."""
+        return self.history[-1] if self.history and self.target is not None else None
 
     def is_target(self, version: Version) -> bool:
         return self.target is not None and version == (self.target.version, self.target.content)
@@ -127,6 +141,13 @@ class Rollout:
             return False
         return self.repeats_good or self._repeats(self.good.before, self.good.before_content)
 
+    @property
+    def to_keep(self) -> bytes:
+        """The content of the last good version while hosts must keep it beside the target."""
+        if not self.keeps_releases or self.good is None or self.repeats_good:
+            return b""
+        return self.good.content
+
     def falls_back(self, row: HostRow | None) -> bool:
         """Whether a member with this row should take the last good version instead of the target.
 
@@ -138,8 +159,18 @@ class Rollout:
 
     def is_due(self, row: HostRow, version: Version) -> bool:
         """Whether a member with this row may ask for a version."""
+        return self.is_forward(row, version) or self.is_fallback(row, version)
+
+    def is_forward(self, row: HostRow, version: Version) -> bool:
+        """Whether a version is the target, or lies on a lagging host's way to it. A switch to such
+        a version needs room under the limit."""
         if self.is_target(version):
             return True
+        if not row.is_lagging or self.release is None or self.is_fallback(row, version):
+            return False
+        return version[0] > row.runs and may_pass(self.history, version[0])
+
+    def is_fallback(self, row: HostRow, version: Version) -> bool:
         good = self.good
         return good is not None and version == good[1:3] and self.falls_back(row)
 
@@ -184,7 +215,7 @@ class Rollout:
 
     def may_begin(self, row: HostRow) -> bool:
         """Whether a host that is queued with this row would get its turn."""
-        if not self.is_limited or not self.is_target(row.target):
+        if not self.is_limited or not self.is_forward(row, row.target):
             return True
         if row.is_down:
             return not self.is_halted

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.table import Row
@@ -23,6 +23,9 @@ _STATES: Final = IDLE, QUEUED, SWITCHING, RETURNING, FAILED, PARKED
 
 RESTORED_MS: Final = 1
 """A time in a row from a backup. The first entry replaces it, so that hosts can come back."""
+
+_FIELDS_6: Final = 21
+"""The number of fields of a host's row at cluster version 6."""
 
 Version = tuple[int, bytes]
 """The number and the content of a version."""
@@ -73,6 +76,19 @@ class HostRow(NamedTuple):
     """When a silent host loses its turn, or a failed one tries again; 0: never."""
     serial: int = 0
     """Of the agent's last report in its present run."""
+    has_command: bool = False
+    """The host is a *server*: its agent has reported on a switch, and has not said that it only
+    moves a link. This and the following fields are unused before cluster version 7."""
+    is_lagging: bool = False
+    """It wants ``version`` even if another one supersedes it."""
+    replaced_ms: int = 0
+    """When a new agent came under its host name; 0: none has."""
+    key: str = ""
+    """The id of its key while it is down, because the key may be revoked long after it has gone."""
+
+    def stored(self) -> Row:
+        """The row in snapshots and in the digest, which is that of version 6 if it says no more."""
+        return self if any(self[_FIELDS_6:]) else self[:_FIELDS_6]
 
     @property
     def target(self) -> Version:
@@ -96,6 +112,7 @@ class HostRow(NamedTuple):
     def plain(self) -> HostRow:
         """The row without the remains of earlier turns."""
         own = HostRow(self.name, self.peer, self.host, self.runs)
+        own = own._replace(has_command=self.has_command, replaced_ms=self.replaced_ms)
         return own._replace(is_exact=self.is_exact, asks=self.asks, serial=self.serial)
 
     def in_state(self, state: str) -> HostRow:
@@ -135,22 +152,24 @@ class GoodRow(NamedTuple):
 
 def carried(rows: Iterable[Row]) -> Iterator[Row]:
     """A cluster that is restored from a backup has no agents, but its halts and turns hold."""
-    for row in map(HostRow._make, rows):
-        row = row._replace(serial=0, is_leaving=False)
+    for fields in rows:
+        row = HostRow(*fields)._replace(serial=0, is_leaving=False)
         if row.has_turn:
-            yield row._replace(due_ms=RESTORED_MS)
+            yield row._replace(due_ms=RESTORED_MS).stored()
         elif row.verdict or (row.is_down and not row.is_skipped):
-            yield row.in_state(FAILED if row.state == FAILED and row.verdict else IDLE)
+            yield row.in_state(FAILED if row.state == FAILED and row.verdict else IDLE).stored()
 
 
 def carried_good(rows: Iterable[Row]) -> Iterator[Row]:
     return (GoodRow._make(row)._replace(awaits_ms=RESTORED_MS) for row in rows)
 
 
-def check_host_row(*fields: object) -> None:
-    if len(fields) != len(HostRow._fields):
+def check_host_row(*fields: Any) -> None:
+    if len(fields) not in (_FIELDS_6, len(HostRow._fields)):
         raise ValueError(f"a host of a rollout with {len(fields)} fields")
-    row = HostRow._make(fields)
+    row = HostRow(*fields)
+    if len(row.stored()) != len(fields):
+        raise ValueError("a host of a rollout with needless fields")
     split_reference(row.name)
     check_peer(row.peer)
     check_host(row.host)

@@ -11,7 +11,7 @@ changes, and rows must be changed in an order that does not depend on a set or a
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from tracker_raft.errors import Conflict, LimitReached, NotFound
@@ -31,12 +31,22 @@ from tracker_raft.machine.placement.rollouts.events import (
 )
 from tracker_raft.machine.placement.rollouts.limits import LimitTable, halted_keeps_limit
 from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.recorder import Recorder
+from tracker_raft.machine.placement.rollouts.releases import COMPLETE
 from tracker_raft.machine.placement.rollouts.review import Review
 from tracker_raft.machine.placement.rollouts.rollout import Rollout
-from tracker_raft.machine.placement.rollouts.rows import QUEUED, RESTORED_MS, GoodRow, HostRow
+from tracker_raft.machine.placement.rollouts.rows import (
+    QUEUED,
+    RESTORED_MS,
+    SWITCHING,
+    GoodRow,
+    HostRow,
+)
 from tracker_raft.machine.placement.rollouts.stored import StoredRows
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
+from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.agents import FetchState
 from tracker_raft.protocol.copies import READY_MARK_BYTES
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.records import FileRecord
@@ -86,7 +96,12 @@ class RolloutTable(Servers):
         self._limits = limits
         self._members = members
         self._signals = signals
-        self._review = Review(agents, holders, members)
+        self.keeps_releases = False
+        """Whether the cluster is at version 7."""
+        self.review = Review(agents, holders, members)
+        self.recorder = Recorder(registry, self.stored, self.review)
+        self._by: str | None = None
+        """Who has made the change that is being settled; None: that is not known."""
         self._by_name: dict[str, set[str]] = {}
         """The references of each name."""
         self._by_mark: dict[bytes, Rollout] = {}
@@ -122,7 +137,8 @@ class RolloutTable(Servers):
         before = self._row(rollout, said.peer)
         if said.serial < before.serial:
             return False
-        row, is_granted = self._after(rollout, before._replace(serial=said.serial), said)
+        row = transitions.with_kind(rollout, before._replace(serial=said.serial), said)
+        row, is_granted = self._after(rollout, row, said)
         if before.is_plain and not row.is_plain:
             self._require_room(rollout, row)
         if said.peer in rollout.rows or self._members.is_placed(said.name, said.peer):
@@ -172,7 +188,7 @@ class RolloutTable(Servers):
                 f"nothing was done"
             )
         rows = [self._row(rollout, peer) for peer in self._peers_of(rollout, wanted.host)]
-        lacking = [row for row in rows if not self._review.runs_target(rollout, row.peer)]
+        lacking = [row for row in rows if not self.review.runs_target(rollout, row.peer)]
         for row in lacking:  # a command that hangs must not keep the turn from the others
             self._put(rollout, row._replace(is_skipped=True, is_down=row.is_down or row.has_turn))
         self.settle()
@@ -208,6 +224,27 @@ class RolloutTable(Servers):
                     self._put(rollout, self._row(rollout, peer))
         self.settle()
 
+    def keep_releases(self) -> None:
+        """The cluster has reached version 7."""
+        if self.keeps_releases or not self.all:  # then the state may be about to be loaded
+            self.keeps_releases = True
+            return
+        self.settle()
+        self.keeps_releases = True
+        for name, rollout in sorted(self.all.items()):
+            rollout.keeps_releases = True
+            self.recorder.adopt(rollout)
+            self._dirty_placements.add(name)
+            self._signals.wake_placed(name)
+        self.settle()
+
+    def written_by(self, actor: Actor | None) -> None:
+        """Call it after each write, so that a release that it has begun names the writer."""
+        if self.keeps_releases and (self._dirty_names or self._dirty_placements):
+            self._by = "" if actor is None else actor.name
+            self.settle()
+            self._by = None
+
     # -- time -------------------------------------------------------------------------------------
 
     def begin_entry(self, now_ms: int) -> None:
@@ -226,7 +263,8 @@ class RolloutTable(Servers):
 
     @property
     def due_ms(self) -> int | None:
-        row, times = self.stored.next_due(), self.stored.awaiting.values()
+        row = self.stored.next_due()
+        times = *self.stored.awaiting.values(), *self.stored.restarting.values()
         return min(times if row is None else (row.due_ms, *times), default=None)
 
     def expire(self) -> None:
@@ -239,6 +277,8 @@ class RolloutTable(Servers):
                 awaits_ms = self.now_ms + AWAY_MS if must_wait else 0
                 self.stored.put_good(rollout, rollout.good._replace(awaits_ms=awaits_ms))
                 self._dirty.add(name)
+        restarting = self.stored.restarting.items()
+        self._dirty.update(name for name, until_ms in restarting if until_ms <= self.now_ms)
         for _ in range(ENDED_MAX):
             if (row := self.stored.next_due()) is None or row.due_ms > self.now_ms:
                 return
@@ -283,6 +323,13 @@ class RolloutTable(Servers):
                 self._dirty.add(row.name)
         self.agent_changed(peer)
 
+    def agent_is_new(self, peer: str, host: str) -> None:
+        """An unknown agent has come. It replaces those with its host name that stay silent."""
+        if self.keeps_releases:
+            for row in self.stored.of_host(host):
+                if row.peer != peer:
+                    self._put(self.all[row.name], row._replace(replaced_ms=self.now_ms))
+
     def agent_changed(self, peer: str) -> None:
         """An agent may have other placements."""
         self._members.changed()
@@ -291,7 +338,9 @@ class RolloutTable(Servers):
     def hosts_retired(self) -> None:
         """A host was drained or revoked. If it is down and gone, it counts no more."""
         for rollout in self.all.values():
-            self._dirty_peers.update(rollout.down)
+            self._dirty_peers.update(rollout.special if self.keeps_releases else rollout.down)
+        if self.keeps_releases:
+            self._dirty_peers.update(agent.peer for agent in self._agents.gone())
 
     def marks_changed(self, peer: str, before: bytes, after: bytes) -> None:
         """An agent has reported other ready marks."""
@@ -308,6 +357,7 @@ class RolloutTable(Servers):
     def placements_changed(self, reference: str) -> None:
         if reference not in self.all:
             self.all[reference] = rollout = Rollout(reference, self._limits, self._members)
+            rollout.keeps_releases = self.keeps_releases
             self._by_name.setdefault(reference.partition("@")[0], set()).add(reference)
             self._aim(rollout, self._lookup(reference))
         self._members.changed()
@@ -341,9 +391,13 @@ class RolloutTable(Servers):
         if good is not None and not is_same:
             good = good._replace(awaits_ms=0)
         self.stored.put_good(rollout, good)
+        if self.keeps_releases and not is_same:
+            self.recorder.moved(rollout, self._by, self._registry.wall_ms)
         self._dirty.add(rollout.name)
         for row in _special(rollout):
-            if not _only_waits(row):
+            if self.keeps_releases and row.has_failed and not is_same:
+                row = self.review.machines.skipped_if_drained(row)
+            if not _only_waits(row) or row.is_lagging:
                 self._put(rollout, row if is_same else transitions.cleared(row))
             elif not is_same:  # there may be thousands, and the tag's move wakes them anyway
                 self.stored.put(rollout, row.peer, None if self.stored.is_full else row.plain())
@@ -361,6 +415,7 @@ class RolloutTable(Servers):
             self.stored.put(rollout, peer, None)
             self._signals.wake(peer)
         self.stored.put_good(rollout, None)
+        self.stored.put_history(rollout, ())
         self._aim(rollout, None)
         del self.all[name]
         self._gates.pop(name, None)
@@ -379,16 +434,9 @@ class RolloutTable(Servers):
 
     def _conclude(self, rollout: Rollout) -> None:
         """Note a rollout that has completed, and wake the hosts that may go on."""
-        name, target, good = rollout.name, rollout.target, rollout.good
-        if target is not None and _is_open(rollout) and self._review.is_complete(rollout):
-            newer = GoodRow(name, *_version(target), target.pointer)
-            if good is not None:
-                newer = good.followed_by(newer, is_repeat=rollout.repeats_good)
-            self.stored.put_good(rollout, newer)
-            if good is None or good.version != target.version:
-                self.events.append(
-                    RolloutEvent(self.now_ms, Happened.COMPLETED, name, target.version)
-                )
+        name, target = rollout.name, rollout.target
+        if self._completes(rollout) and target is not None:
+            self.events.append(RolloutEvent(self.now_ms, Happened.COMPLETED, name, target.version))
         for peer in sorted(rollout.leaving):
             self._put(rollout, rollout.rows[peer])
         if self._gates.get(name) != _gates(rollout):
@@ -401,10 +449,25 @@ class RolloutTable(Servers):
         for peer in rollout.newly_called():
             self._signals.wake(peer)
 
+    def _completes(self, rollout: Rollout) -> bool:
+        """Record the last good version, and return whether the target has just become that."""
+        target, good = rollout.target, rollout.good
+        if self.keeps_releases:
+            if target is not None and not rollout.history:  # it has just been placed
+                self.recorder.moved(rollout, self._by, self._registry.wall_ms)
+            return self.recorder.conclude(rollout, self.now_ms)
+        if target is None or not _is_open(rollout) or not self.review.is_complete(rollout):
+            return False
+        newer = GoodRow(rollout.name, *_version(target), target.pointer)
+        if good is not None:
+            newer = good.followed_by(newer, is_repeat=rollout.repeats_good)
+        self.stored.put_good(rollout, newer)
+        return good is None or good.version != target.version
+
     def _wake_for_gates(self, rollout: Rollout) -> None:
-        """Assignments say whether a reference has a limit, and may offer the last good version."""
-        was_limited = self._gates.get(rollout.name, (False,))[0]
-        if was_limited != rollout.is_limited:
+        """Assignments say whether a reference has a limit and what to keep, and may offer the last
+        good version."""
+        if self._gates.get(rollout.name, (False, b""))[:2] != _gates(rollout)[:2]:
             self._signals.wake_placed(rollout.name)
         elif rollout.is_limited:
             for peer in self._members.all(rollout.name):
@@ -431,7 +494,11 @@ class RolloutTable(Servers):
     def _put(self, rollout: Rollout, changed: HostRow) -> None:
         """Review a row, and store the result."""
         peer, before = changed.peer, rollout.rows.get(changed.peer)
-        row = self._review.row(rollout, changed, self.now_ms)
+        if self.keeps_releases and before is not None:
+            self.recorder.host_changed(rollout, before, changed)
+        row = self.review.row(rollout, changed, self.now_ms)
+        if self.keeps_releases and row is not None:
+            self.recorder.host_stored(rollout, row)
         is_added = before is None or not before.is_plain
         if row is not None and row.is_plain and is_added and self.stored.is_full:
             row = None
@@ -483,7 +550,7 @@ class RolloutTable(Servers):
         if (rollout := self.all.get(reference)) is None:
             return False
         if (row := rollout.rows.get(peer)) is None:
-            return self._review.has_mark(rollout, peer)
+            return self.review.has_mark(rollout, peer)
         return bool(row.runs) or row.has_turn or row.is_down or row.has_failed
 
     def handing_over(self, peer: str, content: bytes) -> str:
@@ -496,6 +563,8 @@ class RolloutTable(Servers):
         return ""
 
     def spared(self, name: str) -> Collection[int]:
+        if self.keeps_releases:
+            return self._spared_for_releases(name)
         found = set[int]()
         for reference in self._by_name.get(name, ()):
             if (rollout := self.all[reference]).is_limited:
@@ -504,11 +573,40 @@ class RolloutTable(Servers):
                     found.add(rollout.good.version)
         return found
 
+    def _spared_for_releases(self, name: str) -> Collection[int]:
+        """Spare also what slow hosts are getting, but leave room for the next version: each host
+        of a large fleet may run another one, and that must not stop a trainer."""
+        rollouts = [self.all[reference] for reference in sorted(self._by_name.get(name, ()))]
+        if not rollouts:
+            return ()
+        good = [one.good.version for one in rollouts if one.good is not None]
+        running = {version for one in rollouts if one.is_limited for version in one.versions}
+        coming = {row.version for one in rollouts for row in _special(one) if _is_coming(row)}
+        history = self._registry.history(name)
+        fetched = {content for one in rollouts for content in self._fetched(one)}
+        coming.update(one.version for one in history.kept if one.content in fetched)
+        untagged = {one.version for one in history.kept} - {version for _, version in history.tags}
+        room = self._registry.versions_max - 1 - (len(history.kept) - len(untagged))
+        by_need = dict.fromkeys([*good, *sorted(coming | running, reverse=True)])
+        return {*good, *[version for version in by_need if version in untagged][: max(room, 0)]}
+
+    def _fetched(self, rollout: Rollout) -> Iterator[bytes]:
+        """The contents that the members of an open rollout are fetching."""
+        for peer in self._members.all(rollout.name) if _is_open(rollout) else ():
+            agent = self._agents.get(peer)
+            reports = () if agent is None else agent.about.reports
+            yield from (one.content for one in reports if one.state == FetchState.FETCHING)
+
 
 def _gates(rollout: Rollout) -> tuple[object, ...]:
     """What the reviews and the assignments of all hosts depend on."""
     fallback = rollout.good if rollout.is_stalled else None
-    return rollout.is_limited, rollout.is_halted, rollout.is_stalled, rollout.goes_back, fallback
+    states = rollout.is_halted, rollout.is_stalled, rollout.goes_back
+    return rollout.is_limited, rollout.to_keep, *states, fallback
+
+
+def _is_coming(row: HostRow) -> bool:
+    return row.state in (QUEUED, SWITCHING)
 
 
 def _only_waits(row: HostRow) -> bool:
@@ -520,6 +618,8 @@ def _only_waits(row: HostRow) -> bool:
 
 def _is_open(rollout: Rollout) -> bool:
     target, good = rollout.target, rollout.good
+    if rollout.release is not None and rollout.release.state != COMPLETE:
+        return True
     if target is None or good is None:
         return target is not None
     return (*_version(target), target.pointer) != (good.version, good.content, good.pointer)

@@ -24,6 +24,7 @@ from tracker_raft.protocol.turns import ReportTurn, TurnStep
 INTERRUPTIONS_MAX: Final = 3
 """A command that is interrupted this often has failed. It may be what kills the agent."""
 INTERRUPTED: Final = f"the switch was interrupted {INTERRUPTIONS_MAX} times"
+NO_REASON: Final = "the agent gave no reason"
 SILENT: Final = "the agent stopped answering during the switch"
 
 
@@ -36,11 +37,22 @@ def with_facts(row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
     return row._replace(is_exact=True, runs=said.runs, is_down=said.down)
 
 
+def with_kind(rollout: Rollout, row: HostRow, said: ReportTurn | ReportRunning) -> HostRow:
+    """Take whether a host is a server, and whether it lags. Agents before release 0.6.0 do not say
+    the first, and count as servers."""
+    if not rollout.keeps_releases:
+        return row
+    only_links = isinstance(said, (ReportSwitch, ReportRunning)) and said.no_command
+    if isinstance(said, ReportTurn) and said.step == TurnStep.ASK:
+        row = row._replace(is_lagging=isinstance(said, ReportSwitch) and said.lagging)
+    return row._replace(has_command=not only_links)
+
+
 def asked(rollout: Rollout, row: HostRow, said: ReportTurn, now_ms: int) -> tuple[HostRow, bool]:
     """A member asks for its turn. Returns whether it may begin, too."""
     version = said.version, said.content
     if row.has_turn:  # the reply was lost, or the agent has restarted
-        is_halted = rollout.is_halted and rollout.is_target(version)
+        is_halted = rollout.is_halted and rollout.is_forward(row, version)
         is_same = row.state == SWITCHING and row.target == version
         if is_same and rollout.is_due(row, version) and not is_halted:
             return row._replace(run=said.run), True
@@ -48,10 +60,14 @@ def asked(rollout: Rollout, row: HostRow, said: ReportTurn, now_ms: int) -> tupl
     if not rollout.is_due(row, version) or (row.state == FAILED and row.target == version):
         return row, False
     if row.target != version:
-        row = row.in_state(IDLE)._replace(interruptions=0, retries=0)
+        keeps_place = row.state == QUEUED and row.is_lagging
+        row = _about(row, said) if keeps_place else row.in_state(IDLE)
+        row = row._replace(interruptions=0, retries=0)
     if row.state != QUEUED:
         row = _about(row, said).in_state(QUEUED)._replace(order=rollout.next_order())
     if rollout.may_begin(row):
+        if rollout.keeps_releases and not row.verdict:
+            row = _explained(row, "", 0)
         return row.in_state(SWITCHING)._replace(run=said.run, since_ms=now_ms), True
     return row._replace(asks=row.asks + 1), False
 
@@ -127,7 +143,8 @@ def cleared(row: HostRow) -> HostRow:
     row = row._replace(verdict=0, retries=0)
     if row.state == RETURNING:
         return row._replace(is_cleared=True)
-    return row if row.state == SWITCHING else row.in_state(IDLE)._replace(interruptions=0)
+    goes_on = row.state == SWITCHING or (row.state == QUEUED and row.is_lagging)
+    return row if goes_on else row.in_state(IDLE)._replace(interruptions=0)
 
 
 def retried(rollout: Rollout, row: HostRow) -> HostRow:
@@ -159,7 +176,9 @@ def _returning(rollout: Rollout, row: HostRow, message: str, previous: int) -> H
     """The switch of a host with a turn has failed."""
     row = row._replace(state=RETURNING)
     if not rollout.is_target(row.target):
-        row = row._replace(is_cleared=not rollout.is_due(row, row.target))
+        row = row._replace(is_cleared=not rollout.is_fallback(row, row.target))
+        if rollout.keeps_releases:
+            message = message or NO_REASON
         return row if row.verdict else _explained(row, message, previous)
     if not (row.is_down and rollout.goes_back and rollout.is_limited):  # else it was sick before
         row = row._replace(verdict=row.verdict or rollout.next_verdict())

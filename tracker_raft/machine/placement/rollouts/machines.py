@@ -1,0 +1,82 @@
+"""Decides what a failure means once its machine has ended or is about to. Pure.
+
+A row belongs to an agent's id, which lives in the store of a machine. Machines are reinstalled,
+drained and scaled away, and the agents that failed on them never report that they work again. From
+cluster version 7 on, such failures stop counting. Only a halt stands, because the version may be
+what ended the machine, and an autoscaler would feed it one new host after another.
+"""
+
+from __future__ import annotations
+
+from tracker_raft.machine.placement.agents.table import AgentRow, AgentTable
+from tracker_raft.machine.placement.copies.conditions import AWAY_MS
+from tracker_raft.machine.placement.rollouts.members import Members
+from tracker_raft.machine.placement.rollouts.rollout import Rollout
+from tracker_raft.machine.placement.rollouts.rows import IDLE, HostRow
+
+
+class Machines:
+    """Reads the agents and placements, and changes none of them."""
+
+    def __init__(self, agents: AgentTable, members: Members) -> None:
+        self._agents = agents
+        self._members = members
+
+    def row(self, rollout: Rollout, row: HostRow) -> HostRow:
+        """Return the row of a host without a turn, less the failures that no longer count."""
+        agent = self._agents.get(row.peer)
+        if agent is not None and agent.heard_ms > row.replaced_ms:
+            row = row._replace(replaced_ms=0)  # it has run beside the other agent
+        if agent is not None and not agent.gone:
+            row = self.excused_if_drained(rollout, row)
+        elif self._has_ended(row):
+            row = _without_failure(rollout, row)._replace(has_command=False)
+        elif not row.runs or not rollout.is_limited:
+            row = _without_failure(rollout, row)
+        if agent is None or not self._members.may_select(row.name, agent):
+            row = row._replace(has_command=False)
+        return row._replace(key=_key_of(row, agent) if row.is_down else "")
+
+    def excused_if_drained(self, rollout: Rollout, row: HostRow) -> HostRow:
+        """Skip a drained host that has failed, unless its failure halts the rollout."""
+        is_troubled = row.is_down or row.has_failed
+        if not is_troubled or (row.verdict and rollout.is_limited):
+            return row
+        return self.skipped_if_drained(row)
+
+    def skipped_if_drained(self, row: HostRow) -> HostRow:
+        if not self._agents.is_drained(row.peer, row.host):
+            return row
+        return row._replace(is_skipped=True, verdict=0)
+
+    def _has_ended(self, row: HostRow) -> bool:
+        is_revoked = bool(row.key) and self._agents.is_revoked(row.key)
+        return bool(row.replaced_ms) or is_revoked or self._agents.has_left(row.peer, row.host)
+
+    def restarts_until_ms(self, rollout: Rollout, row: HostRow) -> int:
+        """Return until when the release waits for a server whose agent has gone; 0: it does not.
+
+        A server that has failed on the target has had its say, and a skipped one has none.
+        """
+        agent, target = self._agents.get(row.peer), rollout.target
+        if agent is None or not agent.gone or target is None or not row.has_command:
+            return 0
+        has_tried = target.version in (row.runs, row.version if row.message else 0)
+        return 0 if has_tried or row.is_skipped else agent.alive_until_ms + AWAY_MS
+
+    def awaited_until_ms(self, rollout: Rollout) -> int:
+        """Return the latest :meth:`restarts_until_ms` among the hosts of a rollout."""
+        rows = (rollout.rows.get(agent.peer) for agent in self._agents.gone())
+        return max((self.restarts_until_ms(rollout, row) for row in rows if row), default=0)
+
+
+def _without_failure(rollout: Rollout, row: HostRow) -> HostRow:
+    row = row._replace(is_down=False)
+    if row.verdict and rollout.is_limited:
+        return row
+    return row.in_state(IDLE)._replace(verdict=0)
+
+
+def _key_of(row: HostRow, agent: AgentRow | None) -> str:
+    actor = None if agent is None else agent.about.actor
+    return row.key if actor is None else actor.key

@@ -1,0 +1,147 @@
+"""Records the releases of each rollout, and derives its last good version from them. Pure.
+
+:mod:`.releases` has the rules of a history. This module feeds them with what happens in a rollout,
+from cluster version 7 on.
+
+Only servers prove a version. While a reference has a host with a switch command, a release needs
+the success of such a command to complete. One that completed without any server stops being good
+when a server appears, until that server has loaded it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from tracker_raft.machine.names.about import meta_in
+from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.placement.rollouts import releases
+from tracker_raft.machine.placement.rollouts.releases import (
+    COMPLETE,
+    HALTED,
+    IN_PROGRESS,
+    History,
+    ReleaseRow,
+)
+from tracker_raft.machine.placement.rollouts.review import Review
+from tracker_raft.machine.placement.rollouts.rollout import Rollout
+from tracker_raft.machine.placement.rollouts.rows import IDLE, SWITCHING, GoodRow, HostRow
+from tracker_raft.machine.placement.rollouts.stored import StoredRows
+from tracker_raft.protocol.meta import meta_text
+
+
+class Recorder:
+    """Changes only the releases and the last good version of a rollout."""
+
+    def __init__(self, registry: Registry, stored: StoredRows, review: Review) -> None:
+        self._registry = registry
+        self._stored = stored
+        self._review = review
+
+    def adopt(self, rollout: Rollout) -> None:
+        """Begin the history with the good versions of cluster version 6, and trust them."""
+        history: History = ()
+        if (good := rollout.good) is not None:
+            kept = {one.version: one for one in self._registry.versions_of(rollout.bare)}
+            for version, pointer in (
+                (good.before, good.before_pointer),
+                (good.version, good.pointer),
+            ):
+                if (one := kept.get(version)) is not None:
+                    likeness = releases.likeness_of(one.content, meta_in(one.about))
+                    about = len(history) + 1, version, one.content, likeness, pointer, COMPLETE
+                    history += (ReleaseRow(rollout.name, *about, is_proven=True),)
+        self._put(rollout, history)
+        if rollout.target and not (history and rollout.is_target(history[-1][2:4])):
+            self.moved(rollout, by="", time_ms=0)
+
+    def moved(self, rollout: Rollout, by: str | None, time_ms: int) -> None:
+        """The reference names another version, or none. ``by`` None: its publisher has moved it."""
+        if (target := rollout.target) is None:
+            self._put(rollout, releases.ended(rollout.history))
+            return
+        content = bytes(target.content)
+        likeness = releases.likeness_of(content, meta_text(target.meta))
+        new = ReleaseRow(rollout.name, 0, target.version, content, likeness, target.pointer)
+        new = new._replace(time_ms=time_ms, by=target.publisher if by is None else by)
+        self._put(rollout, releases.begun(rollout.history, new, self._good_ones(rollout)[:2]))
+
+    def host_changed(self, rollout: Rollout, before: HostRow, changed: HostRow) -> None:
+        """Note a switch that has failed on a superseded version. ``changed`` is not yet reviewed,
+        and a turn begins without a message."""
+        has_failed = before.state == SWITCHING != changed.state and bool(changed.message)
+        if has_failed and not before.verdict and not rollout.is_target(before.target):
+            halts = rollout.is_limited and not changed.is_skipped
+            failure = before.version, changed.host, changed.message
+            self._put(rollout, releases.failed_late(rollout.history, *failure, halts=halts))
+
+    def host_stored(self, rollout: Rollout, row: HostRow) -> None:
+        """Note that a server has loaded a version."""
+        release = releases.latest_of(rollout.history, row.runs) if _proves(row) else None
+        if release is not None and not release.is_proven:
+            self._put(rollout, releases.proven(rollout.history, row.runs))
+
+    def conclude(self, rollout: Rollout, now_ms: int) -> bool:
+        """Bring the present release up to date, and return whether it has just completed."""
+        self._put(rollout, rollout.history)  # servers and versions may have come or gone
+        release, target = rollout.release, rollout.target
+        if release is None or target is None:
+            return False
+        was_complete = release.state == COMPLETE and (release.is_proven or not rollout.servers)
+        if was_complete and release.pointer == target.pointer:
+            return False
+        if not was_complete:
+            release = _with_failure(rollout, release)
+        release = release._replace(awaits_ms=0, lacks_proof=False)
+        is_complete = self._review.is_complete(rollout)
+        if is_complete and not was_complete:
+            release = self._with_servers(rollout, release, now_ms)
+        history = *rollout.history[:-1], release
+        is_complete &= not (release.awaits_ms or release.lacks_proof)
+        self._put(rollout, releases.completed(history, target.pointer) if is_complete else history)
+        return is_complete and not was_complete
+
+    def _with_servers(self, rollout: Rollout, release: ReleaseRow, now_ms: int) -> ReleaseRow:
+        """All live members run the release. Add what it still needs from servers."""
+        if not rollout.servers:
+            return release
+        rows = (row for row in rollout.rows.values() if row.runs == release.version)
+        release = release._replace(is_proven=release.is_proven or any(map(_proves, rows)))
+        if (until_ms := self._review.machines.awaited_until_ms(rollout)) > now_ms:
+            return release._replace(awaits_ms=until_ms)
+        return release._replace(lacks_proof=not release.is_proven)
+
+    def way_back(self, rollout: Rollout) -> int:
+        """Return the version to which an undo goes; 0: there is none."""
+        present = None if rollout.release is None else rollout.release.likeness
+        ways = self._good_ones(rollout) or self._ways_back(rollout)
+        return next((one.version for one in ways if one.likeness != present), 0)
+
+    def _ways_back(self, rollout: Rollout) -> list[ReleaseRow]:
+        kept = {(one.version, one.content) for one in self._registry.versions_of(rollout.bare)}
+        return [one for one in releases.ways_back(rollout.history) if one[2:4] in kept]
+
+    def _good_ones(self, rollout: Rollout) -> Sequence[ReleaseRow]:
+        ways = self._ways_back(rollout)
+        return releases.distinct(one for one in ways if one.is_proven or not rollout.servers)
+
+    def _put(self, rollout: Rollout, history: History) -> None:
+        self._stored.put_history(rollout, history)
+        good = None
+        for one in reversed(self._good_ones(rollout)[:2]):
+            newer = GoodRow(rollout.name, one.version, one.content, one.pointer)
+            good = newer if good is None else good.followed_by(newer, is_repeat=False)
+        if good is not None and rollout.good is not None:
+            good = good._replace(awaits_ms=rollout.good.awaits_ms)
+        if good != rollout.good:
+            self._stored.put_good(rollout, good)
+
+
+def _proves(row: HostRow) -> bool:
+    return row.has_command and row.state == IDLE and bool(row.runs) and not row.is_down
+
+
+def _with_failure(rollout: Rollout, release: ReleaseRow) -> ReleaseRow:
+    if rollout.verdicts:
+        first = rollout.rows[rollout.verdicts[0][1]]
+        release = release._replace(host=first.host, message=first.message)
+    return release._replace(state=HALTED if rollout.is_halted else IN_PROGRESS)
