@@ -9,13 +9,12 @@ from typing import Final
 from peer.agent.heartbeat import CALL_S, LEASE_S
 from peer.files.destination import explained
 from peer.store.disk import DISK, Disk
+from peer.store.local.holder import HOLDER_NAME, holders_of
 from peer.trackers import Trackers
 from peer.transfer.announce.other_seeders import PEERS_ASKED
 from tracker_raft.errors import LocalError, NotFound, UnknownOperation, Unsupported
 from tracker_raft.protocol.commands import AgentState, FileRecord
 
-HOLDER_NAME: Final = "holder"
-"""The file in a store with the peer id under which its copies count, and the one before."""
 FORMER_S: Final = 2 * LEASE_S
 """So long may the trackers count the same disk under its former id too."""
 
@@ -36,12 +35,6 @@ def forget_former(store: Path, disk: Disk = DISK) -> None:
 def _write(store: Path, peers: list[str], disk: Disk) -> None:
     with explained(f"write {store / HOLDER_NAME}"):
         disk.replace(store / HOLDER_NAME, "\n".join(peers).encode(), sync=True)
-
-
-def holders_of(store: Path, disk: Disk = DISK) -> list[str]:
-    """Empty: no agent has reported its copies. Raises :class:`LocalError`."""
-    with explained(f"read {store / HOLDER_NAME}"):
-        return (disk.read(store / HOLDER_NAME) or b"").decode("ascii", "replace").splitlines()
 
 
 class TrackerGuard:

@@ -235,7 +235,8 @@ def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: boo
     stay.
     """
     # Imported here: it loads what the other commands of the store do not need.
-    from peer.agent.guard import TrackerGuard, holders_of
+    from peer.agent.guard import TrackerGuard
+    from peer.store.local.holder import holders_of
 
     opened = _open(store)
     with ExitStack() as ends:

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from peer.fetching.lapsed_links import has_lapsed
 from peer.store import ContentStore
 from peer.store.disk import DISK, Disk
 from peer.store.layout import StoreLayout
 from peer.store.local.bindings import Binding, Bindings, bindings_for
+from peer.store.local.holder import holders_of
 from peer.store.local.link_history import LinkHistory
 from peer.store.local.location import find_store
+from peer.support.agent_socket.location import connect, sockets_of
 from peer.trackers import Trackers
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, PinnedTls, dial
@@ -25,6 +29,10 @@ from tracker_raft.settings import NO_AGENT
 from tracker_raft.support.system import real_time as time
 
 PROBE_MIN_S: Final = 0.1
+ASK_S: Final = 1.0
+"""The trackers get this time for each question about the link of an ended agent."""
+VERDICT_S: Final = 5.0
+"""The verdict on a link holds for this time, because a job may read many files by name."""
 
 _log = logging.getLogger(__name__)
 
@@ -43,6 +51,8 @@ class Host:
         """The store of this peer, if it is the agent."""
         self._unrecorded: dict[str, Binding] = {}
         """What no disk has taken, by reference."""
+        self._lapsed: dict[str, tuple[bool, float]] = {}
+        """This says whether the link of each reference has lapsed, and until when that holds."""
 
     def _directory(self) -> Path | None:
         """Looked for each time: an agent may start while this peer lives."""
@@ -84,8 +94,40 @@ class Host:
         store = find_store(self._linking_agent) if self.own is None else self.own.directory
         return None if store is None else LinkHistory(store, self._disk)
 
-    def linked(self, reference: str) -> FileRecord | None:
-        """The version that its link gives now, if it is placed here with a limit."""
+    def linked(self, reference: str, *, named: FileRecord | None = None) -> FileRecord | None:
+        """The version that its link gives now, if it is placed here with a limit. If no agent runs,
+        this asks the trackers whether that is still so, unless they have ``named`` that version."""
+        return self._unless_lapsed(reference, self.last_linked(reference), named)
+
+    def _unless_lapsed(
+        self, reference: str, linked: FileRecord | None, named: FileRecord | None
+    ) -> FileRecord | None:
+        if linked is None or self.own is not None or (named and named.version == linked.version):
+            return linked
+        is_lapsed, until_s = self._lapsed.get(reference, (False, -math.inf))
+        if time.monotonic() >= until_s:
+            is_lapsed = not self._agent_runs() and has_lapsed(
+                self._trackers, reference, self._last_agent(), ASK_S
+            )
+            self._lapsed[reference] = is_lapsed, time.monotonic() + VERDICT_S
+        return None if is_lapsed else linked
+
+    def _agent_runs(self) -> bool:
+        for place in sockets_of(self._linking_agent):
+            with suppress(OSError):
+                connect(place, ASK_S).close()
+                return True
+        return False
+
+    def _last_agent(self) -> str:
+        """Return the peer id of the agent that has made the links; empty if that is unknown."""
+        with suppress(LocalError):
+            if (store := find_store(self._linking_agent)) is not None:
+                return next(iter(holders_of(store, self._disk)), "")
+        return ""
+
+    def last_linked(self, reference: str) -> FileRecord | None:
+        """As :meth:`linked`, by what the agent knew last. It asks no tracker."""
         with suppress(OSError, LocalError, BadRequest):
             if (history := self._history()) is not None:
                 return history.linked(reference, self.cluster())
@@ -102,7 +144,7 @@ class Host:
             if history is not None:
                 with suppress(OSError, LocalError):
                     linked = history.linked(record.name, cluster)
-            yield linked or record
+            yield self._unless_lapsed(record.name, linked, record) or record
 
     def last_answer(self, reference: str) -> Binding | None:
         """What the trackers said last, whether its content is here or not. None after a refusal."""
@@ -113,7 +155,7 @@ class Host:
 
     def binding(self, reference: str) -> Binding | None:
         """The last one whose content is here. The :meth:`linked` version takes its place."""
-        if (linked := self.linked(reference)) and (answer := self.last_answer(reference)):
+        if (linked := self.last_linked(reference)) and (answer := self.last_answer(reference)):
             return answer._replace(record=linked)
         with suppress(OSError, LocalError):
             if (bindings := self._bindings()) is not None:

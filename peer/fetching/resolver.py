@@ -9,7 +9,8 @@ Rules
   binding is used, with a warning.
 * A refusal is an answer. It is raised, and ends the binding.
 * A reference that is placed on this host with a limit means what its link gives
-  (:mod:`peer.store.local.link_history`), unless the request is ``fresh``.
+  (:mod:`peer.store.local.link_history`), unless the request is ``fresh`` or the link has lapsed
+  (:mod:`peer.fetching.lapsed_links`).
 """
 
 from __future__ import annotations
@@ -126,7 +127,7 @@ class Resolver:
             record = self._verified(record, name, request.signed_by, until_s)
         except NotTrusted as error:
             distrust = error
-        linked = None if request.fresh else self._host.linked(name)
+        linked = None if request.fresh else self._host.linked(name, named=record)
         if linked is not None and not _is_same(linked, record):
             linked = replace(linked, publishers_ms=record.publishers_ms)
             return self._by_link(request, name, linked, record)
@@ -169,7 +170,7 @@ class Resolver:
         # The list of publishers that this user remembers counts; no newer one is asked for.
         reference, record = binding.reference, replace(binding.record, publishers_ms=0)
         found, answer = None, self._host.last_answer(reference) or binding
-        if (linked := self._host.linked(reference)) is not None:  # it may have moved meanwhile
+        if (linked := self._host.last_linked(reference)) is not None:  # it may have moved meanwhile
             record = replace(linked, publishers_ms=0)
         signers = [one for one in signers_of(request.signed_by) if one != ANYBODY]
         if linked is not None and not _is_same(linked, answer.record):

@@ -12,7 +12,10 @@ from test_publisher_lists import Team
 
 import peer
 from peer import following
+from peer.agent.guard import note_holder
 from peer.agent.paths import PlacedPaths
+from peer.fetching import host as fetching_host
+from peer.fetching.lapsed_links import RESTART_S
 from peer.files.scan import scan
 from peer.store import ContentStore
 from peer.store.disk import DISK
@@ -22,6 +25,8 @@ from peer.store.local.links import Links
 from peer.store.local.location import advertised
 from peer.support.agent_socket import events
 from tracker_raft.errors import NotFound, NotTrusted, Unavailable
+from tracker_raft.protocol.commands import ready_mark
+from tracker_raft.protocol.turns import TurnStep
 
 NAME, TAG = "team/m", "team/m@stable"
 ONE, TWO = {"weights": b"one"}, {"weights": b"second"}
@@ -62,6 +67,8 @@ def host(site):
     socket = site.ends.enter_context(socket_directory()) / "s"
     site.ends.enter_context(advertised(site.store.directory, socket))
     site.socket = str(socket)
+    site.trackers.place(TAG, at_once=1, ahead=True)
+    note_holder(site.store.directory, "own")
     return Waiting(site)
 
 
@@ -110,6 +117,57 @@ def test_a_job_that_bypasses_the_agent_gets_the_same(host):
     with peer.Peer(settings=settings, agent=False) as alone:
         fetched = alone.fetch(TAG, host.site.directory / "alone")
     assert (fetched.content, events.of_fetched(fetched)["tag_version"]) == (host.one.content, 2)
+
+
+def report_agent(host, peer_id, lease_s=3600):
+    host.site.trackers.report_agent(peer_id, host=peer_id, lease_s=lease_s, run=1)
+
+
+def another_host_tries_the_second_version(host, result):
+    trackers, about = host.site.trackers, ("other", 1, TAG, 2, host.two.content)
+    report_agent(host, "other")
+    assert trackers.report_turn(*about, TurnStep.ASK, runs=1).granted
+    trackers.report_turn(*about, result, runs=2 if result is TurnStep.DONE else 1)
+
+
+def test_the_link_of_an_ended_agent_lapses_with_the_placement(host):
+    host.site.trackers.unplace(TAG)
+    assert host.get() == (b"second", None)
+    assert host.job.host.linked(TAG) is None  # as followers and gateways ask
+    assert host.get(offline=True) == (b"one", 2)
+
+
+def test_the_link_of_an_ended_agent_lapses_with_the_limit(host):
+    host.site.trackers.place(TAG)
+    assert host.get() == (b"second", None)
+
+
+def test_the_link_outlasts_a_restart_and_lapses_when_the_agent_stays_away(host, monkeypatch):
+    monkeypatch.setattr(fetching_host, "VERDICT_S", 0)
+    trackers = host.site.trackers
+    trackers.stop_clock()
+    report_agent(host, "own", lease_s=1)
+    trackers.skip(RESTART_S - 60)
+    another_host_tries_the_second_version(host, TurnStep.DONE)
+    revision, mark = trackers.held_copies("other").revision, ready_mark(TAG, host.two)
+    trackers.report_copies("other", revision, [host.two.content], [], 0, mark)
+    assert trackers.rollout(TAG).last_good == 2
+    assert host.get() == (b"one", 2)
+    trackers.skip(60)
+    assert host.get() == (b"second", None)
+
+
+def test_the_link_of_an_ended_agent_stands_during_a_halt(host):
+    another_host_tries_the_second_version(host, TurnStep.FAILED)
+    host.site.trackers.skip(10 * RESTART_S)
+    assert host.site.trackers.rollout(TAG).halted
+    assert host.get() == (b"one", 2)
+
+
+def test_the_link_stands_if_the_trackers_do_not_say_whether_it_has_lapsed(host):
+    host.site.trackers.unplace(TAG)
+    host.site.trackers.refused["rollout"] = Unavailable("no leader")
+    assert host.get() == (b"one", 2)
 
 
 def test_a_refusal_outranks_the_link(host):

@@ -7,6 +7,7 @@
 * :mod:`trees`: compares such a path with its manifest, and mends it
 * :mod:`links`: the paths of placed names, ``DIR/NAME@TAG``
 * :mod:`link_history`: the last versions of each link, and whether jobs follow it
+* :mod:`holder`: the peer id of the store's agent
 * :mod:`journal`: how far each name with a switch command has come
 * :mod:`linked`: whether a destination consists of links to the store
 * :mod:`directory`: the directory of the paths, and who may read it
