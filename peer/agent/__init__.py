@@ -14,6 +14,7 @@ Terms
 * A *turn* is the trackers' permission for one switch. A *paced* placement limits how many hosts
   have a turn at once. A *hint* comes with the assignments, and tells a host when to ask.
 * A *return* is the switch back to the last good version after a command has failed.
+* A host *lags* while releases come faster than it can follow. It then finishes superseded versions.
 * The *lease* is the time for which the trackers count this agent as alive.
 * A *bound* name has no version yet, because its files are still at an origin.
 
@@ -24,6 +25,8 @@ The loop:
 * :mod:`core` builds the parts and starts their loops. :mod:`interfaces` says what they need from
   outside, and :mod:`wakeups` lets them wake each other.
 * :mod:`assignments` waits for the trackers' assignments, and verifies their signatures.
+* :mod:`lagging` chooses the version that a slow host finishes, and is pure. :mod:`courses` turns
+  that choice into duties.
 * :mod:`plan` chooses the next task for each duty, and what the store must keep. It is pure.
 * :mod:`reconciler` observes the host, and carries out the plan.
 

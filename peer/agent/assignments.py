@@ -51,6 +51,14 @@ class Assigned(NamedTuple):
     """The hints for the references that are paced, or have a row of this host."""
     fetch_only: frozenset[str] = frozenset()
     """The references that are only preheated here, and run no command."""
+    has_releases: bool = False
+    """The cluster is at version 7 or later, so a host may finish a superseded version."""
+    distrusted: frozenset[bytes] = frozenset()
+    """The marks of the superseded duties whose signers this host no longer accepts."""
+    lagging: frozenset[str] = frozenset()
+    """The host lags with these references. :mod:`peer.agent.courses` sets this, and the next."""
+    behind: frozenset[str] = frozenset()
+    """The duties of these references are superseded."""
 
     @property
     def limited(self) -> frozenset[str]:
@@ -67,7 +75,8 @@ class _Verdict(NamedTuple):
 
 class AssignmentWatch:
     """A loop of ``scope``. ``on_revision`` gets the revision of the copies with each answer.
-    ``runs_none`` says whether this host runs no version of a reference."""
+    ``runs_none`` says whether this host runs no version of a reference. ``superseded`` returns the
+    duties that the host still finishes, whose signatures are checked again with each answer."""
 
     def __init__(
         self,
@@ -79,8 +88,9 @@ class AssignmentWatch:
         on_assigned: Callable[[Assigned], object],
         on_revision: Callable[[int], object],
         runs_none: Callable[[str], bool],
+        superseded: Callable[[], Sequence[Duty]],
     ) -> None:
-        self._runs_none = runs_none
+        self._runs_none, self._superseded = runs_none, superseded
         self._peer, self._trackers, self._transfers = peer, trackers, transfers
         self._heartbeat, self._on_assigned, self._on_revision = heartbeat, on_assigned, on_revision
         self._seen: str | None = None
@@ -157,7 +167,21 @@ class AssignmentWatch:
             repos=[one.name for one in found.assignments if is_repo(one.name)],
             turns={one.name: one.turn for one in hinted if one.turn != Turn()},
             fetch_only=frozenset(one.name for one in placed if one.fetch_only),
+            has_releases=found.has_releases,
+            distrusted=frozenset(one.mark for one in self._superseded() if self._distrusts(one)),
         )
+
+    def _distrusts(self, duty: Duty) -> bool:
+        """Check a duty that was accepted while its reference named it."""
+        try:
+            self._transfers.verify(duty.record, duty.reference, earlier=True)
+        except Unavailable:
+            return False
+        except Exception as error:  # noqa: BLE001  # the other names go on
+            why = error if isinstance(error, P2PError) else BOUNDARY.met("verifying a name", error)
+            _log.warning("%s: giving up v%d: %s", duty.reference, duty.record.version, why)
+            return True
+        return False
 
     def _placed_verdict(self, one: Assignment, now_s: float) -> _Verdict:
         """The trackers can lead only a host without a version to one that a tag named earlier."""

@@ -14,6 +14,7 @@ from functools import partial
 
 from peer.agent.assignments import AssignmentWatch
 from peer.agent.copy_reports import CopyReports
+from peer.agent.courses import Courses
 from peer.agent.fetches import Fetches
 from peer.agent.guard import FORMER_S, TrackerGuard, forget_former, note_holder
 from peer.agent.heartbeat import Heartbeat
@@ -96,7 +97,8 @@ class AgentCore:
         parts = Parts(
             store, trackers, paths, self.fetches, serving, heartbeat, copies, switches, bound, repos
         )
-        reconciler = Reconciler(scope, parts, wakeups, on_event)
+        courses = Courses(switches, on_event)
+        reconciler = Reconciler(scope, parts, courses, wakeups, on_event)
         watch = AssignmentWatch(
             scope,
             self._peer,
@@ -106,6 +108,7 @@ class AgentCore:
             on_assigned=reconciler.assign,
             on_revision=copies.seen,
             runs_none=steps.running.runs_none,
+            superseded=lambda: courses.superseded,
         )
         store.watch_removals(self._removed)
         with suppress(LocalError):  # the reconciler reports a store that cannot be read

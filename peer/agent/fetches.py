@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import math
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Final
 
@@ -22,8 +22,9 @@ from peer.store import ContentStore
 from peer.tasks import Job, Jobs, Scope
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download
-from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.failure_phrases import NO_ROOM
 from tracker_raft.support.output.units import size
 
 FETCHES_MAX: Final = 64
@@ -89,6 +90,8 @@ class Fetches:
         on_event: Callable[[str], object] = _log.info,
     ) -> None:
         """``on_event`` gets a line for people when a fetch begins, ends or fails."""
+        self.giving_way: Mapping[bytes, Collection[bytes]] = {}
+        """This maps contents to the last good versions whose room they take if they must."""
         self._store, self._trackers, self._transfers = store, trackers, transfers
         self._serving, self._on_event = serving, on_event
         self._jobs: Jobs[bytes, ContentFetch] = Jobs(
@@ -172,8 +175,20 @@ class Fetches:
             done += count
             fetch.moment = fetch.hashing = Progress(done, manifest.size, 0, 0.0, "hashing")
 
+        reserve = partial(self._store.room_for, fetch.content, manifest, progress=hashed)
         try:
-            missing = self._store.room_for(fetch.content, manifest, progress=hashed)
+            missing = reserve()
+        except LocalError as error:
+            good = self.giving_way.get(fetch.content)
+            if not good or NO_ROOM not in str(error):
+                raise
+            done = 0
+            missing = reserve(giving_way=good)
+            if any(one not in self._store.snapshot().stored for one in good):
+                self._on_event(
+                    f"{_title(fetch)}: removed the last good version to make room, so a rollback "
+                    f"must fetch it again. Raise the agent's --limit to keep it"
+                )
         finally:
             fetch.hashing = None
         if missing:

@@ -12,6 +12,8 @@ Rules
   :mod:`peer.agent.switching` decides the rest.
 * The store never evicts a placed version. The old version of a name counts as placed until the new
   one is here, so jobs always have a version to use.
+* The last good version of a name stays until the next one is good. It gives way only to the version
+  that the host fetches for that name, and only if that cannot fit otherwise.
 * A version that is no longer placed stays until the store needs its room. So a tag can move back
   without a fetch.
 * A failed task is retried after a growing pause, or at once when its cause may have gone.
@@ -366,3 +368,18 @@ def to_keep(
     missing = {name for name, content in assigned.items() if content not in stored}
     old = {one for one in before if one in stored and missing.intersection(stored[one].names)}
     return old.union(assigned.values())
+
+
+def giving_way(
+    good: Mapping[str, bytes], assigned: Mapping[str, bytes], needed: Container[bytes]
+) -> dict[bytes, set[bytes]]:
+    """Map assigned contents to the last good ones whose room they may take. ``good`` and
+    ``assigned`` map references to contents. The ``needed`` contents stay for other reasons."""
+    successors = dict[bytes, set[bytes | None]]()
+    for reference, content in good.items():
+        successors.setdefault(content, set()).add(assigned.get(reference))
+    found = dict[bytes, set[bytes]]()
+    for content, (successor, *others) in successors.items():
+        if successor is not None and not others and content not in needed:
+            found.setdefault(successor, set()).add(content)
+    return found

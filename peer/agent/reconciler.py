@@ -22,6 +22,7 @@ from typing import Any, Final
 
 from peer.agent.assignments import Assigned
 from peer.agent.copy_reports import UNLISTED, UNLISTED_S, CopyReports
+from peer.agent.courses import Contents, Courses
 from peer.agent.fetches import ContentFetch, Fetches
 from peer.agent.heartbeat import CALL_S, LEASE_S, RETRY_S, Heartbeat
 from peer.agent.interfaces import Origins
@@ -39,6 +40,7 @@ from peer.agent.plan import (
     Task,
     delay_after,
     failure_after,
+    giving_way,
     plan,
     preparable,
     to_keep,
@@ -62,6 +64,8 @@ LOOK_S: Final = 2.0
 """An idle loop polls the store at this interval, because other processes change it too."""
 PROGRESS_S: Final = 1.0
 """The loop reads the progress of running tasks at this interval."""
+SOURCELESS_S: Final = 10.0
+"""A lagging host gives up a superseded version whose fetch has had no peer for this long."""
 NO_MIRROR: Final = "this agent has no mirror; start it with --hf"
 NO_SOURCE: Final = f"{NO_PEER} serves this version; the agent fetches others first and retries"
 
@@ -73,6 +77,11 @@ class _Begun:
     done: Future[Any]
     at_s: float
     fetch: ContentFetch | None = None
+
+    def is_sourceless(self, now_s: float) -> bool:
+        if self.fetch is None or not Running(now_s - self.at_s, self.fetch.moment).is_silent:
+            return False
+        return min(now_s - self.at_s, self.fetch.silent_s) >= SOURCELESS_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,8 +104,14 @@ class Reconciler:
     """Runs as a loop of ``scope``. Other threads only call :meth:`assign` or set its wake-up."""
 
     def __init__(
-        self, scope: Scope, parts: Parts, wakeups: Wakeups, on_event: Callable[[str], object]
+        self,
+        scope: Scope,
+        parts: Parts,
+        courses: Courses,
+        wakeups: Wakeups,
+        on_event: Callable[[str], object],
     ) -> None:
+        self._courses = courses
         self._scope, self._parts, self._wakeups, self._on_event = scope, parts, wakeups, on_event
         self._assigned: Assigned | None = None
         """This is None until the trackers have answered."""
@@ -142,6 +157,9 @@ class Reconciler:
             return RETRY_S
         self._problems.pop("read the store", None)
         self._look_at_room(now_s)
+        if assigned is not None:
+            assigned = self._courses.steer(assigned, self._contents(snapshot, now_s))
+            duties = assigned.duties
         parts.switches.step(assigned, self._versions(duties, snapshot), now_s)
         self._collect_lookups()
         decided = plan(self._observe(duties, snapshot, succeeded, now_s))
@@ -232,6 +250,11 @@ class Reconciler:
 
     # -- observe: these methods only read ---------------------------------------------------------
 
+    def _contents(self, snapshot: Snapshot, now_s: float) -> Contents:
+        failing = {task.content for task, one in self._failures.items() if not one.is_delay}
+        failing.update(t.content for t, one in self._begun.items() if one.is_sourceless(now_s))
+        return Contents(snapshot.stored, snapshot.durable, failing)
+
     def _versions(self, duties: Sequence[Duty], snapshot: Snapshot) -> Versions:
         stored = preparable(duties, snapshot.stored, self._failures)
         return Versions(stored=stored, prepared=self._memory.prepared & stored)
@@ -305,13 +328,18 @@ class Reconciler:
             before = {content for content, one in snapshot.stored.items() if one.placed}
         paths, switches = self._parts.paths, self._parts.switches
         duties = [one for one in assigned.duties if one.is_placed]
-        # A name that waits for a turn keeps its linked version. Its other old versions may go.
-        placed = {o.reference: o.record.content for o in duties if o.mark not in switches.held}
-        keep = to_keep(placed, snapshot.stored, before).union(o.record.content for o in duties)
+        placed = {one.reference: one.record.content for one in duties}
+        # A name that waits for a turn, or has a link, keeps its linked version. Its others may go.
+        free = (one.reference for one in duties if one.mark not in switches.held)
+        unlinked = {o: placed[o] for o in free if paths.current(o) not in snapshot.stored}
+        keep = to_keep(unlinked, snapshot.stored, before).union(placed.values())
         keep |= paths.contents()
         keep |= switches.contents()  # read this last: the journal changes before a link moves
         for origins in self._origins():
             keep |= origins.contents()
+        good = {name: o.good for name, o in assigned.turns.items() if o.good in snapshot.stored}
+        self._parts.fetches.giving_way = giving_way(good, placed, keep)
+        keep.update(good.values())
         if keep != self._protected or "protect the placed versions" in self._problems:
             self._protected = keep
             self._parts.store.place(keep)

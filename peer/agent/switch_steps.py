@@ -66,6 +66,8 @@ class SwitchSteps:
     ) -> None:
         self.has_turns = True
         """False: the last call found a cluster below version 5."""
+        self.stale: dict[str, FileRecord] = {}
+        """This maps each reference whose last ask the trackers called stale to that version."""
         self._scope, self._peer, self._trackers = scope, peer, trackers
         self._heartbeat, self._paths, self._journal = heartbeat, paths, journal
         self._commands, self._on_event = commands, on_event
@@ -105,10 +107,14 @@ class SwitchSteps:
         reference, wanted = name.reference, name.wanted
         assert wanted is not None
         until_s = self._heartbeat.registered_until_s  # a later one may be of another lease
-        if (turn := self._tell(reference, wanted, TurnStep.ASK)) is None:
+        if (turn := self._tell(reference, wanted, TurnStep.ASK, lagging=name.is_lagging)) is None:
             if self.has_turns or name.turn.paced:
                 return
             turn = Turn(granted=True)
+        if turn.stale:
+            self.stale[reference] = wanted
+        else:
+            self.stale.pop(reference, None)
         if not turn.granted:
             self._refused(name, turn)
             return
@@ -318,6 +324,7 @@ class SwitchSteps:
         deadline_s: float = CALL_S,
         *,
         interrupted: bool = False,
+        lagging: bool = False,
     ) -> Turn | None:
         """None: the trackers have not answered. The journal or their hint has it repeated."""
         good = failed.good if failed is not None and can_return(failed) else None
@@ -337,7 +344,13 @@ class SwitchSteps:
         )
         try:
             try:
-                turn = report(runs=running.version, down=running.is_down, interrupted=interrupted)
+                turn = report(
+                    runs=running.version,
+                    down=running.is_down,
+                    interrupted=interrupted,
+                    no_command=not self._has_command(reference),
+                    lagging=lagging,
+                )
             except (Unsupported, UnknownOperation):  # the cluster is below version 6
                 turn = report()
         except P2PError as error:
@@ -347,8 +360,13 @@ class SwitchSteps:
         self.has_turns = True
         return turn
 
+    def _has_command(self, reference: str) -> bool:
+        return self._commands is not None and self._commands.command_for(reference) is not None
+
     def _correct(self, name: Name) -> None:
         running = self.running.of(name.reference, name.wanted)
+        # Until a command has run, only the link says what runs, and that proves no version.
+        is_loaded = name.command is not None and name.entry is not None
         try:
             self._trackers.report_running(
                 self._peer,
@@ -356,6 +374,7 @@ class SwitchSteps:
                 name.reference,
                 running.version,
                 down=running.is_down,
+                no_command=not is_loaded,
                 serial=next(self._serials),
                 deadline_s=CALL_S,
             )

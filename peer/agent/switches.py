@@ -131,6 +131,19 @@ class Switches:
         good = None if entry is None or entry.good is None else bytes(entry.good.content)
         return {content for content in (linked, good) if content is not None}
 
+    def has_begun(self, duty: Duty) -> bool:
+        """Return whether the switch to the version of a placed duty has begun, or has ended."""
+        if self._command(duty.reference) is None:
+            return self._paths.current(duty.reference) == duty.record.content
+        if (entry := self._journal.get(duty.reference)) is None:
+            return False
+        return is_same(entry.target, duty.record) or is_same(entry.good, duty.record)
+
+    def gave_up(self, duty: Duty) -> bool:
+        """Return whether the last ask for a duty has found it stale, or has met a local fault."""
+        is_stale = is_same(self._steps.stale.get(duty.reference), duty.record)
+        return is_stale or self._fault(Name(duty.reference, wanted=duty.record)) is not None
+
     def in_use(self) -> set[str]:
         """Return the references whose links a server needs, even if they are no longer placed."""
         switching = (name for name, one in self._running.items() if one.step.switches)
@@ -165,6 +178,8 @@ class Switches:
         duties = {one.reference: one for one in placed if one.reference not in self._fetch_only}
         references = {*self._journal.entries(), *self._journal.unsaved(), *self._running}
         references.update(assigned.turns if assigned else (), filter(self._command, duties))
+        if assigned is not None:
+            references |= assigned.behind - self._fetch_only
         self._pauses = {name: one for name, one in self._pauses.items() if name in references}
         self._recoveries = {name: o for name, o in self._recoveries.items() if name in references}
         self.held, self.reports, self.is_idle = set(), [], not self._running
@@ -222,14 +237,19 @@ class Switches:
             turn = assigned.turns.get(reference, Turn())
             if not turn.may_ask:
                 turn = replace(turn, asks=0)  # else each refused ask would cause the next one
-            name = name._replace(is_placed=reference in assigned.placed, turn=turn)
+            name = name._replace(
+                is_placed=reference in assigned.placed,
+                turn=turn,
+                is_lagging=reference in assigned.lagging,
+                is_behind=reference in assigned.behind,
+            )
         if duty is not None and not duty.refusal:
             name = name._replace(
                 wanted=duty.record,
                 is_stored=duty.mark in versions.stored,
                 is_prepared=duty.mark in versions.prepared,
             )
-        if name.turn.paced or name.turn.runs is not None:
+        if name.turn.paced or name.turn.runs is not None or name.is_behind:
             name = name._replace(running=self._steps.running.of(reference, name.wanted))
         fault = self._fault(name)
         return name._replace(has_fault=fault is not None and now_s < fault.retry_at_s)

@@ -8,6 +8,7 @@ Rules
   they have recorded it.
 * A host gives up a row that it cannot use now, because other hosts wait behind it. But it keeps its
   turn until its server is back, if it can.
+* A lagging host keeps its place in the queue when it turns to a newer version that is here.
 * Under a limit, a host whose return has failed repeats it, and a rollback ends a running command.
 """
 
@@ -79,6 +80,10 @@ class Name(NamedTuple):
     """A local fault has ended the last turn, and the pause after it lasts."""
     is_saved: bool = True
     running: Running = Running()
+    is_lagging: bool = False
+    """The host wants its version even if another supersedes it (:mod:`peer.agent.lagging`)."""
+    is_behind: bool = False
+    """Another version has superseded the wanted one."""
 
     def __repr__(self) -> str:
         return f"<Name {self.reference} entry={self.entry} wanted={self.wanted}>"
@@ -124,7 +129,7 @@ def steps_for(name: Name) -> list[Step]:
         steps.append(Step.REPORT)
     if entry.phase is Phase.SWITCHING and (step := _after_interruption(name, entry)):
         steps += [step, *(_release(name) if name.has_fault else ())]
-    elif not _wants_turn(name) or (_release(name) and not is_same(name.turn, name.wanted)):
+    elif not _wants_turn(name) or _has_useless_row(name):
         steps += () if entry.failure else _release(name)
     elif name.is_prepared and _may_ask(name, entry):
         steps.append(Step.TAKE)
@@ -141,10 +146,18 @@ def _has_turn(name: Name) -> bool:
     return name.turn.state in (SwitchState.SWITCHING, SwitchState.RETURNING)
 
 
+def _has_useless_row(name: Name) -> bool:
+    keeps_place = name.is_lagging and name.turn.state is SwitchState.QUEUED
+    return bool(_release(name)) and not is_same(name.turn, name.wanted) and not keeps_place
+
+
 def _is_misrecorded(name: Name) -> bool:
-    """During a turn the trackers keep what they knew before it."""
+    """During a turn the trackers keep what they knew before it. If they do not ask, they go by
+    ready marks, which cannot show them a superseded version."""
     turn = name.turn
-    return turn.runs is not None and not _has_turn(name) and (turn.runs, turn.down) != name.running
+    if turn.runs is None:
+        return name.is_behind and bool(name.running.version) and not _has_turn(name)
+    return not _has_turn(name) and (turn.runs, turn.down) != name.running
 
 
 def _must_recover(name: Name, entry: Entry) -> bool:

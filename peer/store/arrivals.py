@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from pathlib import Path
 
 from peer.content.manifest import Kind, Manifest, content_id
@@ -52,6 +52,7 @@ class Arrivals:
         replaces: bytes,
         progress: Callable[[int], object],
         limit_bytes: int | None,
+        giving_way: Container[bytes],
     ) -> int:
         encoded = manifest.encode()
         self._inventory.remember(content_id(encoded), manifest)
@@ -62,7 +63,7 @@ class Arrivals:
         self._check_present(entry, manifest, new, progress)
         with self._changes.of(content):
             self._changes.demote([self._layout.stored(content)])
-            self._room.make((content, replaces), new, limit_bytes)
+            self._room.make((content, replaces), new, limit_bytes, giving_way)
             self._disk.mkdir(entry.path, exist_ok=True)
             entry.set_base(False)
             missing = self._open(entry, encoded)

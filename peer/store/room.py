@@ -95,9 +95,15 @@ class Room:
         with self._lock:
             self._in_use.add(content)
 
-    def make(self, replaced: Container[bytes], new: ContentFiles, limit_bytes: int | None) -> None:
+    def make(
+        self,
+        replaced: Container[bytes],
+        new: ContentFiles,
+        limit_bytes: int | None,
+        giving_way: Container[bytes] = (),
+    ) -> None:
         """Remove what was used longest ago until there is room for ``new`` in the place of what is
-        ``replaced``.
+        ``replaced``. The contents that are ``giving_way`` do not count as placed.
 
         Raises :class:`LocalError` with the numbers if too much must be kept.
         """
@@ -105,11 +111,12 @@ class Room:
         if self._fits_easily(new, limit_bytes, spare):
             return
         while True:
-            held = [one for one in self._holdings() if one.content not in replaced]
+            held = [one for one in self._holdings(giving_way) if one.content not in replaced]
             space = Space(self._possible_bytes(held, new), limit_bytes, spare)
             looked, linked = dict[bytes, Holding](), dict[bytes, int]()
             decide = partial(to_free, new=new.by_key, space=space, linked=linked)
-            consent = with_consent(held, partial(self._plan, decide, looked, linked), self.guard)
+            plan = partial(self._plan, decide, looked, linked, giving_way)
+            consent = with_consent(held, plan, self.guard)
             if consent.going is None:
                 held = [looked.get(one.content, one) for one in held]
                 raise self._too_little(new, space.bytes_max, held, consent)
@@ -142,6 +149,7 @@ class Room:
         decide: Callable[[Sequence[Holding]], list[Holding] | None],
         looked: dict[bytes, Holding],
         linked: dict[bytes, int],
+        giving_way: Container[bytes],
         holdings: Sequence[Holding],
     ) -> list[Holding] | None:
         """What ``decide`` removes, once each of those is as on disk. It adds to ``looked`` and
@@ -155,7 +163,7 @@ class Room:
             if ahead:
                 others = (one for one in now if not one.kept and one.content not in looked)
                 unread += sorted(others, key=lambda one: one.used_s)[: len(unread) + ahead]
-            read = self._look({one.content: one for one in unread}.values())
+            read = self._look({one.content: one for one in unread}.values(), giving_way)
             links = self._linked(read.values())
             looked.update(read)
             linked.update(links)
@@ -163,7 +171,9 @@ class Room:
                 return going
             ahead = 2 * ahead or 1
 
-    def _look(self, holdings: Iterable[Holding]) -> dict[bytes, Holding]:
+    def _look(
+        self, holdings: Iterable[Holding], giving_way: Container[bytes] = ()
+    ) -> dict[bytes, Holding]:
         """These as they are on disk now. One that has left counts as kept: it frees nothing."""
         found = {one.content: replace(one, kept=True) for one in holdings}
         self._catalog.note(found)
@@ -171,16 +181,16 @@ class Room:
             self._in_use.update(found)
         for content in found:
             if (known := self._catalog.get(content)) is not None:
-                found[content] = self._holding(known)
+                found[content] = self._holding(known, giving_way)
         return found
 
-    def _holdings(self) -> list[Holding]:
+    def _holdings(self, giving_way: Container[bytes] = ()) -> list[Holding]:
         """Everything that takes space, as far as the catalog knows."""
-        return [self._holding(known) for known in self._catalog.all()]
+        return [self._holding(known, giving_way) for known in self._catalog.all()]
 
-    def _holding(self, known: Known) -> Holding:
+    def _holding(self, known: Known, giving_way: Container[bytes]) -> Holding:
         one = known.described
-        kept = one.pinned or one.placed or self._is_used(known)
+        kept = one.pinned or (one.placed and one.content not in giving_way) or self._is_used(known)
         files = known.files.by_key
         return Holding(one.content, files, one.used_s, kept, known.whole, known.damaged, known.base)
 

@@ -252,10 +252,13 @@ class ContentStore:
         manifest: Manifest,
         replaces: bytes = b"",
         progress: Callable[[int], object] = lambda count: None,
+        *,
+        giving_way: Collection[bytes] = (),
     ) -> int:
         """Make room for a content, and reserve it until :meth:`adopt` or :meth:`give_up`. What was
         used longest ago is removed for it, if need be. ``replaces``: a content whose files are to
-        become those of this one, so that both need the same room.
+        become those of this one, so that both need the same room. ``giving_way``: contents that may
+        be removed for this one although they are placed.
 
         Files of it that are here already are hashed, with ``progress`` as in :meth:`check`.
 
@@ -263,7 +266,9 @@ class ContentStore:
         :class:`LocalError` with the numbers if there is too little room; nothing is reserved then.
         """
         with explained(f"make room in the store {self.directory}"):
-            return self._arrivals.reserve(content, manifest, replaces, progress, self.limit_bytes)
+            return self._arrivals.reserve(
+                content, manifest, replaces, progress, self.limit_bytes, giving_way
+            )
 
     def give_up(self, content: bytes) -> None:
         """End the reservation. What has arrived stays until its space is needed. Raises nothing,

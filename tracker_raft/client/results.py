@@ -129,6 +129,12 @@ class Turn(AsJson):
     """They believe that its server is out of service."""
     back: bool = False
     """It has a turn, and the reference names a version that has been rolled out before."""
+    stale: bool = False
+    """Only in the reply to an ask: the host may not switch to that version any more."""
+    good: bytes = b""
+    """The content of the last good version, while the reference names another."""
+    floor: int = 0
+    """After a rollback, the host takes no superseded version up to this one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,6 +237,8 @@ class Assignments(AsJson):
     copies_revision: int = 0
     held: tuple[Assignment, ...] = ()
     """References without a version to fetch, whose links stay as they are."""
+    has_releases: bool = False
+    """The cluster is at version 7 or later."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -73,6 +73,8 @@ class Host:
         self.reading_disk.boot_id = self.disk.boot_id
         self.client = Client(fleet.trackers)
         self.commands = None
+        self.fetch_s = 0.0
+        """Each fetch takes at least this long."""
         self.distrusts: set[tuple[str, int]] = set()
         self.damaged: set[bytes] = set()
         """What a fault has spoilt in its files or paths, until that is mended."""

@@ -38,6 +38,7 @@ class Promise(Enum):
     STAYS = "rollout 5: what runs is not taken away"
     BACK = "rollout 6: the way back always works"
     PREHEAT = "rollout 7: a preheat only fetches"
+    PROGRESS = "every host makes progress, and never to a version that was given up"
     KNOWN = "the trackers know what each host runs"
     SOUND = "replicas agree, and no task fails or spins"
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from peer.agent import assignments, switch_steps, switches, switching
+from peer.agent import assignments, courses, switch_steps, switches, switching
+from peer.agent.lagging import Course
 from peer.agent.paths import PlacedPaths
 from peer.agent.switch_steps import SwitchSteps
 from tests.sim.fleet import rollout_stories as stories
@@ -67,6 +68,14 @@ def skip_lasts(real, judge, rollout, row, now_ms):
 
 def needs_room(real, paths, reference, record, back=False):
     real(paths, reference, record)
+
+
+def takes_the_newest(real, before, seen):
+    return Course(seen.newest)
+
+
+def ignores_the_floor(real, before, seen):
+    return real(before, seen._replace(floor=0))
 
 
 # fmt: off
@@ -135,6 +144,14 @@ _BY_PROMISE = {
             switches, "is_superseded", returns(False), stories.a_rollback_ends_a_hanging_command),
         "return-is-not-repeated": (
             switching, "_must_recover", returns(False), stories.a_return_that_failed_is_repeated),
+    },
+    Promise.PROGRESS: {
+        "fetches-are-dropped": (
+            courses, "next_course", takes_the_newest, stories.releases_overtake_a_slow_fetch),
+        "queued-rows-are-dropped": (
+            courses, "next_course", takes_the_newest, stories.releases_overtake_the_queue),
+        "no-floor": (
+            courses, "next_course", ignores_the_floor, stories.a_lagging_host_misses_a_rollback),
     },
     Promise.KNOWN: {
         "first-host-completes-it": (

@@ -391,6 +391,55 @@ def undo_goes_to_the_version_before_a_good_one(fleet):
     all_run(fleet, first)
 
 
+# -- Every host makes progress ---------------------------------------------------------------------
+
+
+def train(fleet, steps, every_s):
+    """Release so many versions. Returns the last content."""
+    for _ in range(steps):
+        content = fleet.release()
+        fleet.run(every_s)
+    return content
+
+
+def all_make_progress(fleet, hosts):
+    content = train(fleet, steps=15, every_s=4)
+    for host in hosts:
+        loaded = host.server.loaded()
+        require(len(loaded) >= 3, Promise.PROGRESS, f"{host} has loaded only {loaded}")
+        require(loaded == sorted(set(loaded)), Promise.PROGRESS, f"{host} went back: {loaded}")
+    fleet.settle()
+    all_run(fleet, content)
+
+
+@story
+def releases_overtake_a_slow_fetch(fleet):
+    hosts, _ = serving(fleet, 2, takes_s=1)
+    hosts[0].fetch_s = 9
+    all_make_progress(fleet, hosts)
+
+
+@story
+def releases_overtake_the_queue(fleet):
+    hosts, _ = serving(fleet, 3, takes_s=6)
+    hosts[0].fetch_s = 3
+    all_make_progress(fleet, hosts)
+
+
+@story
+def a_lagging_host_misses_a_rollback(fleet):
+    (slow, _), _ = serving(fleet, 2, takes_s=1)
+    slow.fetch_s = 25
+    train(fleet, steps=3, every_s=1)
+    slow.client.is_cut = True
+    fleet.undo()
+    fleet.run(1)
+    content = fleet.release()
+    slow.client.is_cut = False
+    comes(fleet, lambda: slow in fleet.serving(content), Promise.PROGRESS, "it is late", 35)
+    require(slow.server.loaded() == [1, 5], Promise.PROGRESS, "it has loaded an undone version")
+
+
 # -- 7. A preheat only fetches ---------------------------------------------------------------------
 
 

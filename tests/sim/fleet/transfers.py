@@ -106,6 +106,8 @@ class Transfers:
             self._arriving[content] = arriving
             with suppress(P2PError):
                 self._lease.join(content, complete=False)
+            if self._host.fetch_s:
+                self._crawl(fetch, began_s + self._host.fetch_s)
             self._receive(fetch, version, arriving)
             arriving.finish()
         except P2PError:
@@ -116,6 +118,10 @@ class Transfers:
             arriving.close()
         size, seconds = version.manifest.size, self._fleet.now_s() - began_s
         return Fetched(into, ContentId(content), size, seconds, 1)
+
+    def _crawl(self, fetch, until_s):
+        fetch.report(Progress(0, 0, 1, 1.0))
+        wait_until(lambda: fetch.cancel.is_set() or self._fleet.now_s() >= until_s)
 
     def _receive(self, fetch, version, arriving):
         def lacking():

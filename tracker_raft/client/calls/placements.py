@@ -417,4 +417,5 @@ def _assignments(body: dict[str, Any]) -> Assignments:
     )
     run, revision = (count_of(body, key) if "run" in body else 0 for key in ("run", "copies"))
     held = tuple(map(_assignment, body.get("held", ())))
-    return Assignments(str(body["revision"]), placed, kept, run, revision, held)
+    has_releases = body.get("releases") is True
+    return Assignments(str(body["revision"]), placed, kept, run, revision, held, has_releases)

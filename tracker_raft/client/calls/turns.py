@@ -44,6 +44,8 @@ class TurnCalls(Shown, shows=""):
         runs: int | None = None,
         down: bool = False,
         interrupted: bool = False,
+        no_command: bool = False,
+        lagging: bool = False,
         deadline_s: Duration | None = None,
     ) -> Turn:
         """Ask for the turn of agent ``peer`` to switch ``name``, or report how the switch ended.
@@ -54,13 +56,16 @@ class TurnCalls(Shown, shows=""):
         that is with another ``run``.
 
         ``runs``: the version that the host runs, or 0. It needs cluster version 6, as do ``down``
-        and ``interrupted`` (:class:`~tracker_raft.protocol.rollouts.ReportSwitch`).
+        and ``interrupted`` (:class:`~tracker_raft.protocol.rollouts.ReportSwitch`). ``no_command``
+        and ``lagging`` go with ``runs``, and a cluster below version 7 ignores them.
         """
         fields = peer, run, name, version, content, step, _one_line(message), previous, serial
         if runs is None:
             operation = commands.ReportTurn(*fields)
         else:
-            operation = commands.ReportSwitch(*fields, runs, down, interrupted)
+            operation = commands.ReportSwitch(
+                *fields, runs, down, interrupted, no_command=no_command, lagging=lagging
+            )
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: turn_of(body["turn"]))
 
@@ -72,6 +77,7 @@ class TurnCalls(Shown, shows=""):
         runs: int,
         *,
         down: bool = False,
+        no_command: bool = False,
         serial: int = 0,
         deadline_s: Duration | None = None,
     ) -> Turn:
@@ -79,7 +85,9 @@ class TurnCalls(Shown, shows=""):
 
         It needs cluster version 6. The arguments and errors are those of :meth:`report_turn`.
         """
-        operation = commands.ReportRunning(peer, run, name, runs, down, serial)
+        operation = commands.ReportRunning(
+            peer, run, name, runs, down, serial, no_command=no_command
+        )
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, lambda body: turn_of(body["turn"]))
 
@@ -147,6 +155,9 @@ def turn_of(row: dict[str, Any]) -> Turn:
         runs=count_of(row, "runs") if "runs" in row else None,
         down=row.get("down") is True,
         back=row.get("back") is True,
+        stale=row.get("stale") is True,
+        good=commands.check_content("good", row["good"]) if "good" in row else b"",
+        floor=count_of(row, "floor") if "floor" in row else 0,
     )
 
 
