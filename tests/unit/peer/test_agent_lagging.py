@@ -235,7 +235,7 @@ def ahead(host):
     """It runs v2, which is not good because another host lacks it. Its store has room for two."""
     host.is_slow, host.store.limit_bytes = False, 250
     host.trackers.report_agent("q", host="q", lease_s=600, run=1)
-    host.trackers.join("q", host.contents[1], "127.0.0.1:2", complete=True, lease_s=600)
+    host.trackers.join("q", "127.0.0.1:2", host.contents[1], complete=True, lease_s=600)
     revision = host.trackers.held_copies("q").revision
     host.trackers.report_copies("q", revision, [host.contents[1]], [], 0, b"")
     host.push(2)
