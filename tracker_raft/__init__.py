@@ -106,6 +106,7 @@ if TYPE_CHECKING:
     from tracker_raft.client import Watch as Watch
     from tracker_raft.client.calls.copies import HeldCopies as HeldCopies
     from tracker_raft.client.calls.invitations import InvitationStream as InvitationStream
+    from tracker_raft.client.rollout_wait import WaitFailure as WaitFailure
     from tracker_raft.cluster import Cluster as Cluster
     from tracker_raft.cluster.status import NodeReport as NodeReport
     from tracker_raft.config import Address as Address
@@ -169,7 +170,7 @@ else:
             "Quota QuotaUse Release Reply RequestedRole RetentionPolicy Rollout RolloutHost "
             "Switches SwitchFailure Tagged TrackerClient Turn Undone UserState Watch "
             "Committed Draining MissingCopies Staged VersionCopies AsyncTrackerClient",
-            "client.rollout_wait": "RolloutFailed",
+            "client.rollout_wait": "RolloutFailed WaitFailure",
             "cluster": "Cluster",
             "config": "Address ClientConfig",
             "errors": "BadArgument BadRequest Busy Compacted Conflict Damaged Forbidden Internal "

@@ -44,8 +44,9 @@ Stats = Mapping[str, Any]
     updates every second until Ctrl-C, and uses another tracker if one fails. Readers and publishers
     see only rollouts and hosts.
 
-    ready: hosts that have the version and have switched to it. lag: log entries behind the leader.
-    seeders: peers with all of the newest version. outdated: peers with only an older one.
+    ready: hosts that have the version and have switched to it. behind: releases since the one that
+    a host runs. lag: log entries behind the leader. seeders: peers with all of the newest version.
+    outdated: peers with only an older one.
 
     \b
     Examples:
@@ -211,13 +212,15 @@ def _label(placement: Stats) -> str:
 def _hosts(placement: Stats) -> tuple[str, str]:
     """``2/5`` and ``1 failed, 2 queued``."""
     switching, queued = placement.get("switching", 0), placement.get("queued", 0)
+    restarting = placement.get("restarting", 0)
     others = {
         "failed": placement["failed"],
         "switching": switching,
         "queued": queued,
         "fetching": placement["fetching"] - switching,
         "waiting": placement["waiting"] - queued,
-        "gone": placement["gone"],
+        "restarting": restarting,
+        "gone": placement["gone"] - restarting,
         "missing": placement["unassigned"],
     }
     ready = f"{placement['has']}/{placement['has'] + sum(others.values())}"
@@ -235,6 +238,8 @@ def _notes(stats: Stats) -> Iterator[Line]:
                     yield Line(f"{host['host']} {is_switching(host)} to {title(one)}")
                 else:
                     yield Line(f"{host['host']} is switching to {title(one)}")
+            if host.get("restarting"):
+                yield Line(f"{title(one)} waits for {host['host']} to restart", "yellow")
         if running := _running(one):
             yield Line(f"{one['label']}: {running}", "yellow" if one["down"] else "")
     for agent in stats["agents"]:
@@ -244,7 +249,7 @@ def _notes(stats: Stats) -> Iterator[Line]:
 
 
 def _running(placement: Stats) -> str:
-    """``last good v2; down: a; v2 on b, c``. Empty if all hosts run the placement's version."""
+    """``last good v2; down: a; v2 on b, c (1 behind)``. Empty if all hosts run the version."""
     is_plain = placement.get("complete") and not placement.get("skipped")
     if is_plain or placement.get("last_good") is None or placement.get("fetch_only"):
         return ""
@@ -258,7 +263,8 @@ def _running(placement: Stats) -> str:
     serving = [one for one in hosts if not one.get("down") and one["state"] != "gone"]
     for runs in placement["runs"]:
         found = [one for one in serving if one.get("runs") == runs["version"]]
-        parts.append(f"v{runs['version']} on {_names(found, runs['hosts'])}")
+        behind = f" ({runs['behind']} behind)" if runs.get("behind") else ""
+        parts.append(f"v{runs['version']} on {_names(found, runs['hosts'])}{behind}")
     return "; ".join(parts)
 
 

@@ -307,10 +307,14 @@ class Rollout(AsJson):
     """The present release; None: there is none, or the cluster is below version 7."""
     unproven: bool = False
     """No server is left that could prove the version, and none is restarting."""
+    is_past: bool = False
+    """Only in the result of a wait: the release has completed, but the reference has moved on
+    since, so ``hosts`` is empty."""
 
     def __repr__(self) -> str:
         version = "no version" if self.file is None else f"v{self.file.version}"
         done = f"{self.count(RolloutState.HAS)} of {len(self.hosts)} hosts have it"
+        done = "complete, and superseded since" if self.is_past else done
         return f"<Rollout {self.name!r} at {version}: {self.obstacle or done}>"
 
     def count(self, state: RolloutState) -> int:
@@ -318,39 +322,24 @@ class Rollout(AsJson):
 
     @property
     def awaited(self) -> tuple[RolloutHost, ...]:
-        """The hosts that count: they are neither gone nor skipped."""
-        return tuple(
-            one for one in self.hosts if one.state is not RolloutState.GONE and not one.skipped
-        )
+        """The hosts that count: they are not skipped, and are live or only restarting."""
+        from tracker_raft.client.verdict.tally import UNCOUNTED, standing_of
+
+        return tuple(one for one in self.hosts if standing_of(one) not in UNCOUNTED)
 
     @property
     def is_complete(self) -> bool:
-        """Whether all hosts that count have it, and an agent is there for each copy."""
-        return all(one.state is RolloutState.HAS for one in self.awaited) and not self.obstacle
+        """Whether all hosts that count have it, and there is no :attr:`obstacle`."""
+        from tracker_raft.client.verdict import Status, judge
+
+        return judge(self).status is Status.COMPLETE
 
     @property
     def obstacle(self) -> str:
         """Why it will not be complete if nothing changes; empty: it is, or it will."""
-        if self.file is None and not self.is_bound:
-            return f"{self.name!r} is not published; hosts fetch it once it is pushed"
-        if self.halted is not None:
-            return f"the rollout has halted: {_failed_to_switch(self.halted)}"
-        if self.count(RolloutState.GONE) == len(self.hosts):
-            return "all hosts are gone" if self.hosts else "no agent matches"
-        if not self.awaited:
-            return "all hosts are skipped or gone"
-        lacking = [one for one in self.awaited if one.state is not RolloutState.HAS]
-        if self.blocked is not None and lacking:
-            return f"the rollout is blocked: {self.blocked.host} is down ({self.blocked.message})"
-        if self.unassigned:
-            return f"copies without an agent: {self.unassigned}"
-        failed = [one for one in lacking if one.state is RolloutState.FAILED]
-        if failed and (failed == lacking or any(one.refuses_signer for one in failed)):
-            ended = SwitchState.RETURNING, SwitchState.FAILED
-            first = next((one for one in failed if one.switch in ended), None)
-            why = "" if first is None else f": {_failed_to_switch(first)}"
-            return f"{len(failed)} of {len(self.hosts)} hosts failed{why}"
-        return ""
+        from tracker_raft.client.verdict import judge
+
+        return judge(self).obstacle
 
 
 @dataclass(frozen=True, slots=True)
@@ -369,10 +358,6 @@ class Undone(AsJson):
     """The reference named the last good version already, so it went to the one before."""
     warning: str = ""
     """For example, why hosts may refuse the signature."""
-
-
-def _failed_to_switch(one: SwitchFailure | RolloutHost) -> str:
-    return f"{one.host} failed to switch{f': {one.message}' if one.message else ''}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,98 +1,85 @@
-"""Checks that no rollout is halted or blocked, no switch has failed, and no host is down."""
+"""Reports the verdict on the rollout of each placed reference."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from typing import Final
 
-from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
-from tracker_raft.admin.monitoring import cures
-from tracker_raft.admin.monitoring.words import counted
+from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, warning
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.results import Rollout, Switches
+from tracker_raft.client.results import Rollout
+from tracker_raft.client.verdict import Standing, Status, Tally, judge
 from tracker_raft.errors import NotFound, P2PError, UnknownOperation, Unsupported
 from tracker_raft.protocol.placed_repos import repo_url
-from tracker_raft.protocol.turns import SwitchState
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.output.severity import Severity
 from tracker_raft.support.output.units import first_few
+
+HOSTS_MAX: Final = 20_000
+"""How many rows of hosts are read for references in which the trackers list no trouble."""
 
 
 def check_rollouts(client: TrackerClient) -> list[Diagnosis]:
-    """Of the names that the caller may see. Empty if the trackers are too old to know switches."""
+    """Check the names that the caller may see. Trackers too old to know switches give nothing."""
     try:
-        rollouts, details = list[Switches](), dict[str, Rollout]()
-        for one in client.switches():
+        urgent = [one.name for one in client.switches() if one.failure or one.down or one.unproven]
+        sizes = Counter[str]()
+        for placement in client.placements():
+            sizes[placement.name] += placement.hosts
+        names, unread = choose_references(urgent, sizes)
+        rollouts = list[Rollout]()
+        for name in names:
             with suppress(NotFound):  # its placement has ended meanwhile
-                if one.failure is not None or one.down:
-                    details[one.name] = client.rollout(one.name)
-                rollouts.append(one)
-        return [*judge_rollouts(rollouts, details)]
+                rollouts.append(client.rollout(name))
     except (UnknownOperation, Unsupported):
         return []
     except P2PError as error:
         return [warning("rollouts", f"not checked: {error}", "an answer", "Run doctor again")]
+    found = [*diagnose_rollouts(rollouts)]
+    if unread:
+        text = f"no switch has failed in {first_few(unread)}; {quoted_command('top')} shows more"
+        found.append(ok("rollouts", text))
+    return found
 
 
-def judge_rollouts(
-    rollouts: Sequence[Switches], details: Mapping[str, Rollout]
-) -> Iterator[Diagnosis]:
-    """``details``: by name, for those with a failure or a host that is down. Pure."""
-    troubles = {
-        one.name: [*_troubles(one, details[one.name])] for one in rollouts if one.name in details
-    }
-    for found in troubles.values():
-        yield from found
-    running = [
-        f"{_title(one)} ({one.switching} switching, {one.queued} queued)"
-        for one in rollouts
-        if not troubles.get(one.name) and (one.switching or one.queued)
-    ]
+def choose_references(urgent: Sequence[str], sizes: Counter[str]) -> tuple[list[str], list[str]]:
+    """Return the references to read, and the others. ``sizes`` counts the hosts of each. Pure."""
+    names, unread, room = [*urgent], list[str](), HOSTS_MAX
+    for name in sorted(sizes.keys() - {*urgent}):
+        if sizes[name] <= room:
+            names.append(name)
+            room -= sizes[name]
+        else:
+            unread.append(repo_url(name))
+    return names, unread
+
+
+def diagnose_rollouts(rollouts: Sequence[Rollout]) -> Iterator[Diagnosis]:
+    """Give a line for each rollout in trouble, and one for all that run. Pure."""
+    running, is_well = list[str](), True
+    for one in rollouts:
+        hosts = Tally(one.hosts)
+        verdict = judge(one, hosts)
+        if verdict.severity is not Severity.OK:
+            is_well = False
+            found = f"{_title(one)} ({verdict.status}): {verdict.finding}"
+            yield Diagnosis("rollouts", verdict.severity, found, "it on all hosts", verdict.cure)
+        elif verdict.status is Status.RUNNING:
+            running.append(f"{_title(one)} ({_progress(hosts)})")
     if running:
-        yield ok("rollouts", f"hosts are switching to {first_few(running)}")
-    elif not any(troubles.values()):
+        yield ok("rollouts", f"running: {first_few(running)}")
+    elif is_well:
         yield ok("rollouts", "none is halted, and no switch has failed")
 
 
-def _troubles(one: Switches, rollout: Rollout) -> Iterator[Diagnosis]:
-    """The hosts are those of ``rollout``, which leaves out the ones that have left for good."""
-
-    def stopped_by(host: str) -> cures.Stopped:
-        knows_hosts = bool(rollout.last_good or one.down)
-        return cures.Stopped(one.name, host, rollout.undo, bool(one.at_once) and knows_hosts)
-
-    def failure(state: str, host: str, message: str, count: int) -> Diagnosis:
-        others = f" and {count - 1} more" if count > 1 else ""
-        found = f"{_title(one)} {state} on {host}{others}{_because(message)}"
-        advice = cures.after_failure(stopped_by(host)).removesuffix(".")
-        return problem("rollouts", found, "a successful switch", advice)
-
-    hosts = [host for host in rollout.hosts if not host.skipped]
-    failed = [host for host in hosts if host.switch in (SwitchState.RETURNING, SwitchState.FAILED)]
-    stuck = [host for host in failed if not host.retries]
-    if one.halted and one.failure is not None:
-        state = "is halted, because the switch failed"
-        yield failure(state, one.failure.host, one.failure.message, one.failed)
-    elif (blocker := one.blocked) is not None:
-        found = f"{_title(one)} is blocked, because {blocker.host} is down"
-        advice = cures.while_blocked(stopped_by(blocker.host)).removesuffix(".")
-        yield problem(
-            "rollouts", found + _because(blocker.message), "a host that can try it", advice
-        )
-    elif stuck:
-        yield failure("failed", stuck[0].host, stuck[0].message, len(stuck))
-    elif sick := failed or [host for host in hosts if host.down]:
-        state = "failed" if failed else "is down"
-        where = f"{counted(len(sick), 'host')}: {first_few([host.host for host in sick])}"
-        found = f"{_title(one)} {state} on {where}{_because(sick[0].message)}"
-        advice = (
-            "Nothing is halted, and the hosts retry by themselves. See the logs of their agents"
-        )
-        yield warning("rollouts", found, "a server in service", advice)
+def _progress(hosts: Tally) -> str:
+    ready = f"{hosts.count(Standing.READY)} of {len(hosts)} hosts ready"
+    restarting = hosts.names(Standing.RESTARTING)
+    return f"{ready}; restarting: {restarting}" if restarting else ready
 
 
-def _because(message: str) -> str:
-    return f" ({message})" if message else ""
-
-
-def _title(rollout: Switches) -> str:
-    name = repo_url(rollout.name)
-    return f"{name} v{rollout.version}" if rollout.version else name
+def _title(rollout: Rollout) -> str:
+    name, file = repo_url(rollout.name), rollout.file
+    return name if file is None or name.endswith(f"@v{file.version}") else f"{name} v{file.version}"

@@ -11,11 +11,11 @@ In the order to read it:
   the part of it that readers and publishers get
 * :mod:`members`: what trackers report to each other once a second. Pure
 * :mod:`swarms`: which swarms are busy, and who lacks which version; :mod:`hosts`: the same of hosts
-  that should have it; :mod:`unseeded`: names that no peer has whole
+  that should have it; :mod:`rollout_row`: one placed reference, with its verdict; :mod:`unseeded`:
+  names that no peer has whole
 * :mod:`events`, :mod:`rollout_events`, :mod:`actions`: what happened lately, and who did what. Pure
 * :mod:`warnings`, :mod:`fleet`: what that means for trackers and for rollouts. Pure
-* :mod:`verdict`: which of it is the headline; :mod:`cures`: what helps a stopped rollout;
-  :mod:`words`: counts and lists. Pure
+* :mod:`verdict`: which of it is the headline; :mod:`words`: counts and lists. Pure
 
 Nothing here changes the cluster, and nothing here may end a tracker or hold up its event loop:
 documents are made in slices, at most once a second. :mod:`tracker_raft.support.http` has the port.

@@ -1,4 +1,4 @@
-"""The state of rollouts and hosts in sentences. Pure: judges the placements of ``/stats``.
+"""The state of rollouts and hosts in sentences. Pure: words the verdicts in ``/stats``.
 
 Messages of hosts pass through unchanged. The page and the terminal escape them.
 """
@@ -6,12 +6,11 @@ Messages of hosts pass through unchanged. The page and the terminal escape them.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from tracker_raft.admin.monitoring import cures
 from tracker_raft.admin.monitoring.warnings import ClusterWarning
 from tracker_raft.admin.monitoring.words import counted
+from tracker_raft.client.verdict import Status
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.support.output.severity import Severity
@@ -19,19 +18,6 @@ from tracker_raft.support.output.units import duration
 
 FAILURES_MAX: Final = 3
 Row = Mapping[str, Any]
-
-
-class PlacementStatus(StrEnum):
-    """The most urgent comes first."""
-
-    HALTED = "halted"
-    FAILED = "failed"
-    """On some hosts. The others continue."""
-    RUNNING = "running"
-    BLOCKED = "blocked"
-    """It lacks a version or hosts. Or a host that is down holds it up: then it has a ``failure``,
-    and is as urgent as a halt."""
-    COMPLETE = "complete"
 
 
 class Headline(NamedTuple):
@@ -75,7 +61,7 @@ def is_missed(agent: Row) -> bool:
 
 def is_held_up(placement: Row) -> bool:
     """Whether a host that is down keeps all others from switching."""
-    return placement["status"] == PlacementStatus.BLOCKED and placement["failure"] is not None
+    return placement["status"] == Status.BLOCKED and placement["failure"] is not None
 
 
 def has_failed_switch(host: Row) -> bool:
@@ -94,65 +80,55 @@ def _failures(placements: Sequence[Row]) -> Iterator[ClusterWarning]:
             continue
         blocks = f"{failure['host']} is down and blocks {title(one)}: {failure['message']}"
         text = blocks if is_held_up(one) else failure_text(one, failure)
-        yield ClusterWarning(_severity(failure), "", text)
-
-
-def needs_person(failure: Row) -> bool:
-    """Hosts retry a fetch by themselves, and also a switch to the last good version."""
-    return has_failed_switch(failure) and not failure.get("retries")
-
-
-def _severity(failure: Row) -> Severity:
-    return Severity.PROBLEM if needs_person(failure) else Severity.WARNING
+        yield ClusterWarning(one["severity"], "", text)
 
 
 def _rollout(counts: Row, placements: Sequence[Row]) -> Headline | None:
     first = placements[0]
-    status, failure = first["status"], first["failure"]
-    if status in (PlacementStatus.BLOCKED, PlacementStatus.COMPLETE) and not is_held_up(first):
+    status, severity = first["status"], first["severity"]
+    if status in (Status.BLOCKED, Status.COMPLETE) and not is_held_up(first):
         return None
     number = counts["rollouts"][status]
-    if status == PlacementStatus.RUNNING:
+    if status == Status.RUNNING:
         one = f"{'Preheating' if first.get('fetch_only') else 'Rolling out'} {title(first)}"
         text = f"{number:,} rollouts are running" if number > 1 else one
-        return Headline(Severity.OK, text, _progress(placements))
-    stopped = cures.Stopped(
-        first["name"],
-        failure["host"],
-        undo=first["undo"] or 0,
-        can_skip=status != PlacementStatus.FAILED and first["last_good"] is not None,
-    )
-    if status != PlacementStatus.FAILED:
+        return Headline(severity, text, f"{_progress(placements)} {_cure(first)}".strip())
+    if status != Status.FAILED:
         one = f"Rollout of {title(first)} is {status}"
         text = f"{number:,} rollouts are {status}" if number > 1 else one
-        cure = cures.while_blocked if is_held_up(first) else cures.after_failure
-        return Headline(
-            Severity.PROBLEM, text, f"Waiting hosts keep their version. {cure(stopped)}"
-        )
-    where = failure["host"] if counts["failing"] == 1 else counted(counts["failing"], "host")
+        return Headline(severity, text, f"Waiting hosts keep their version. {_cure(first)}")
+    failing = counts["failing"]
+    where = first["failure"]["host"] if failing <= 1 else counted(failing, "host")
     one = (
         f"{'Preheat' if first.get('fetch_only') else 'Rollout'} of {title(first)} failed on {where}"
     )
     text = f"{number:,} rollouts failed on {where}" if number > 1 else one
-    if needs_person(failure):
-        return Headline(Severity.PROBLEM, text, cures.after_failure(stopped))
-    if failure["switch"]:
-        advice = "This is the last good version, so nothing halts. The host retries by itself."
-        return Headline(Severity.WARNING, text, advice)
-    return Headline(Severity.WARNING, text, "Hosts retry a failed fetch by themselves.")
+    return Headline(severity, text, _cure(first))
+
+
+def _cure(placement: Row) -> str:
+    return f"{placement['cure']}." if placement["cure"] else ""
 
 
 def _progress(placements: Sequence[Row]) -> str:
     """Empty for several placements, which the table lists."""
-    first, *others = (one for one in placements if one["status"] == PlacementStatus.RUNNING)
+    first, *others = (one for one in placements if one["status"] == Status.RUNNING)
     if others:
         return ""
-    has, hosts = first["has"], first["has"] + first["fetching"] + first["waiting"]
-    text = f"{has:,} of {counted(hosts, 'host')} {'is' if 1 in (has, hosts) else 'are'} ready."
+    has = first["has"]
+    hosts = has + first["fetching"] + first["waiting"] + first["restarting"]
+    said = [f"{has:,} of {counted(hosts, 'host')} {'is' if 1 in (has, hosts) else 'are'} ready."]
     switching = [one for one in first["hosts"] if one.get("switch") == SwitchState.SWITCHING]
     if first["switching"] == 1 and switching:
-        return f"{text} {switching[0]['host']} {is_switching(switching[0])}."
-    return f"{text} {first['switching']:,} are switching." if first["switching"] > 1 else text
+        said.append(f"{switching[0]['host']} {is_switching(switching[0])}.")
+    elif first["switching"] > 1:
+        said.append(f"{first['switching']:,} are switching.")
+    restarting = [one["host"] for one in first["hosts"] if one.get("restarting")]
+    if first["restarting"] == 1 and restarting:
+        said.append(f"It waits for {restarting[0]} to restart.")
+    elif first["restarting"]:
+        said.append(f"It waits for {counted(first['restarting'], 'host')} to restart.")
+    return " ".join(said)
 
 
 def is_switching(host: Row) -> str:
@@ -164,19 +140,17 @@ def is_switching(host: Row) -> str:
 
 def _hosts(counts: Row, placements: Sequence[Row], agents: Sequence[Row]) -> Headline:
     live, gone = counts["live"], counts["gone"]
+    blocked = [one for one in placements if one["status"] == Status.BLOCKED and not is_held_up(one)]
+    for one in blocked:
+        if one["unproven"]:  # this says more than that its servers are gone
+            return Headline(one["severity"], f"{title(one)} is waiting for a server", _cure(one))
     if gone:
         names = [one["host"] for one in agents if is_missed(one)]
         text = f"Host {names[0]} is gone" if gone == 1 and names else f"{gone:,} hosts are gone"
         return Headline(Severity.WARNING, text, "'p2p-cluster agents' lists the hosts.")
-    blocked = [
-        one
-        for one in placements
-        if one["status"] == PlacementStatus.BLOCKED and not is_held_up(one)
-    ]
     for one in blocked:
         if one["version"] is not None or one["bound"]:
-            advice = "Start more agents, or compare the placement with their labels."
-            return Headline(Severity.WARNING, f"{title(one)} is waiting for hosts", advice)
+            return Headline(one["severity"], f"{title(one)} is waiting for hosts", _cure(one))
     if skipped := counts["skipped"]:
         names = [o["host"] for one in placements for o in one["hosts"] if o.get("skipped")]
         who = f"Host {names[0]} is" if skipped == 1 and names else f"{skipped:,} hosts are"

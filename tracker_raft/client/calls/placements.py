@@ -243,11 +243,7 @@ class PlacementCalls(Shown, shows=""):
         found = Rollout(name, None, ())
         for reply, page in pages(call, make, "hosts", rollout_host, _peer_of):
             hosts += page
-            file = read_reply(make(), reply, _file)
-            unassigned = read_reply(make(), reply, lambda body: count_of(body, "unassigned"))
-            is_bound = read_reply(make(), reply, lambda body: body.get("bound") is True)
-            state = read_reply(make(), reply, _rollout_state)
-            found = Rollout(name, file, tuple(hosts), unassigned, is_bound, **state)
+            found = read_reply(make(), reply, partial(rollout_of, name, tuple(hosts)))
         return found
 
     def report_agent(
@@ -348,17 +344,22 @@ def _optional(row: dict[str, Any], key: str) -> int:
     return count_of(row, key) if key in row else 0
 
 
-def _rollout_state(body: dict[str, Any]) -> dict[str, Any]:
-    """The fields of :class:`Rollout` that older trackers omit."""
-    return {
-        "at_once": _optional(body, "at_once") or None,
-        "halted": failure_of(body["halted"]) if "halted" in body else None,
-        "blocked": failure_of(body["blocked"]) if "blocked" in body else None,
-        "last_good": _optional(body, "last_good"),
-        "undo": _optional(body, "undo"),
-        "release": release_of(body["release"]) if "release" in body else None,
-        "unproven": body.get("unproven") is True,
-    }
+def rollout_of(name: str, hosts: tuple[RolloutHost, ...], body: dict[str, Any]) -> Rollout:
+    """Decode a reply to ``rollout``, except for its hosts. Older trackers omit the later keys."""
+    return Rollout(
+        name,
+        _file(body),
+        hosts,
+        count_of(body, "unassigned"),
+        is_bound=body.get("bound") is True,
+        at_once=_optional(body, "at_once") or None,
+        halted=failure_of(body["halted"]) if "halted" in body else None,
+        blocked=failure_of(body["blocked"]) if "blocked" in body else None,
+        last_good=_optional(body, "last_good"),
+        undo=_optional(body, "undo"),
+        release=release_of(body["release"]) if "release" in body else None,
+        unproven=body.get("unproven") is True,
+    )
 
 
 def _agent(row: dict[str, Any]) -> AgentRecord:

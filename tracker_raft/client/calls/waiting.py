@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from typing import Final
+from contextlib import suppress
+from typing import Any, Final
 
+from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.calls.placements import PlacementCalls
+from tracker_raft.client.calls.turns import release_of
 from tracker_raft.client.references import Reference, reference_of
-from tracker_raft.client.results import Rollout
-from tracker_raft.client.rollout_wait import RolloutFailed, Wait
+from tracker_raft.client.results import Release, Rollout
+from tracker_raft.client.rollout_wait import RolloutFailed, Wait, WaitFailure
 from tracker_raft.client.transport.deadline import Clock, Deadline
-from tracker_raft.errors import NoTracker, OutcomeUnknown, P2PError, Unavailable
-from tracker_raft.protocol.fields import VERSION_MAX, check_int
+from tracker_raft.errors import NotFound, NoTracker, OutcomeUnknown, P2PError, Unavailable
+from tracker_raft.protocol.fields import VERSION_MAX, check_int, split_reference
 from tracker_raft.protocol.placed_repos import repo_url
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.releases import ReadReleases
 from tracker_raft.support.arguments import (
     Duration,
     in_seconds,
@@ -31,6 +36,7 @@ class WaitingCalls(PlacementCalls, shows=""):
     """The method of :class:`~tracker_raft.client.TrackerClient` that waits for a rollout."""
 
     _clock: Clock
+    lookup: Callable[..., FileRecord]
 
     def wait_for_rollout(
         self,
@@ -43,8 +49,9 @@ class WaitingCalls(PlacementCalls, shows=""):
         """Wait until all live hosts of a placed reference run its version.
 
         A host runs the version once it has the files and its switch command has succeeded. Skipped
-        hosts do not count. The wait outlasts slow or absent trackers, and fails as soon as the
-        rollout needs an operator.
+        hosts do not count, and a server whose agent restarts is awaited. The wait outlasts slow or
+        absent trackers, and fails as soon as the rollout needs an operator, or the reference moves
+        before the release is complete.
 
         Args:
             name: The reference, exactly as it was placed.
@@ -53,10 +60,12 @@ class WaitingCalls(PlacementCalls, shows=""):
             deadline_s: The time for the whole wait. None sets no limit.
 
         Returns:
-            The complete :class:`Rollout`.
+            The complete :class:`Rollout`. If the reference has moved on since the release
+            completed, it has ``is_past`` set, and no hosts.
 
         Raises:
-            RolloutFailed: The rollout cannot succeed, or the deadline has passed.
+            RolloutFailed: The rollout cannot succeed, or the deadline has passed. Its ``reason`` is
+                a :class:`WaitFailure`.
             NotFound: The reference is not placed.
             BadRequest: An argument is invalid.
             Unavailable: No tracker answered, or the cluster has no leader.
@@ -68,7 +77,7 @@ class WaitingCalls(PlacementCalls, shows=""):
         if version is not None:
             check_int("version", version, 1, VERSION_MAX)
         limit = None if deadline_s is None else Deadline(in_seconds(deadline_s), self._clock)
-        return Waiter(self, [name], limit, version=version).run(progress)[0]
+        return Waiter(self, [name], limit, version=version, has_released=False).run(progress)[0]
 
 
 def is_unreachable(client: WaitingCalls, error: P2PError) -> bool:
@@ -81,7 +90,8 @@ class Waiter:
     """Waits for the rollouts of ``names`` together, so that the first failure ends the wait.
 
     ``version`` and ``is_strict``: see :class:`Wait`. ``has_answered``: the caller has just reached
-    the trackers, so silence is an outage and no wrong address.
+    the trackers, so silence is an outage and no wrong address. ``has_released``: the caller has
+    just released ``version``, so its newest release counts even if the first look comes too late.
     """
 
     def __init__(
@@ -93,11 +103,12 @@ class Waiter:
         version: int | None = None,
         is_strict: bool = True,
         has_answered: bool = False,
+        has_released: bool = True,
     ) -> None:
         self._client, self._clock = client, client._clock
         self._names, self._limit = names, limit
         self._version, self._is_strict = version, is_strict
-        self._has_answered = has_answered
+        self._has_answered, self._has_released = has_answered, has_released
         self._answered_s = self._clock()
         self.waits: dict[str, Wait] = {}
         """Of the names for which the trackers have answered."""
@@ -110,7 +121,9 @@ class Waiter:
         """Raises as :meth:`WaitingCalls.wait_for_rollout`."""
         while True:
             outage = self._read()
-            if failed := next((one for one in self.waits.values() if one.obstacle), None):
+            # After an outage, the history of a reference that has moved may be unread.
+            settled = (one for one in self.waits.values() if not (outage and one.moved))
+            if failed := next((one for one in settled if one.obstacle), None):
                 raise failed.failure()
             if not (names := self._open()):
                 return self.rollouts
@@ -134,25 +147,49 @@ class Waiter:
     def _read(self) -> P2PError | None:
         """Returns the error if the trackers cannot answer now."""
         for name in self._open():
-            wait = self.waits.get(name)
-            # The first answer gets its usual time, so that even a short wait has a state to report.
-            ask_s = min(self._client.config.deadline_s, max(self._left_s(), POLL_S))
             try:
-                found = self._client.rollout(name, deadline_s=ask_s if wait else None)
+                self._look(name)
             except (Unavailable, OutcomeUnknown) as error:
                 self._has_answered |= not isinstance(error, NoTracker)
                 is_endless = self._limit is None and not self._has_answered
                 if is_endless and is_unreachable(self._client, error):
                     raise
                 return error
-            self._has_answered, self._answered_s = True, self._clock()
-            if wait is None:
-                self.waits[name] = Wait(
-                    found, self._answered_s, is_strict=self._is_strict, version=self._version
-                )
-            else:
-                wait.update(found, self._answered_s)
         return None
+
+    def _ask_s(self) -> float:
+        return min(self._client.config.deadline_s, max(self._left_s(), POLL_S))
+
+    def _look(self, name: str) -> None:
+        wait = self.waits.get(name)
+        # The first answer gets its usual time, so that even a short wait has a state to report.
+        found = self._client.rollout(name, deadline_s=self._ask_s() if wait else None)
+        self._has_answered, self._answered_s = True, self._clock()
+        if wait is None:
+            wait = Wait(found, self._answered_s, is_strict=self._is_strict, version=self._version)
+            self.waits[name] = wait
+        else:
+            wait.update(found, self._answered_s)
+        if wait.moved and found.file and found.release and (wait.file or self._has_released):
+            self._look_back(name, wait)
+
+    def _look_back(self, name: str, wait: Wait) -> None:
+        """Let the wait succeed if its release completed before the reference moved."""
+        with suppress(NotFound):  # the placement or the version has been removed
+            if (release := wait.look_back(self._history(name))) is not None:
+                versioned = f"{split_reference(name)[0]}@v{release.version}"
+                file = wait.file or self._client.lookup(versioned, deadline_s=self._ask_s())
+                wait.update(Rollout(name, file, (), release=release, is_past=True), self._clock())
+
+    def _history(self, name: str) -> list[Release]:
+        """Read the releases of one reference. It sorts first among those that begin with it."""
+        read = ReadReleases(split_reference(name)[0], prefix=name, limit=1)
+
+        def decode(body: dict[str, Any]) -> list[Release]:
+            rows = (row for row in body["references"] if row["name"] == name)
+            return [release_of(one) for row in rows for one in row["releases"]]
+
+        return read_reply(read, self._client.call(read, deadline_s=self._ask_s()), decode)
 
     def _late(self, outage: P2PError | None) -> str:
         """Why the wait gives up now; empty: it goes on."""
@@ -169,4 +206,5 @@ class Waiter:
         if name in self.waits:
             return self.waits[name].failure(late)
         again = quoted_command("rollout", repo_url(name), "--wait")
-        return RolloutFailed(f"{repo_url(name)}: {late}. To wait again, run {again}")
+        text = f"{repo_url(name)}: {late}. To wait again, run {again}"
+        return RolloutFailed(text, reason=WaitFailure.TIMEOUT)

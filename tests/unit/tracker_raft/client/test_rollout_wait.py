@@ -81,10 +81,9 @@ def test_a_halt_before_the_wait_ends_it_at_once_with_the_next_steps():
     [
         rollout(SWITCHING, BROKEN),
         rollout(SWITCHING, replace(BROKEN, switch=SwitchState.RETURNING)),
-        rollout(HAS, replace(BROKEN, state=RolloutState.GONE)),
         rollout(HAS, halted=HALT),
     ],
-    ids=["without a limit", "returning", "gone", "forgotten"],
+    ids=["without a limit", "returning", "forgotten"],
 )
 def test_any_failed_switch_ends_it_at_once(found):
     client = Scripted(found)
@@ -110,9 +109,9 @@ def test_the_way_back_fits_the_placement(name, previous, advice):
 def test_a_halt_names_all_three_ways_on():
     found = rollout(HAS, BROKEN, halted=HALT, at_once=1, last_good=5, undo=5)
     assert str(failure(Scripted(found))).partition("halted. ")[2] == (
-        "To roll back, run 'p2p-cluster rollout m@stable --undo'. To try again, run 'p2p-cluster "
-        "rollout m@stable --retry --wait'. If the host is at fault and not the version, run "
-        "'p2p-cluster rollout m@stable --skip c --wait'"
+        "To roll back, run 'p2p-cluster rollout m@stable --undo --version 7'. To try again, run "
+        "'p2p-cluster rollout m@stable --retry --wait'. If the host is at fault and not the "
+        "version, run 'p2p-cluster rollout m@stable --skip c --wait'"
     )
 
 
@@ -132,6 +131,7 @@ def test_a_host_that_retries_ends_the_wait_only_when_the_others_are_done():
         replace(BROKEN, skipped=True),
         replace(SWITCHING, skipped=True),
         replace(BROKEN, state=RolloutState.GONE, retries=True),
+        replace(BROKEN, state=RolloutState.GONE),
     ],
 )
 def test_a_skipped_or_gone_host_does_not_count(other):

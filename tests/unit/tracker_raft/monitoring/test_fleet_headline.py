@@ -10,7 +10,8 @@ import pytest
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.admin.monitoring.fleet import describe
-from tracker_raft.admin.monitoring.hosts import HOSTS_SHOWN, PLACEMENTS_SHOWN, PlacedHosts
+from tracker_raft.admin.monitoring.hosts import PLACEMENTS_SHOWN, PlacedHosts
+from tracker_raft.admin.monitoring.rollout_row import HOSTS_SHOWN
 from tracker_raft.admin.monitoring.verdict import judge
 from tracker_raft.config import MachineLimits
 from tracker_raft.versions import RAISE_VERSION
@@ -106,7 +107,7 @@ def test_only_a_lost_majority_outranks_a_halt(paced: Fleet) -> None:
     for silent in ((), ("n2",)):
         severity, text, advice, warning, *_ = paced.says(silent)
         assert (severity, text, warning) == ("problem", "Rollout of m v1 is halted", cause)
-        assert advice.endswith("p2p-cluster rollout m --retry")
+        assert advice.endswith("'p2p-cluster rollout m --retry --wait'.")
     _, text, _, warning = paced.says(("n2", "n3"), leader=None)
     assert (text, warning) == ("The trackers have no leader", cause)
 
@@ -154,6 +155,8 @@ def test_a_name_in_two_placements_is_one_rollout(paced: Fleet) -> None:
     paced.turn("b", "failed", WHY)
     _, text, _, _ = paced.says()
     assert text == "Rollout of m v1 is halted"
+    (row,) = paced.shown.placements
+    assert (row["on"], row["at_once"], len(row["hosts"])) == ("", 1, 4)
 
 
 def test_the_halt_and_its_host_are_shown_among_many(fleet: Fleet) -> None:

@@ -12,13 +12,12 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.admin.monitoring.hosts import (
     AGENTS_SHOWN,
-    HOSTS_SHOWN,
     PLACEMENTS_SHOWN,
-    SLICE,
     SLICES,
     HostCounts,
     PlacedHosts,
 )
+from tracker_raft.admin.monitoring.rollout_row import HOSTS_SHOWN, SLICE
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.protocol.agents import FetchState
 from tracker_raft.versions import RAISE_VERSION

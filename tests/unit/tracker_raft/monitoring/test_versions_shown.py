@@ -116,8 +116,8 @@ def test_a_halt_names_the_host_that_is_down_and_the_cures(fleet):
     fleet.fail("a")
     stats = fleet.stats()
     assert fleet.headline() == ("problem", "Rollout of m@stable v2 is halted")
-    assert "'p2p-cluster rollout m@stable --undo'" in stats["verdict"]["advice"]
-    assert "--retry or --skip a" in stats["verdict"]["advice"]
+    assert "'p2p-cluster rollout m@stable --undo --version 2'" in stats["verdict"]["advice"]
+    assert "--skip a --wait" in stats["verdict"]["advice"]
     assert "m@stable: last good v1; down: a; v1 on b, c" in fleet.top()
     assert stats["hosts"]["down"] == 1
 
@@ -131,7 +131,7 @@ def test_a_host_that_is_down_and_gone_blocks_the_next_version(fleet):
     fleet.wait(600)
     stats = fleet.stats()
     assert fleet.headline() == ("problem", "Rollout of m@stable v3 is blocked")
-    assert "'p2p-cluster rollout m@stable --skip a'" in stats["verdict"]["advice"]
+    assert "'p2p-cluster rollout m@stable --skip a --wait'" in stats["verdict"]["advice"]
     assert stats["hosts"]["rollouts"] == {"halted": 0, "blocked": 1, "failed": 0, "running": 0}
 
 

@@ -2,7 +2,7 @@
 
 import { fill, part, repeat, shown } from "./dom.js";
 import { Live } from "./live.js";
-import { count, duration, holders, mark, progress, publication, rollout, running, size, terms, versions } from "./words.js";
+import { count, duration, holders, mark, progress, publication, release, rollout, running, size, terms, versions } from "./words.js";
 
 const SECONDS = 120; // drawn
 const EVENTS = 50; // of the trackers and the audit trail; those of rollouts come on top
@@ -88,14 +88,14 @@ function drawHosts({ hosts, placements, agents }) {
   const { live, gone, left = 0, complete, incomplete } = hosts;
   const all = complete + incomplete;
   const number = (some) => some.toLocaleString("en");
-  let note = all > placements.length ? `${number(all)} placements, ${number(incomplete)} incomplete.` : "";
+  let note = all > placements.length ? `${number(all)} references are placed, ${number(incomplete)} incomplete.` : "";
   if (!all) note = "Nothing is placed yet. To roll out a name, run: p2p-cluster place NAME";
   fill(body, {
     "placements-note": note,
     "agents-title": `${count(live, "host")} online` + (gone ? `, ${number(gone)} gone` : ""),
     "agents-more": agents.length < live + gone + left ? "To list all hosts, run: p2p-cluster agents" : "",
   });
-  const key = (one) => `${one.name} ${one.on}`;
+  const key = (one) => `${one.name} ${one.on}`; // older trackers list each placement
   repeat(part(body, "placements"), "placement", placements, key, drawPlacement);
   repeat(part(body, "agents"), "agent", agents, (one) => one.peer, (row, one) => {
     const seen = `${duration(one.seen_ms / 1000)} ago`;
@@ -111,6 +111,7 @@ function drawHosts({ hosts, placements, agents }) {
 
 function drawPlacement(row, placement) {
   const { name, status = "", version, bytes, hosts, has, fetching, waiting, failed, gone } = placement;
+  const { cure, releases = [], releases_more: older } = placement;
   const label = version === null ? (placement.bound ? " from its origin" : "") : ` v${version}`;
   const selector = placement.on.replaceAll(",", ", ");
   const all = has + fetching + waiting + failed + gone;
@@ -130,9 +131,16 @@ function drawPlacement(row, placement) {
     who: rollout(placement),
     where: [versions(placement), terms(placement, all)].filter(Boolean).join(", "),
     more: hosts.length < all ? "To list all hosts, run: p2p-cluster rollout NAME" : "",
+    cure: cure ? `${cure}.` : "",
+    "releases-more": older ? "To list earlier releases, run: p2p-cluster rollout NAME --history" : "",
+  });
+  part(row, "history").hidden = !releases.length;
+  repeat(part(row, "releases"), "line", releases, (one) => one.number, (line, one) => {
+    line.className = one.state;
+    fill(line, { text: release(one) });
   });
   repeat(part(row, "hosts"), "peer", hosts, (one) => one.peer, (line, one) => {
-    line.className = one.state;
+    line.className = one.restarting ? "restarting" : one.state;
     fill(line, {
       mark: mark(one),
       host: one.host,

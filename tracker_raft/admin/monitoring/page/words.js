@@ -24,16 +24,21 @@ export function count(number, one, several = `${one}s`) {
 /** "Published 2025-03-01 12:00:05 UTC by alice"; empty for a version that does not say. */
 export function publication({ published_ms: ms, publisher }) {
   if (!ms) return "";
-  const time = new Date(ms).toISOString().slice(0, 19).replace("T", " ");
-  return `Published ${time} UTC${publisher ? ` by ${publisher}` : ""}`;
+  return `Published ${utc(ms)}${publisher ? ` by ${publisher}` : ""}`;
+}
+
+function utc(ms) {
+  return `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 }
 
 /** The hosts of a placement: "8 of 12 hosts ready, 1 failed, 3 fetching at 1.2 GB/s". */
 export function rollout(placement) {
-  const { version, bound, has, failed, gone, switching = 0, queued = 0, rate_bytes_s: rate } = placement;
+  const { version, bound, has, failed, restarting = 0, switching = 0, queued = 0, rate_bytes_s: rate } = placement;
   const waiting = placement.waiting - queued;
   const fetching = placement.fetching - switching;
-  const others = Object.entries({ failed, gone, missing: placement.unassigned, switching, queued, waiting, fetching });
+  const gone = placement.gone - restarting;
+  const missing = placement.unassigned;
+  const others = Object.entries({ failed, gone, missing, restarting, switching, queued, waiting, fetching });
   const hosts = others.reduce((sum, [, some]) => sum + some, has);
   if (version === null && !bound) return "no version has this name yet";
   if (!hosts) return "no host matches";
@@ -64,24 +69,37 @@ export function versions({ runs = [], down, skipped, last_good: good }) {
   ].filter(Boolean).join(", ");
 }
 
-/** What a host runs: "(runs v2)", or "(down, ran v2, retries by itself)". */
-export function running({ state, runs, down, skipped, retries }) {
+/** What a host runs: "(runs v2, 3 releases behind)", or "(down, ran v2, retries by itself)". */
+export function running({ state, runs, behind, down, skipped, retries }) {
   const text = [
     down && "down",
     runs && `${down || state === "gone" ? "ran" : "runs"} v${runs}`,
+    behind && `${count(behind, "release")} behind`,
     skipped && "skipped",
     retries && "retries by itself",
   ].filter(Boolean).join(", ");
   return text && `(${text})`;
 }
 
-export function mark({ state }) {
+/** One line of a history: "v3 halted, released 2025-03-01 12:00:05 UTC by alice; failed on gpu3: no room". */
+export function release({ version, state, time_ms: ms, by, back, host, message }) {
+  const origin = [ms && utc(ms), by && `by ${by}`].filter(Boolean).join(" ");
+  return [
+    `v${version} ${state.replace("_", " ")}`,
+    back && "a rollback",
+    origin && `released ${origin}`,
+  ].filter(Boolean).join(", ") + (host ? `; failed on ${host}${message ? `: ${message}` : ""}` : "");
+}
+
+export function mark({ state, restarting }) {
+  if (restarting) return "○";
   return { has: "●", fetching: "◐", waiting: "○", failed: "✕", gone: "✕" }[state];
 }
 
 /** The rest of a sentence that begins with the name of a host of `placement`. */
 export function progress(host, { status, failure, fetch_only: onlyFetches }) {
   const { state, switch: step, percent, rate_bytes_s: rate, message, previous, switching_ms: time } = host;
+  if (host.restarting) return "is restarting, and the release waits for it";
   const why = message ? `: ${message}` : "";
   const isStopped = status === "halted" || (status === "blocked" && failure);
   return {

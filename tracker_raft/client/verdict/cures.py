@@ -1,0 +1,108 @@
+"""Says what an operator can do about a rollout, in sentences without the last full stop. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, TypeAlias
+
+from tracker_raft.client.results import Rollout, RolloutHost, SwitchFailure
+from tracker_raft.client.verdict.tally import NAMED_MAX
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.placed_repos import repo_url
+from tracker_raft.support.output.hints import quoted_command
+
+Culprit: TypeAlias = RolloutHost | SwitchFailure
+
+FETCH_RETRIED: Final = "Hosts retry a failed fetch by themselves"
+SWITCH_RETRIED: Final = "Nothing is halted, and the hosts retry by themselves. See their logs"
+WHILE_DOWN: Final = "A host serves again once a switch succeeds on it. See the log of its agent"
+MORE_HOSTS: Final = (
+    f"{quoted_command('agents')} lists the hosts with their labels, and "
+    f"{quoted_command('placements')} the labels that are wanted"
+)
+
+
+def after_failure(found: Rollout, failures: Sequence[Culprit]) -> str:
+    """Advise on failed switches that no host tries again."""
+    steps = [_way_back(found, failures), f"To try again, run {_retry(found)}"]
+    if found.halted and _can_skip(found, failures):
+        steps.append(f"If the host is at fault and not the version, run {_skip(found, failures)}")
+    return ". ".join(steps)
+
+
+def while_blocked(found: Rollout, host: SwitchFailure) -> str:
+    """Advise on a host that is down and cannot try the version."""
+    cure = f"Repair it, or go past it with {_skip(found, [host])}"
+    return f"{cure}. To roll back, run {_undo(found)}" if _can_undo(found) else cure
+
+
+def while_retrying(found: Rollout, hosts: Sequence[Culprit], *, are_all: bool) -> str:
+    """Advise on the last hosts of a rollout, which retry their switches. ``are_all``: to skip them
+    would leave no host."""
+    if are_all:
+        return f"Such a host retries by itself. To retry now, run {_retry(found)}"
+    return f"Such a host retries by itself. To stop waiting for it, run {_skip(found, hosts)}"
+
+
+def after_refusal(found: Rollout) -> str:
+    again = _rollout(found, "--wait")
+    return f"Waiting cannot help until the signer is admitted; after that, run {again}"
+
+
+def when_all_are_skipped(found: Rollout) -> str:
+    return f"Repair a host, then run {_rollout(found, '--retry')}"
+
+
+def when_unproven(found: Rollout) -> str:
+    cure = f"Start an agent with --on-switch for it, then run {_rollout(found, '--wait')}"
+    return f"{cure}. To roll back, run {_undo(found)}" if _can_undo(found) else cure
+
+
+def _way_back(found: Rollout, failures: Sequence[Culprit]) -> str:
+    assert found.file is not None  # a switch to it has failed
+    name, which = split_reference(found.name)
+    if isinstance(which, int):  # no push and no tag changes what it names
+        return f"To give it up, run {quoted_command('unplace', found.name)}"
+    if _can_undo(found):
+        return f"To roll back, run {_undo(found)}"
+    earlier = (one.previous for one in failures if one.previous != found.file.version)
+    previous = next(filter(None, earlier), 0)
+    if not previous or found.release:  # trackers that record releases know of no good version
+        return "Push a version that works"
+    if which:
+        return f"To roll back, run {quoted_command('tag', f'{name}@v{previous}', which)}"
+    # The bare name is the newest version, so all later ones must go.
+    if previous + 1 == found.file.version:
+        return f"To roll back, remove it with {quoted_command('rm', found.file.versioned)}"
+    return f"To roll back, push the files of v{previous} again"
+
+
+def _can_undo(found: Rollout) -> bool:
+    """Below cluster version 7, only a rollout with a limit is sure of its last good version."""
+    if not found.undo or found.file is None or isinstance(split_reference(found.name)[1], int):
+        return False
+    return found.release is not None or (bool(found.at_once) and found.undo == found.last_good)
+
+
+def _can_skip(found: Rollout, failures: Sequence[Culprit]) -> bool:
+    """Whether the answer shows that the cluster is at version 6 or later."""
+    hosts = (one for one in failures if isinstance(one, RolloutHost))
+    return bool(found.release or found.last_good or any(one.runs or one.down for one in hosts))
+
+
+def _undo(found: Rollout) -> str:
+    assert found.file is not None  # _can_undo has checked it
+    return _rollout(found, "--undo", "--version", str(found.file.version))
+
+
+def _retry(found: Rollout) -> str:
+    return _rollout(found, "--retry", "--wait")
+
+
+def _skip(found: Rollout, hosts: Sequence[Culprit]) -> str:
+    names = sorted({one.host for one in hosts})[:NAMED_MAX]
+    return _rollout(found, *(word for name in names for word in ("--skip", name)), "--wait")
+
+
+def _rollout(found: Rollout, *options: str) -> str:
+    return quoted_command("rollout", repo_url(found.name), *options)

@@ -1,0 +1,102 @@
+"""Sorts the hosts of a rollout by what they mean for it. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from enum import StrEnum
+from typing import Final
+
+from tracker_raft.client.results import RolloutHost
+from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.protocol.turns import SwitchState
+
+KEPT: Final = 200
+"""How many hosts of one standing a tally can name."""
+NAMED_MAX: Final = 20
+"""How many hosts a sentence lists."""
+
+
+class Standing(StrEnum):
+    """What one host means for a rollout."""
+
+    READY = "ready"
+    COMING = "coming"
+    """It has not begun, fetches, or waits for its turn."""
+    SWITCHING = "switching"
+    RESTARTING = "restarting"
+    """Its agent is gone, but the release waits for it."""
+    STUCK = "stuck"
+    """Its switch has failed, and it does not try again by itself."""
+    RETRYING = "retrying"
+    """Its switch has failed, and it tries again."""
+    REFUSING = "refusing"
+    """It does not trust the signer."""
+    UNFETCHED = "unfetched"
+    """Its fetch has failed, and it tries again."""
+    GONE = "gone"
+    SKIPPED = "skipped"
+
+
+FAILED: Final = Standing.STUCK, Standing.RETRYING, Standing.REFUSING, Standing.UNFETCHED
+ON_THE_WAY: Final = Standing.COMING, Standing.SWITCHING, Standing.RESTARTING
+UNCOUNTED: Final = Standing.GONE, Standing.SKIPPED
+"""No rollout waits for these hosts, and their failures count only in a halt."""
+
+
+def standing_of(host: RolloutHost) -> Standing:
+    if host.state is RolloutState.GONE:
+        return Standing.RESTARTING if host.restarting and not host.skipped else Standing.GONE
+    if host.skipped:
+        return Standing.SKIPPED
+    if host.switch in (SwitchState.RETURNING, SwitchState.FAILED):
+        return Standing.RETRYING if host.retries else Standing.STUCK
+    if host.state is RolloutState.FAILED:
+        return Standing.REFUSING if host.refuses_signer else Standing.UNFETCHED
+    if host.state is RolloutState.HAS:
+        return Standing.READY
+    return Standing.SWITCHING if host.switch is SwitchState.SWITCHING else Standing.COMING
+
+
+class Tally:
+    """Counts the hosts of each standing, and keeps the first ones.
+
+    A tracker adds thousands of hosts a slice at a time, and then judges them in bounded time.
+    """
+
+    def __init__(self, hosts: Iterable[RolloutHost] = ()) -> None:
+        self._counts = Counter[Standing]()
+        self._first = defaultdict[Standing, list[RolloutHost]](list)
+        self.down: list[RolloutHost] = []
+        """The first hosts that are out of service and not skipped."""
+        for host in hosts:
+            self.add(host)
+
+    def add(self, host: RolloutHost) -> None:
+        standing = standing_of(host)
+        self._counts[standing] += 1
+        if self._counts[standing] <= KEPT:
+            self._first[standing].append(host)
+        if host.down and not host.skipped and len(self.down) < KEPT:
+            self.down.append(host)
+
+    def add_ready(self, count: int) -> None:
+        """Count hosts that have the version. No verdict names them."""
+        self._counts[Standing.READY] += count
+
+    def __len__(self) -> int:
+        return self._counts.total()
+
+    def count(self, *standings: Standing) -> int:
+        return sum(self._counts[one] for one in standings)
+
+    def first(self, *standings: Standing) -> list[RolloutHost]:
+        """Return the kept hosts of these standings, by name."""
+        hosts = (host for one in standings for host in self._first[one])
+        return sorted(hosts, key=lambda one: (one.host, one.peer))
+
+    def names(self, *standings: Standing) -> str:
+        """List the hosts of these standings, as in ``a, b and 3 more``."""
+        names = [one.host for one in self.first(*standings)[:NAMED_MAX]]
+        others = self.count(*standings) - len(names)
+        return ", ".join(names) + (f" and {others} more" if others else "")
