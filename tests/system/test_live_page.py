@@ -226,6 +226,8 @@ def test_a_halted_rollout_is_the_headline(browser: webdriver.Chrome, tmp_path: P
         assert page.text(".warnings .problem") == f"a failed to switch to m v1: {why}"
         assert page.text(".placements .peers .failed") == f"✕ a failed to switch: {why} (down)"
         page.wait_for("the event", ".events .halted", lambda text: text.endswith(f"m v1: {why}"))
+        release = page.text(".releases .halted")
+        assert release.startswith("v1 halted, released 20") and release.endswith(f"on a: {why}")
         assert page.run("return document.images.length") == 0
         halted = 'p2p_tracker_rollouts{state="halted"} 1'
         wait_until(lambda: halted in http_client.get(address, "/metrics")[1], "the metric")

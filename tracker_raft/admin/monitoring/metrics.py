@@ -265,7 +265,7 @@ METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
     ),
     Metric(
         "p2p_tracker_placements",
-        "`complete` (all hosts have the current version), `incomplete`",
+        "placed references: `complete` (all hosts have the current version), `incomplete`",
         _hosts(lambda found: {"complete": found.complete, "incomplete": found.incomplete}),
         "state",
     ),
