@@ -13,13 +13,15 @@ from pathlib import Path
 from typing import Any, Final
 
 from peer.fetching.cancelling import cancellable
+from peer.fetching.catching_up import Pace
 from peer.fetching.follower import Following
+from peer.fetching.superseded import CancelWhenSuperseded, History
 from peer.files.destination import partials_of_others
 from peer.files.partial import remove_left
 from peer.files.written import WrittenVersions
 from peer.node import Peer, fetcher_of
 from peer.progress import Fetched, Progress
-from peer.tasks import Cancel, interrupted_by
+from peer.tasks import Cancel
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.latest_version import RETRY_S, Follow, check_followed
 from peer.transfer.download.request import FetchRequest
@@ -30,9 +32,6 @@ from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecor
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.system import real_time as time
 
-STALLED_S: Final = 1.0
-"""A fetch without progress for this long checks for a newer version, and again at this interval."""
-ASK_S: Final = 0.5
 LINK_S: Final = 0.1
 """Between two looks at the link of a name that is placed on this host with a limit."""
 ORIGIN_RETRY_MAX_S: Final = 300.0
@@ -40,48 +39,6 @@ ORIGIN_RETRY_MAX_S: Final = 300.0
 _NO_CONTENT: Final = ContentId(bytes(32))
 
 _log = logging.getLogger(__name__)
-
-
-class CancelWhenSuperseded(Cancel):
-    """The ``cancel`` and the ``progress`` of one fetch of a follower. It ends the fetch when the
-    follower ends, or when the fetch is stalled and its name means another version."""
-
-    def __init__(
-        self,
-        client: TrackerClient,
-        name: str,
-        record: FileRecord,
-        cancel: Cancel | None = None,
-        progress: Callable[[Progress], object] | None = None,
-        clock: Callable[[], float] = time.monotonic,
-        *,
-        linked: Callable[[], FileRecord | None] = lambda: None,
-    ) -> None:
-        super().__init__(*([] if cancel is None else [cancel]))
-        self._client, self._name, self._content = client, name, record.content
-        self._progress, self._clock, self._linked = progress, clock, linked
-        self._bytes_done = -1
-        self._ask_at_s = 0.0
-
-    def __call__(self, moment: Progress) -> None:
-        if self._progress is not None:
-            self._progress(moment)
-        now_s = self._clock()
-        if moment.bytes_done != self._bytes_done or moment.phase in ("hashing", "verifying"):
-            self._bytes_done, self._ask_at_s = moment.bytes_done, now_s + STALLED_S
-        elif now_s >= self._ask_at_s:
-            self._ask_at_s = now_s + STALLED_S
-            if self._is_another():
-                self.set()
-
-    def _is_another(self) -> bool:
-        if (linked := self._linked()) is not None:
-            return linked.content != self._content
-        try:
-            with interrupted_by(self):
-                return self._client.lookup(self._name, deadline_s=ASK_S).content != self._content
-        except P2PError:
-            return False
 
 
 class _Link(Cancel):
@@ -200,8 +157,9 @@ def follow(
     ``fresh`` and ``offline`` are for the first version; offline, it is the only one. Without
     ``fresh``, a name that is placed on this host with a limit follows its link.
     ``signed_by``, ``link``: see :meth:`Peer.fetch`.
-    ``on_failed`` gets the error of a failed fetch, which is then retried. A stalled fetch is
-    abandoned when there is a newer version. ``on_wait``: see :class:`Follow`.
+    ``on_failed`` gets the error of a failed fetch, which is then retried.
+    :mod:`peer.fetching.catching_up` says when a fetch is given up for another version.
+    ``on_wait``: see :class:`Follow`.
     ``on_version`` gets each record before its version is yielded.
     ``on_withdrawn`` is called when a version served by ``seed`` is withdrawn, but not replaced.
     ``stall_timeout_s`` is for each fetch, ``deadline_s`` for silence of all trackers.
@@ -216,10 +174,12 @@ def follow(
         stop = token or Cancel()
         placed = _Link(peer, check_followed(name), stop, fresh=fresh)
         follower = Follow(client, name, deadline_s=deadline_s, on_wait=on_wait, cancel=placed)
+        pace, history = Pace(), History(client, follower.name)
         offline = peer.is_offline(fresh, offline)
         if after is not None:
             if offline:
                 return
+            pace.delivered.append(after.content)
             follower.fetched(
                 after.record or FileRecord(follower.name, 1, after.content, 0, 1, PIECE_BYTES_MIN)
             )
@@ -239,6 +199,7 @@ def follow(
                     peer, here.versioned, dest, offline=True, link=link, seed=seed, cancel=token
                 )
                 follower.fetched(here)
+                pace.delivered.append(here.content)
                 claim(fetched.path)
                 on_version(here)
                 yield replace(fetched, tag_version=first.tag_version)
@@ -263,8 +224,16 @@ def follow(
             if cancel is not None and cancel.is_set():
                 return
             served.clear()
+            history.skip_to(follower.place)
             superseded = CancelWhenSuperseded(
-                client, follower.name, record, token, report, linked=placed.version
+                client,
+                follower.name,
+                published,
+                token,
+                report,
+                pace=pace,
+                history=history,
+                linked=placed.version,
             )
             # The trackers may have removed the version that a link still gives.
             by_version = published is not None and placed.version() is None
@@ -274,6 +243,8 @@ def follow(
                     peer,
                     record.versioned if by_version else follower.name,
                     dest,
+                    superseded.confirm,
+                    known=record if by_version else None,
                     signed_by=() if by_version else signers,
                     link=link,
                     seed=seed,
@@ -296,6 +267,7 @@ def follow(
                     if on_failed is not None:
                         on_failed(record, error)
                 continue
+            pace.finished(fetched.content, superseded.present)
             _remove_given_up(fetched)
             served.append(record.content)
             if not published:
@@ -320,9 +292,15 @@ def _claim(held: ExitStack, place: Path) -> None:
         )
 
 
-def _fetch(peer: Peer, name: str, dest: str | os.PathLike[str] | None, **options: Any) -> Fetched:
+def _fetch(
+    peer: Peer,
+    name: str,
+    dest: str | os.PathLike[str] | None,
+    confirm: Callable[[], object] = lambda: None,
+    **options: Any,
+) -> Fetched:
     """Replace what earlier versions wrote at ``dest``, and keep every other file."""
-    request = FetchRequest(name, DownloadOptions(), dest, follows=True, **options)
+    request = FetchRequest(name, DownloadOptions(confirm=confirm), dest, follows=True, **options)
     return fetcher_of(peer).fetch(request)
 
 

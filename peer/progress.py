@@ -32,6 +32,8 @@ class Progress:
     ``copying``: the store of this machine's agent has it, and the bytes are those copied so far;
     ``verifying``: all has arrived, and is hashed once more as it is on disk.
     """
+    silent_s: float | None = None
+    """The time since data last arrived, also within a piece. None: none has yet, or unknown."""
 
 
 @deprecated.keywords(taken="bytes_by_peer", kept="bytes_resumed")

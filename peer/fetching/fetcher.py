@@ -159,6 +159,8 @@ class Fetcher:
             try:
                 found = self.resolver.resolve(asked)
             except NotFound as error:
+                if (known := request.known) is not None:
+                    return request, Resolved(request.name, known.content, known)
                 missing = NoSuchVersion(error.message)
                 missing.request = error.request
                 raise missing from None

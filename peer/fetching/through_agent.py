@@ -195,8 +195,8 @@ class AgentFetch:
             now_s = time.monotonic()
             if moment.bytes_done != self._bytes_done or moment.phase != "fetching":
                 self._alive_at_s = now_s
-            elif isinstance(silent_s := event.get("silent_s"), float):
-                self._alive_at_s = max(self._alive_at_s, now_s - silent_s)
+            elif moment.silent_s is not None:
+                self._alive_at_s = max(self._alive_at_s, now_s - moment.silent_s)
             self._bytes_done = moment.bytes_done
             if now_s - self._alive_at_s > self._patience_s:
                 raise self._silence()
@@ -224,6 +224,7 @@ class AgentFetch:
                 link=wanted.link,
                 written=wanted.options.written,
                 progress=partial(self._step, "copying"),
+                confirm=wanted.options.confirm,
             )
         return size, verified_s
 

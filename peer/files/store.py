@@ -337,9 +337,14 @@ class Store:
 
     # -- the end ----------------------------------------------------------------------------------
 
-    def finish(self, verifying: Callable[[], object] = lambda: None) -> None:
+    def finish(
+        self,
+        verifying: Callable[[], object] = lambda: None,
+        confirm: Callable[[], object] = lambda: None,
+    ) -> None:
         """Verify the content and give it its final name. Every wanted piece must be present.
-        ``verifying`` is called before each piece is hashed, and may raise.
+        ``verifying`` is called before each piece is hashed, and ``confirm`` once all are. Both may
+        raise.
 
         Raises :class:`PartialChanged` and :class:`LocalError`; the partial then still exists, and
         the error names it.
@@ -348,6 +353,7 @@ class Store:
         try:
             with explained(f"write {self.destination}"):
                 self._verify(verifying)
+                confirm()
                 self._deliver()
         except PartialChanged:
             raise

@@ -65,9 +65,11 @@ def copy_out(
     progress: CopyProgress | None = None,
     only: Container[int] | None = None,
     written: WrittenVersions | None = None,
+    confirm: Callable[[], object] = lambda: None,
 ) -> None:
     """Create a content at ``destination``. ``only``: the numbers of the files whose data is needed.
-    ``written``: the record of a follower, which replaces only its own files.
+    ``written``: the record of a follower, which replaces only its own files. ``confirm`` is called
+    before the final name is given, and may raise.
     Raises :class:`LocalError`, :class:`DamagedFile`, and :class:`BadRequest` for ``include``; the
     destination is then as it was."""
     manifest = scanned.manifest
@@ -97,6 +99,7 @@ def copy_out(
                 _date_links((manifest.files[n].path for n in selected.files), destination, whole)
             if durable:
                 partial.sync()
+            confirm()
             copier.check_created(f"{whole}/{directory}" for directory in selected.directories)
             if update:
                 check_at_the_end(destination, tree=tree)

@@ -6,7 +6,6 @@ import asyncio
 import dataclasses
 import inspect
 from pathlib import Path
-from typing import Any
 
 import pytest
 from fake_client import FakeClient
@@ -15,10 +14,8 @@ import peer as peer_package
 import tracker_raft
 from peer import NoSource, Peer, Progress
 from peer.api import PeerSettings
-from peer.following import STALLED_S, CancelWhenSuperseded
 from peer.gateways.host import HostAgent
-from peer.tasks import Cancel
-from tracker_raft import BadRequest, ContentId, FileRecord, P2PError, Unavailable, errors
+from tracker_raft import BadRequest, ContentId, FileRecord, Unavailable, errors
 
 CONTENT = ContentId(bytes(32))
 
@@ -111,45 +108,3 @@ def test_the_functions_take_every_setting() -> None:
     assert set(PeerSettings.__annotations__) <= set(inspect.signature(Peer).parameters)
     with pytest.raises(BadRequest, match="nonsense"):
         next(peer_package.follow("n", trackers=["127.0.0.1:1"], bind="nonsense"))
-
-
-class Newest:
-    """Trackers of which one name means one version."""
-
-    def __init__(self, version: int) -> None:
-        self.version = version
-        self.asked = 0
-
-    def lookup(self, name: str, **options: Any) -> FileRecord:
-        self.asked += 1
-        if self.version < 0:
-            raise P2PError("away")
-        return record(self.version)
-
-
-def test_a_stalled_fetch_moves_on_to_a_newer_version_and_no_other() -> None:
-    """Broken: a follower waits half a minute for a version that nobody has, while the next one
-    is there; or gives up one that is coming."""
-    client, now = Newest(2), [0.0]
-    fetch = CancelWhenSuperseded(client, "n", record(1), clock=lambda: now[0])  # type: ignore[arg-type]
-    for done in range(5):  # it comes
-        now[0] += STALLED_S
-        fetch(Progress(done, 9, 1, 0.0))
-    for _ in range(5):
-        now[0] += STALLED_S
-        fetch(Progress(4, 9, 1, 0.0, "hashing"))
-    assert (client.asked, fetch.is_set()) == (0, False)
-    for version, moves_on in ((1, False), (-1, False), (2, True)):
-        client.version = version
-        now[0] += STALLED_S
-        fetch(Progress(4, 9, 0, 0.0))
-        assert fetch.is_set() is moves_on
-
-
-def test_the_end_of_a_follower_ends_its_fetch() -> None:
-    """Broken: a follower that is cancelled goes on until its fetch is done."""
-    cancel = Cancel()
-    fetch = CancelWhenSuperseded(Newest(1), "n", record(1), cancel)  # type: ignore[arg-type]
-    assert not fetch.is_set()
-    cancel.set()
-    assert fetch.is_set()

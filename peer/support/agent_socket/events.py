@@ -23,7 +23,9 @@ def of_progress(moment: Progress, silent_s: float = math.inf) -> dict[str, Any]:
     """``silent_s``: the time since the agent received a byte. ``moment`` counts whole pieces, which
     a slow source takes long to send."""
     silence = {} if silent_s == math.inf else {"silent_s": round(silent_s, 3)}
-    return {"event": PROGRESS, **asdict(moment), **silence}
+    told = asdict(moment)
+    del told["silent_s"]  # that of the moment is older
+    return {"event": PROGRESS, **told, **silence}
 
 
 def of_fetched(fetched: Fetched) -> dict[str, Any]:
@@ -55,6 +57,8 @@ def of_failure(error: P2PError) -> dict[str, Any]:
 def progress_in(event: Mapping[str, Any]) -> Progress:
     """Raises :class:`ValueError`."""
     known = {field.name for field in fields(Progress)}
+    if not isinstance(event.get("silent_s"), float):
+        known.remove("silent_s")
     try:
         moment = Progress(**{name: value for name, value in event.items() if name in known})
         numbers = (moment.bytes_done, moment.bytes_total, moment.peers, moment.rate_bytes_s)

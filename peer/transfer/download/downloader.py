@@ -137,6 +137,8 @@ class DownloadOptions:
     """Called after ``on_manifest``. If it returns False, the download ends and writes nothing."""
     written: WrittenVersions | None = None
     """The record of a follower. With it, ``update`` replaces only the follower's own files."""
+    confirm: Callable[[], object] = lambda: None
+    """Called just before the final name is given. A :class:`P2PError` from it prevents that."""
 
 
 DEFAULTS = DownloadOptions()
@@ -278,7 +280,7 @@ class Download:
                 raise AssertionError("a download is done before it is described")
             if self._source is not None:
                 self._source.check(store)
-            store.finish(self._verifying)
+            store.finish(self._verifying, self._options.confirm)
             seconds = time.monotonic() - started_s
             if self._neighbours is not None:
                 self._neighbours.linger()
@@ -610,6 +612,7 @@ class Download:
             peers=self._peers.connected,
             rate_bytes_s=0.0,
             phase="hashing" if self._checking else "fetching",
+            silent_s=None if math.isinf(silent_s := self.silent_s) else silent_s,
         )
 
     def _report(self, moment: Progress, rate_bytes_s: float) -> None:

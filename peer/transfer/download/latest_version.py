@@ -12,6 +12,7 @@ from dataclasses import replace
 from peer.tasks import Cancel
 from tracker_raft.client import TrackerClient, Watch
 from tracker_raft.errors import BadRequest, Compacted, NotFound
+from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.support.system import real_time as time
 
@@ -62,6 +63,8 @@ class Follow:
         """The present version was not fetched."""
         self._on_wait = on_wait
         self._cancel = cancel or Cancel()
+        self.place: Place | None = None
+        """A position in the log from before the last lookup."""
         self._again = False
         self._seen: FileRecord | None = None
         self._notified: tuple[FileRecord | None] | None = None
@@ -97,6 +100,7 @@ class Follow:
                 )
                 with watch, self._cancel.waking(watch.close):
                     while not self._cancel.is_set():
+                        self.place = watch.place
                         yield from self._wanted()
                         self._notify_wait()
                         self._wait(watch, polls=polls)

@@ -43,6 +43,8 @@ class FetchRequest:
     """The caller moves the seeded files right after the fetch, as an agent does into its store."""
     follows: bool = False
     """Replace what earlier versions wrote at the destination, and keep every other file."""
+    known: FileRecord | None = None
+    """The verified version that ``name`` meant just now. It counts if retention has dropped it."""
 
     def __post_init__(self) -> None:
         """An empty text usually comes from an unset variable, and must not widen the request."""

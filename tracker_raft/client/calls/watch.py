@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from typing import Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
@@ -26,6 +26,9 @@ from tracker_raft.protocol.changes import (
     place_of,
 )
 from tracker_raft.support.awaiting import AsyncIteration
+
+if TYPE_CHECKING:
+    from tracker_raft.client.tracker_client import TrackerClient
 
 CHANGES_MAX: Final = 500
 """Changes in one reply. They have up to 1 KiB each, so together half the limit of a frame."""
@@ -174,6 +177,15 @@ class Subject:
             return False
         self._version = 0 if change.kind == UNTAGGED else file.version
         return True
+
+
+def changes_from(
+    client: TrackerClient, prefix: str, place: Place, deadline: Deadline
+) -> tuple[list[Change], Place]:
+    """Read one page of the changes from ``place`` on, without waiting for any. Returns also the
+    place of the next page. Raises as a :class:`Watch` does."""
+    request = commands.WatchChanges(*place, prefix, CHANGES_MAX, 0)
+    return read_reply(request, client.call(request, deadline_s=deadline.rest()), _changes)
 
 
 def _changes(body: dict[str, Any]) -> tuple[list[Change], Place]:
