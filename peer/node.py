@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, NoReturn, Self
 
 from peer.content.file_filter import patterns_of
 from peer.content.manifest import Manifest
+from peer.fetching.bad_releases import warn_of_bad_release
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.follower import Following
@@ -410,6 +411,7 @@ class Peer(
         anew: bool = False,
         ask_hosts: bool = False,
         wait: bool = False,
+        undo_on_failure: bool = False,
         progress: Callable[[VersionCopies], object] | None = None,
         deadline_s: Duration | None = None,
         cancel: threading.Event | None = None,
@@ -439,6 +441,8 @@ class Peer(
             ask_hosts: Push even if the hosts are expected to refuse the signer, and let them
                 decide.
             wait: Also wait until the hosts of each placement that the push moved run the version.
+            undo_on_failure: With ``wait``: if the release of this push halts, go back to the last
+                good version, wait for the hosts, and then raise :class:`NotRolledOut`.
             progress: Receives the state of the copies.
             deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
             cancel: Set this event from another thread to stop the call.
@@ -477,6 +481,7 @@ class Peer(
             ask_hosts,
             wait,
             meta=meta,
+            undo_on_failure=undo_on_failure,
         )
         job = Push(self, request, self.settings.agent, in_seconds(deadline_s), cancel)
         with closing(job):
@@ -665,7 +670,10 @@ class Peer(
             offline=self.is_offline(fresh, offline),
         )
         with cancellable(cancel, progress) as (token, report):
-            return self._fetcher.fetch(dataclasses.replace(request, cancel=token, progress=report))
+            request = dataclasses.replace(request, cancel=token, progress=report)
+            fetched = self._fetcher.fetch(request)
+            warn_of_bad_release(self._fetcher.sources.trackers, request, fetched)
+        return fetched
 
     def follow(
         self,

@@ -13,8 +13,10 @@ import click
 from peer.cli.checks import check_name_or_id, checked
 from peer.cli.origins import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
+from tracker_raft.cli.history import release_json
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import Placement, Rollout, TrackerClient
+from tracker_raft.client import Placement, Release, Rollout, TrackerClient
+from tracker_raft.client.history import Histories, latest_releases
 from tracker_raft.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import (
@@ -59,7 +61,8 @@ level_option = click.option(
 @click.option(
     "--versions",
     is_flag=True,
-    help="List all stored versions, oldest first, with their time, publisher and metadata.",
+    help="List all stored versions, oldest first, with their releases, time, publisher and "
+    "metadata.",
 )
 @trackers_option
 @level_option
@@ -71,8 +74,9 @@ def ls(prefix: str, versions: bool, trackers: str | None, level: Level, as_json:
             records = [each for file in records for each in _versions(client, file.name, level)]
         bound = bound_names(client, prefix, level)
         copies = _Copies(client, prefix, records, level, each_version=versions)
+        releases = _Releases(client.all_releases(prefix, level=level) if versions else {})
     if as_json:
-        found = [{**record.to_dict(), **copies.json(record)} for record in records]
+        found = [{**one.to_dict(), **copies.json(one), **releases.json(one)} for one in records]
         emit_json([*found, *map(origin_json, bound)])
         return
     if prefix and not records and not bound:
@@ -88,7 +92,7 @@ def ls(prefix: str, versions: bool, trackers: str | None, level: Level, as_json:
         heads = (*heads, "notes")
         rows = [(*row, note) for row, note in zip(rows, notes, strict=True)]
         rows += map(origin_row, bound)
-    for head, cell in _ABOUT.items() if versions else ():
+    for head, cell in {"release": releases.cell, **_ABOUT}.items() if versions else ():
         if any(cells := [*map(cell, records)]):
             heads = (*heads, head)
             cells += [""] * len(bound)
@@ -113,6 +117,29 @@ _ABOUT: dict[str, Callable[[FileRecord], str]] = {
     "metadata": _metadata,
 }
 """The further columns of ``--versions``. One that is empty in all rows is left out."""
+
+
+class _Releases:
+    """How the latest release of each version ended, under each placed reference."""
+
+    def __init__(self, histories: Histories) -> None:
+        self._by_name: dict[str, dict[str, Sequence[Release]]] = {}
+        for reference, releases in histories.items():
+            self._by_name.setdefault(reference.partition("@")[0], {})[reference] = releases
+
+    def _of(self, record: FileRecord) -> dict[str, Release]:
+        return latest_releases(self._by_name.get(record.name, {}), record.version)
+
+    def cell(self, record: FileRecord) -> str:
+        """``canary: complete, stable: undone``. The state under the bare name has no label."""
+        return ", ".join(
+            ": ".join(filter(None, [reference.partition("@")[2], one.state.replace("_", " ")]))
+            for reference, one in self._of(record).items()
+        )
+
+    def json(self, record: FileRecord) -> dict[str, Any]:
+        found = [release_json(*pair) for pair in self._of(record).items()]
+        return {"releases": found} if found else {}
 
 
 class _Copies:

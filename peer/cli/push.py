@@ -27,7 +27,7 @@ from tracker_raft.cli.placements import on_option
 from tracker_raft.cli.rollout import headline, interrupted, rollout_json, warn_of_uncounted
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
-from tracker_raft.client import Rollout, RolloutHost
+from tracker_raft.client import Rollout, RolloutHost, Undone
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.rollout_wait import Wait
 from tracker_raft.errors import BadRequest
@@ -52,13 +52,15 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     cluster replaces lost copies. Without other hosts, this machine's agent keeps the only copy.
 
     With '--wait', a failed rollout gives exit status 1, and the version stays published.
-    'rollout NAME@TAG --undo' then goes back to the last good version.
+    '--undo-on-failure' first takes the hosts back to the last good version, if the release of
+    this push has halted or, without '--at-once', failed on a host. It never undoes another push's
+    release, or one that only takes too long.
 
     \b
     Examples:
       p2p-cluster push model.bin --name models/a
       p2p-cluster push ./weights --name models/a --tag stable --copies 3 --on disk=big
-      p2p-cluster push ./weights --name models/a --tag stable --wait --timeout 30m
+      p2p-cluster push ./weights --name models/a --tag stable --wait --undo-on-failure
       p2p-cluster push ./checkpoint --name models/a --meta step=120 --meta loss=0.31
       p2p-cluster push old.bin --name models/a@v1
     """,
@@ -90,6 +92,9 @@ from tracker_raft.support.system.stopping import stopped_by_signals
 @click.option(
     "--wait", "waits", is_flag=True, help="Also wait until the hosts of its placements run it."
 )
+@click.option(
+    "--undo-on-failure", is_flag=True, help="With --wait: go back if this push's release fails."
+)
 @time_option(
     "--timeout",
     "Fail after this long in total, including hashing and --wait: 90s, 15m, 2h. Default: no limit.",
@@ -119,6 +124,7 @@ def push(
     copies: int | None,
     on: str,
     waits: bool,
+    undo_on_failure: bool,
     timeout_s: float | None,
     follow_links: bool,
     rehash: bool,
@@ -136,7 +142,8 @@ def push(
     try:
         name = name or share_name(path)
         how = follow_links, rehash, Selection(include, exclude), allow_empty, anew, ask_hosts
-        request = PushRequest(path, name, tags, copies, on or None, *how, waits, meta)
+        ending = waits, meta, undo_on_failure
+        request = PushRequest(path, name, tags, copies, on or None, *how, *ending)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
     if dry_run:
@@ -165,16 +172,27 @@ def push(
         if pushed.advice:
             echo(f"note: {pushed.advice}", err=True)
         if waits:
-            _wait(job, pushed, as_json)
+            _wait(job, pushed, as_json, undoes=undo_on_failure)
 
 
-def _wait(job: Push, pushed: Pushed, as_json: bool) -> None:
+def _wait(job: Push, pushed: Pushed, as_json: bool, *, undoes: bool) -> None:
     """The result is printed however the wait ends, because the push stands."""
+    undone: list[Undone] = []
+    way_back: tuple[Rollout, ...] = ()
+    is_restored = False
+
+    def on_undone(done: Undone) -> None:
+        undone.append(done)
+        if as_json:
+            emit_json({"event": "undone", **asdict(done)})
+        else:
+            echo(f"v{done.before} has failed; {done.name} goes back to v{done.restored}", err=True)
+
     try:
         with _rollout_display(pushed, as_json) as show:
-            pushed = job.wait(pushed, show)
+            pushed = job.wait(pushed, show, on_undone)
     except NotRolledOut as error:
-        pushed = error.pushed
+        pushed, way_back, is_restored = error.pushed, error.way_back, error.is_restored
         raise
     except KeyboardInterrupt:
         echo(interrupted(job.moved), err=True)
@@ -182,9 +200,10 @@ def _wait(job: Push, pushed: Pushed, as_json: bool) -> None:
     finally:
         if as_json:
             waits = (Wait(one, 0, version=pushed.record.version) for one in pushed.rollouts)
-            emit_json({**_as_json(pushed), "rollouts": [*map(rollout_json, waits)]})
+            undo = {"undone": [*map(asdict, undone)], "restored": is_restored} if undoes else {}
+            emit_json({**_as_json(pushed), "rollouts": [*map(rollout_json, waits)], **undo})
         else:
-            echo_lines(map(headline, pushed.rollouts))
+            echo_lines(map(headline, (*pushed.rollouts, *way_back)))
         for one in pushed.rollouts:
             warn_of_uncounted(one)
 

@@ -25,10 +25,14 @@ Modules, in reading order
 * :mod:`fetcher` runs the steps.
 * :mod:`resolver` is step 1. :mod:`host` tells it what this host has stored and bound,
   :mod:`hedged` asks the trackers when time is short, and :mod:`short_ids` completes a short id.
+  :mod:`lapsed_links` decides whether the link of an ended agent still gives the answer.
 * :mod:`sources` is step 2, and builds the download.
 * :mod:`through_agent` replaces steps 3 and 4 by a copy from the store, which the agent fills.
 * :mod:`followed` finds out which files at the destination a follower may replace, and
   :mod:`follower` is the iterator that ``follow`` returns.
+* :mod:`catching_up` decides when a follower gives up a fetch, and :mod:`superseded` asks the
+  trackers for the facts.
+* :mod:`bad_releases` warns after step 5 if the version has halted or was undone.
 * :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use.
 * :mod:`opening` replaces steps 2 to 5 for a program that reads one file in place. The file comes
   from the store (:mod:`stored_file`), from the agent while it arrives (:mod:`agent_file`), or from

@@ -9,6 +9,8 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`run`: one push, step by step
 * :mod:`left_base`: the copy that it leaves on this machine for the next one
 * :mod:`rollouts`: which placements a push with ``wait`` waits for
+* :mod:`ownership`: which releases a push may undo (pure)
+* :mod:`undoing`: how it takes them back
 * :mod:`staged`: its version at the trackers, as a transaction
 * :mod:`unstaged`: the same for older trackers, and for a version that exists
 """
@@ -50,6 +52,7 @@ def push(
     anew: bool = False,
     ask_hosts: bool = False,
     wait: bool = False,
+    undo_on_failure: bool = False,
     progress: Callable[[VersionCopies], object] | None = None,
     deadline_s: Duration | None = None,
     cancel: threading.Event | None = None,
@@ -79,6 +82,8 @@ def push(
         anew: Push these files even though a later push has overtaken them.
         ask_hosts: Push even if the hosts are expected to refuse the signer, and let them decide.
         wait: Also wait until the hosts of each placement that the push moved run the version.
+        undo_on_failure: With ``wait``: if the release of this push halts, go back to the last
+            good version, wait for the hosts, and then raise :class:`NotRolledOut`.
         progress: Receives the state of the copies.
         deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
         cancel: Set this event from another thread to stop the call.
@@ -106,7 +111,10 @@ def push(
     """
     name = share_name(path) if name is None else reference_of(name)
     # A wrong argument is reported even where no tracker is known.
-    PushRequest(path, name, tag, copies, None if on is None else as_text(on), meta=meta)
+    labels = None if on is None else as_text(on)
+    PushRequest(
+        path, name, tag, copies, labels, wait=wait, meta=meta, undo_on_failure=undo_on_failure
+    )
     with Peer(**own) as peer:
         return peer.push(
             path,
@@ -123,6 +131,7 @@ def push(
             anew=anew,
             ask_hosts=ask_hosts,
             wait=wait,
+            undo_on_failure=undo_on_failure,
             progress=progress,
             deadline_s=deadline_s,
             cancel=cancel,

@@ -8,8 +8,8 @@ from dataclasses import field
 from typing import Final
 
 from peer.files.selection import Selection
-from tracker_raft.client import Rollout, RolloutHost
-from tracker_raft.client.rollout_wait import RolloutFailed
+from tracker_raft.client import Rollout, RolloutHost, Undone
+from tracker_raft.client.rollout_wait import RolloutFailed, WaitFailure
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import (
     FileRecord,
@@ -75,12 +75,25 @@ class Pushed(AsJson):
 
 
 class NotRolledOut(RolloutFailed):
-    """The version is pushed and its tags have moved, but not all hosts run it."""
+    """The version is pushed, but not all hosts run it. Its tags have moved, and only those in
+    :attr:`undone` have moved back."""
 
     code = "not_rolled_out"
+    undone: tuple[Undone, ...] = ()
+    """With ``undo_on_failure``: one for each reference that went back."""
+    way_back: tuple[Rollout, ...] = ()
+    """The rollouts of those references, as the trackers last reported them."""
+    is_restored: bool = False
+    """Something was undone, and the hosts of those references run the good version again."""
 
-    def __init__(self, message: str, pushed: Pushed, rollout: Rollout | None = None) -> None:
-        super().__init__(message, rollout)
+    def __init__(
+        self,
+        message: str,
+        pushed: Pushed,
+        rollout: Rollout | None = None,
+        reason: WaitFailure = WaitFailure.BLOCKED,
+    ) -> None:
+        super().__init__(message, rollout, reason)
         self.pushed = pushed
 
 
@@ -102,8 +115,13 @@ class PushRequest:
     wait: bool = False
     meta: Meta | None = None
     """The request keeps a checked copy, so the caller may change its dict meanwhile."""
+    undo_on_failure: bool = False
 
     def __post_init__(self) -> None:
+        if self.undo_on_failure and not self.wait:
+            raise BadRequest(
+                "--undo-on-failure needs --wait (wait=True), because only a wait sees the failure"
+            )
         object.__setattr__(self, "meta", checked_meta(self.meta))
         if "@" not in self.name:
             check_new_name(self.name)

@@ -42,6 +42,11 @@ def moved(
     return [one for one in references if one in placed and (is_newest or one != record.name)]
 
 
+def movable(placed: Collection[str], request: PushRequest) -> list[str]:
+    """Those of ``placed`` that the push may move away from another version. Pure."""
+    return [one for one in _references(request) if one in placed]
+
+
 def place_command(request: PushRequest) -> str:
     return quoted_command("place", _references(request)[0])
 

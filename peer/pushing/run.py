@@ -9,7 +9,7 @@ import logging
 import math
 import os
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, Final, Protocol, TypeVar
@@ -20,7 +20,7 @@ from peer.files.changes import change_since, was_written_to
 from peer.files.listing import Listing, list_path
 from peer.files.scan import HashProgress, Scanned, hashed
 from peer.node import Peer
-from peer.pushing import checks, rollouts
+from peer.pushing import checks, ownership, rollouts
 from peer.pushing.decisions import (
     ADMIT,
     MORE_TIME,
@@ -35,6 +35,7 @@ from peer.pushing.left_base import BYTES_MIN, LeftBase
 from peer.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
 from peer.pushing.staged import Transaction
+from peer.pushing.undoing import Undoing, check_cluster
 from peer.pushing.unstaged import Unstaged
 from peer.support.agent_socket.connection import AgentFailed, LocalAgent
 from peer.support.agent_socket.location import sockets_of
@@ -45,10 +46,10 @@ from peer.transfer.announce.publishing import check_holds, version_meant
 from peer.transfer.delta import pushed_files
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client import AgentRecord, Rollout
+from tracker_raft.client import AgentRecord, Rollout, Undone
 from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.calls.waiting import OUTAGE_S, Waiter, is_unreachable
-from tracker_raft.client.rollout_wait import RolloutFailed
+from tracker_raft.client.rollout_wait import RolloutFailed, WaitFailure
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     LocalError,
@@ -62,6 +63,8 @@ from tracker_raft.errors import (
 from tracker_raft.protocol.commands import FileRecord, NewFile, Tag
 from tracker_raft.protocol.placements import RolloutState
 from tracker_raft.protocol.wide_tags import check_tags_allowed
+from tracker_raft.support.output.escape import shown
+from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import WIDE_TAGS_SINCE
@@ -83,6 +86,8 @@ class Release(Protocol):
 
     is_newest: bool
     """After the commit: the push has given its version the bare name."""
+    is_created: bool
+    """After the commit: the version did not exist before."""
 
     @property
     def what(self) -> str:
@@ -143,6 +148,7 @@ class Push:
         """Why hosts are expected to refuse the signer, with the cure."""
         self._doubt: OutcomeUnknown | None = None
         """The error of a commit that may have taken effect."""
+        self._undoing = Undoing(self._client, self._patiently) if request.undo_on_failure else None
         self.moved: list[str] = []
         """After :meth:`run` of a push that waits: the placed names that it has moved."""
 
@@ -159,6 +165,8 @@ class Push:
             )
         with self._checking():
             self._patiently(self._check_cluster)
+            if request.undo_on_failure:
+                self._patiently(lambda: check_cluster(self._client))
             if request.meta:
                 self._patiently(lambda: self._client.require_meta(request.meta))
             version = self._patiently(lambda: version_meant(self._client, request.name))
@@ -185,6 +193,8 @@ class Push:
                 found = next(held)
                 if request.wait:  # before the commit, so that nothing can fail after it
                     placed = self._patiently(self._placed_names)
+                if self._undoing is not None and self._doubt is None:
+                    self._undoing.look_before(rollouts.movable(placed, request))
                 if changed := change():
                     raise NotPushed(f"during the push {changed}; {release.left}. {WHEN_WRITTEN}")
                 self._check_cancelled()
@@ -200,6 +210,14 @@ class Push:
             raise self._doubt from error
         record, before, warning = done
         self.moved = rollouts.moved(placed, request, record, release.is_newest)
+        if self._undoing is not None:
+            changed_now = [
+                one
+                for one in self.moved
+                if self._doubt is not None
+                or ownership.is_changed_by_commit(one, before, record.version, release.is_created)
+            ]
+            self._undoing.committed(self.moved, changed_now, record)
         holders = tuple(one for one in found.hosts if one.state is RolloutState.HAS)
         failed = tuple(one for one in found.hosts if one.state is RolloutState.FAILED)
         is_local = [one.peer for one in holders] == [self._local]
@@ -265,26 +283,102 @@ class Push:
         if base is not None:
             base.close(published=published)
 
-    def wait(self, pushed: Pushed, show: Callable[[Rollout], object] | None = None) -> Pushed:
+    def wait(
+        self,
+        pushed: Pushed,
+        show: Callable[[Rollout], object] | None = None,
+        on_undone: Callable[[Undone], object] | None = None,
+    ) -> Pushed:
         """After :meth:`run`: wait until the hosts run it. Raises :class:`NotRolledOut` and
-        :class:`Cancelled`."""
-        stands = f"{pushed.record.versioned} is pushed and stays published"
+        :class:`Cancelled`. ``on_undone`` learns of each undo before the wait for the way back."""
+        record, undoing = pushed.record, self._undoing
+        stands = f"{record.versioned} is pushed and stays published"
         if not self.moved:
             cure = pushed.warning or f"run {rollouts.place_command(self._request)}"
             raise NotRolledOut(f"{stands}, but no placed name refers to it: {cure}", pushed)
-        version = pushed.record.version
-        waiter = Waiter(self._client, self.moved, self._limit, version=version, has_answered=True)
         try:
-            with self._interruptible(f"the wait was cancelled; {stands}, and the rollout goes on"):
-                return replace(pushed, rollouts=waiter.run(show))
-        except Cancelled:
-            raise
-        except P2PError as error:
-            found = error.rollout if isinstance(error, RolloutFailed) else None
-            pushed = replace(pushed, rollouts=waiter.rollouts)
-            raise NotRolledOut(f"{stands}. {error}", pushed, found) from error
+            cancelled = f"the wait was cancelled; {stands}, and the rollout goes on"
+            seen, error = self._watch(record, show, cancelled)
         finally:
             self._close_base(published=True)
+        pushed = replace(pushed, rollouts=seen)
+        if error is None:
+            return pushed
+        if undoing is not None and (failed := undoing.failed(seen, record)):
+            raise self._undo(undoing, pushed, failed[0], show, on_undone) from error
+        found = error.rollout if isinstance(error, RolloutFailed) else None
+        reason = error.reason if isinstance(error, RolloutFailed) else WaitFailure.BLOCKED
+        left = "" if undoing is None else f". {undoing.why_not(found, record)}"
+        raise NotRolledOut(f"{stands}. {error}{left}", pushed, found, reason) from error
+
+    def _waiter(self, names: Sequence[str], version: int) -> Waiter:
+        return Waiter(self._client, names, self._limit, version=version, has_answered=True)
+
+    def _watch(
+        self, record: FileRecord, show: Callable[[Rollout], object] | None, cancelled: str
+    ) -> tuple[tuple[Rollout, ...], P2PError | None]:
+        """Return the last state of each rollout, and the first error. A push that may undo goes on
+        watching its other releases, until one of them fails."""
+        names, undoing = self.moved, self._undoing
+        seen: dict[str, Rollout] = {}
+        first: P2PError | None = None
+        while names:
+            waiter, ended = self._waiter(names, record.version), None
+            try:
+                with self._interruptible(cancelled):
+                    waiter.run(show)
+            except Cancelled:
+                raise
+            except P2PError as error:
+                first = first or error
+                ended = error.rollout if isinstance(error, RolloutFailed) else None
+            seen |= {one.name: one for one in waiter.rollouts}
+            if undoing is None or ended is None or undoing.failed(seen.values(), record):
+                break
+            names = [one for one in names if one in undoing.own and one != ended.name]
+        return tuple(seen.values()), first
+
+    def _undo(
+        self,
+        undoing: Undoing,
+        pushed: Pushed,
+        failed: Rollout,
+        show: Callable[[Rollout], object] | None,
+        on_undone: Callable[[Undone], object] | None,
+    ) -> NotRolledOut:
+        """Take the release back, wait for the hosts, and return the error that tells it all."""
+        record, way_back, restored = pushed.record, list[Rollout](), 0
+        said = undoing.said
+        said += [f"{record.versioned} is pushed and stays published", ownership.cause(failed)]
+        try:
+            undoing.undo_all(self.moved, record)
+            references = (f"{record.name}@{tag}" for tag in self._request.tags)
+            if unplaced := [one for one in references if one not in self.moved]:
+                said.append(f"Not placed, and so not moved back: {', '.join(unplaced)}")
+            if on_undone is not None:
+                for done in undoing.undone:
+                    on_undone(done)
+            for done in undoing.undone:
+                waiter = self._waiter([done.name], done.file.version)
+                try:
+                    with self._interruptible():
+                        waiter.run(show)
+                except Cancelled:
+                    raise
+                except P2PError as error:
+                    said.append(f"The way back has not completed: {error}")
+                else:
+                    restored += 1
+                    said.append(f"The hosts of {done.name} run v{done.file.version}")
+                way_back += waiter.rollouts
+        except Cancelled as error:
+            look = quoted_command("rollout", failed.name)
+            told = ". ".join(["the push was cancelled during its undo", *said, f"See {look}"])
+            raise Cancelled(shown(told)) from error
+        outcome = NotRolledOut(shown(". ".join(said)), pushed, failed, WaitFailure.FAILED)
+        outcome.undone, outcome.way_back = tuple(undoing.undone), tuple(way_back)
+        outcome.is_restored = 0 < restored == len(undoing.undone)
+        return outcome
 
     @contextmanager
     def _interruptible(self, outcome: str = CANCELLED) -> Iterator[None]:

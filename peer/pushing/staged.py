@@ -37,6 +37,7 @@ class Transaction:
         self._renew_at_s = 0.0
         self._is_void = False
         self.is_newest = True
+        self.is_created = False
 
     def check(self) -> None:
         self._wish["began"] = self._client.check_push(self._request.name, **self._wish)
@@ -93,7 +94,7 @@ class Transaction:
             ) from error
         if done is None:
             return None
-        self.is_newest = done.is_newest
+        self.is_newest, self.is_created = done.is_newest, done.created
         if not done.is_newest:
             overtaken = (
                 f"a push that began later has overtaken this one, so v{done.file.version} is not "

@@ -22,7 +22,7 @@ class Unstaged:
     ) -> None:
         self._client, self._request, self._record = client, request, version
         self._at_start: dict[str, int] = {}
-        self.is_newest = version is None
+        self.is_newest = self.is_created = version is None
 
     @property
     def what(self) -> str:

@@ -50,6 +50,8 @@ GOOD: Final[dict[str, Any]] = {
     "changed": True,
     "closed": True,
     "clear_meta": False,
+    "expected_newest": 0,
+    "gives_up": 0,
     "complete": True,
     "content": bytes(32),
     "contents": bytes(64),

@@ -94,7 +94,7 @@ def test_a_broken_release_halts_at_the_first_node(serving):
         assert not has_succeeded and "halted" in output, output
     serving.wait_until_all_serve(serving.text)
     assert len(spans) == 1
-    serving.operate(f"rollout team/a@stable --undo --timeout {WAIT_S}s")
+    assert "goes back to the last good version" in output, output
     rollout = json.loads(serving.operate("rollout team/a@stable --json"))
     assert rollout["complete"] and rollout["halted"] is None
     serving.wait_until_all_serve(serving.text)

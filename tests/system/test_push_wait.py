@@ -17,7 +17,8 @@ import peer
 from peer.cli.group import main
 from peer.pushing import Push, PushRequest
 from peer.pushing.rollouts import moved
-from tracker_raft import FileRecord, TrackerClient
+from tracker_raft import BadRequest, FileRecord, OutcomeUnknown, TrackerClient
+from tracker_raft.protocol.commands import CommitStage
 from tracker_raft.testing import ChaosCluster
 
 pytestmark = pytest.mark.usefixtures("own_machine")
@@ -113,6 +114,101 @@ def test_python_gets_the_rollouts_or_an_error_with_the_push(cluster, tmp_path, m
     again = f"p2p-cluster rollout m --wait --trackers {cluster.endpoints[0]}"
     assert f"the rollout goes on. To wait again, run '{again}'" in stopped.stderr
     assert run(cluster, "rollout", "m", "--wait").exit_code == 0  # or its command outlives the test
+
+
+UNDOING = "push", "--name", "m", "--tag", "stable", "--wait", "--undo-on-failure", "--timeout", "5m"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("limit", [("--at-once", "1"), ()], ids=["in turns", "no limit"])
+def test_a_failed_release_is_undone_and_the_push_still_fails(cluster, tmp_path, limit):
+    good, broken = weights(tmp_path, "good"), weights(tmp_path, "broken")
+    assert run(cluster, "place", "m@stable", *limit).exit_code == 0
+    first = run(cluster, *UNDOING, broken)
+    assert first.exit_code == 1 and "no earlier good version to go back to" in first.stderr
+    assert run(cluster, *UNDOING, good).exit_code == 0
+
+    failed = run(cluster, *UNDOING, broken, "--tag", "latest")
+    assert failed.exit_code == 1
+    for said in "mismatch", "last good version, v2", "moved back: m@latest", "m@stable run v2":
+        assert said in failed.stderr
+    assert (tmp_path / "paths/m@stable/weights").read_text() == "good"
+
+    repeated = run(cluster, *UNDOING, broken, "--json")
+    *_, undone, pushed = (
+        one for one in map(json.loads, repeated.stdout.splitlines()) if one["event"] != "rollout"
+    )
+    assert (repeated.exit_code, undone["event"], undone["before"]) == (1, "undone", 3)
+    assert (pushed["restored"], [one["restored"] for one in pushed["undone"]]) == (True, [2])
+
+
+@pytest.mark.full
+def test_a_push_that_changes_nothing_undoes_nothing(cluster, tmp_path):
+    own = {"trackers": cluster.endpoints, "agent": False, "wait": True, "deadline_s": 300}
+    broken = weights(tmp_path, "broken")
+    assert run(cluster, "place", "m@stable", "--at-once", "1").exit_code == 0
+    peer.push(weights(tmp_path, "good"), "m", tag="stable", **own)
+    with pytest.raises(peer.NotRolledOut):
+        peer.push(broken, "m", tag="stable", **own)
+    with pytest.raises(peer.NotRolledOut, match=r"not its own.*--undo --version 2") as caught:
+        peer.push(broken, "m", tag="stable", undo_on_failure=True, **own)
+    assert (caught.value.undone, caught.value.is_restored) == ((), False)
+    assert run(cluster, "rollout", "m@stable", "--undo", "--version", "2").exit_code == 0
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("name", ["m@stable", "m"])
+def test_lost_replies_leave_one_release_and_one_undo(cluster, tmp_path, monkeypatch, caplog, name):
+    def lose_first_reply(method):
+        real = getattr(TrackerClient, method)
+
+        def lossy(*given, **named):
+            monkeypatch.setattr(TrackerClient, method, real)
+            real(*given, **named)
+            raise OutcomeUnknown("the reply was lost")
+
+        monkeypatch.setattr(TrackerClient, method, lossy)
+
+    own = {"trackers": cluster.endpoints, "agent": False, "deadline_s": 300}
+    push = partial(peer.push, name="m", tag="stable", wait=True, undo_on_failure=True, **own)
+    assert run(cluster, "place", name, "--at-once", "1").exit_code == 0
+    push(weights(tmp_path, "good"))
+    lose_first_reply("undo_rollout")
+    monkeypatch.setattr(TrackerClient, "commit_stage", commit_losing_its_first_reply())
+    with pytest.raises(peer.NotRolledOut) as caught:
+        push(weights(tmp_path, "broken"))
+    error = pickle.loads(pickle.dumps(caught.value))  # noqa: S301  # our own
+    assert [(one.before, one.restored) for one in error.undone] == [(2, 1)] and error.is_restored
+    with TrackerClient(cluster.endpoints) as client:
+        states = [one.state for one in client.releases(name)[name]]
+    assert states == ["complete", "undone", "complete"]
+
+    monkeypatch.setattr("peer.fetching.bad_releases.ASK_S", 300)
+    peer.fetch("m@v2", tmp_path / "copy", **own)
+    assert f"this is m@v2, whose release as {name} was undone" in caplog.text
+
+
+def commit_losing_its_first_reply():
+    """The lease stays open, because a client that has lost the reply does not end it."""
+    real, lost = TrackerClient.commit_stage, []
+
+    def commit(client, staged, **named):
+        if lost:
+            return real(client, staged, **named)
+        operation = CommitStage("m", bytes(staged.file.content), staged.push, staged.tags)
+        if not client.call(operation).body["committed"]:
+            return None
+        lost.append(staged)
+        raise OutcomeUnknown("the reply was lost")
+
+    return commit
+
+
+def test_an_undo_on_failure_needs_the_wait(tmp_path):
+    refused = CliRunner().invoke(main, ["push", str(tmp_path), "--undo-on-failure"])
+    assert refused.exit_code == 2 and "needs --wait" in refused.stderr
+    with pytest.raises(BadRequest, match="wait=True"):
+        peer.push(tmp_path, "m", undo_on_failure=True)
 
 
 @pytest.mark.parametrize("value", ["0", "-1", "150%", "1.5", "0%", "", "many"])

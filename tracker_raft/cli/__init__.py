@@ -7,6 +7,7 @@ a few; :mod:`group` lists them all.
 :mod:`trackers_here` names the trackers of this machine, for a command that finds no cluster.
 :mod:`colon_warning` warns of ``NAME:TAG``; :mod:`agents_wait` waits for ``agents --wait``.
 :mod:`hint_options` repeats the options that selected the cluster in suggested commands.
+:mod:`history` prints the releases of a reference, for ``rollout --history``.
 :mod:`host_keys` finds the key of a host, for ``revoke``.
 :mod:`value_types` has the types of options for sizes, rates and times.
 """

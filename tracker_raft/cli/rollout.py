@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -13,9 +14,10 @@ from typing import Any
 import click
 
 from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
+from tracker_raft.cli.history import print_history
 from tracker_raft.cli.placements import reference_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import time_option
+from tracker_raft.cli.value_types import Parsed, time_option
 from tracker_raft.client import Rollout, RolloutHost, TrackerClient
 from tracker_raft.client.calls.waiting import Waiter
 from tracker_raft.client.rollout_wait import (
@@ -29,6 +31,7 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.undo import check_movable, described
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import RolloutState, SkipHost
+from tracker_raft.protocol.fields import VERSION_MAX, brief
 from tracker_raft.protocol.placed_repos import repo_url
 from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.support.output.hints import quoted_command
@@ -47,6 +50,13 @@ ORDER: Sequence[str] = (*TROUBLE, *MOVING, RolloutState.HAS)
 STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.HAS: "green"}
 
 
+def _version_of(text: object) -> int:
+    digits = str(text).removeprefix("v")
+    if not re.fullmatch(r"[1-9][0-9]{0,18}", digits) or int(digits) > VERSION_MAX:
+        raise BadRequest(f"{brief(text)}: expected the number of a version, such as 7 or v7")
+    return int(digits)
+
+
 @click.command(
     short_help="Show, wait for or undo a rollout.",
     help="""\
@@ -60,8 +70,12 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
     are gone or skipped are listed, but do not count.
 
     '--undo' moves the tag to the last good version, and waits. If the tag names that version
-    already, as after a push that published nothing, it goes to the good version before it. For a
-    name without a tag, it publishes the files of the good version again.
+    already, it goes to the good version before it. For a name without a tag, it publishes the files
+    of the good version again. With '--version N' it does nothing unless NAME still names vN, so it
+    is safe to repeat. Scripts use 'push --wait --undo-on-failure'.
+
+    '--history' lists the latest releases: their version, time, user and state, and why they failed.
+    For a name without a tag, it covers all placed references of that name.
 
     \b
     Examples:
@@ -69,7 +83,8 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
       p2p-cluster tag models/a@v7 stable && p2p-cluster rollout models/a@stable --wait
       p2p-cluster rollout models/a@stable --retry --wait
       p2p-cluster rollout models/a@stable --skip gpu3 --wait
-      p2p-cluster rollout models/a@stable --undo --timeout 30m
+      p2p-cluster rollout models/a@stable --undo --version 7 --timeout 30m
+      p2p-cluster rollout models/a@stable --history
     """,
 )
 @reference_argument
@@ -85,6 +100,13 @@ STYLES = {RolloutState.FAILED: "red", RolloutState.GONE: "yellow", RolloutState.
     help="Let rollouts go past this host until it works again. Repeatable.",
 )
 @click.option("--undo", is_flag=True, help="Go back to the last good version, and wait.")
+@click.option(
+    "--version",
+    type=Parsed("version", _version_of),
+    metavar="N",
+    help="With --wait or --undo: fail unless NAME names this version.",
+)
+@click.option("--history", is_flag=True, help="List the latest releases, oldest first.")
 @time_option("--timeout", "With --wait or --undo: fail after 90s, 15m, 2h or 7d.")
 @trackers_option
 @json_option
@@ -94,6 +116,8 @@ def rollout(
     retry: bool,
     skipped: tuple[str, ...],
     undo: bool,
+    version: int | None,
+    history: bool,
     timeout_s: float | None,
     trackers: str | None,
     as_json: bool,
@@ -101,9 +125,13 @@ def rollout(
     waits, hosts = waits or undo, [*dict.fromkeys(map(as_text, skipped))]
     if timeout_s is not None and not waits:
         raise click.UsageError("--timeout needs --wait or --undo")
+    if version is not None and (not waits or retry or hosts):
+        raise click.UsageError("--version needs --wait or --undo, without --retry and --skip")
+    if history and (waits or retry or hosts):
+        raise click.UsageError("--history only lists; omit --wait, --retry, --skip and --undo")
     _check_steering(name, hosts, retry=retry, undo=undo)
     limit, is_live = Deadline(timeout_s) if timeout_s else None, sys.stdout.isatty() and not as_json
-    failure, version, more = None, None, dict[str, Any]()
+    failure, more = None, dict[str, Any]()
 
     def say(text: str) -> None:
         if not as_json:
@@ -111,11 +139,15 @@ def rollout(
 
     options = [word for host in hosts for word in ("--skip", host)]
     options += ["--retry"] * retry + ["--undo"] * undo + ["--wait"] * (waits and not undo)
+    options += ["--history"] * history + (["--version", str(version)] if version else [])
     options += ["--timeout", f"{timeout_s:g}s"] if timeout_s else []
     with (
         TrackerClient(settings=cluster_meant(trackers)) as client,
         _placed_instead(client, name, options),
     ):
+        if history:
+            print_history(client, name, as_json)
+            return
         for host in hosts:
             count = client.skip_host(name, host, deadline_s=_step_s(client, limit))
             more.setdefault("skipped", []).extend([host] if count else [])
@@ -124,13 +156,15 @@ def rollout(
             more["retried"] = client.retry_rollout(name, deadline_s=_step_s(client, limit))
             say(_retried(more["retried"]))
         if undo:
-            done = client.undo_rollout(name, deadline_s=_step_s(client, limit))
+            done = client.undo_rollout(name, version=version, deadline_s=_step_s(client, limit))
             version, more["undone"] = done.file.version, asdict(done)
             echo(described(done), err=True)
             if done.warning:
                 echo(f"warning: {done.warning}", err=True)
         if waits:
-            waiter = Waiter(client, [name], limit, version=version, has_answered=bool(more))
+            waiter = Waiter(
+                client, [name], limit, version=version, has_answered=bool(more), has_released=undo
+            )
             wait, failure = _wait(waiter, name, is_live)
         else:
             wait = _watch(client, name, is_live)

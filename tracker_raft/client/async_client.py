@@ -49,5 +49,6 @@ class AsyncTrackerClient(Wrapper[TrackerClient]):
     retry_rollout = awaitable(TrackerClient.retry_rollout)
     skip_host = awaitable(TrackerClient.skip_host)
     undo_rollout = awaitable(TrackerClient.undo_rollout)
+    releases = awaitable(TrackerClient.releases)
 
     status = awaitable(TrackerClient.status)

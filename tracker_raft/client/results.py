@@ -358,6 +358,8 @@ class Undone(AsJson):
     """The reference named the last good version already, so it went to the one before."""
     warning: str = ""
     """For example, why hosts may refuse the signature."""
+    release: Release | None = None
+    """The release that was given up, as it was before; None: the cluster is below version 7."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,6 +62,7 @@ from tracker_raft.client.calls.membership import MemberCalls
 from tracker_raft.client.calls.origins import OriginCalls
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.publishing import PublishingCalls
+from tracker_raft.client.calls.releases import ReleaseCalls
 from tracker_raft.client.calls.retention import RetentionCalls
 from tracker_raft.client.calls.staging import PushSigner, StagingCalls
 from tracker_raft.client.calls.steering import SteeringCalls
@@ -137,8 +138,10 @@ class TrackerClient(
     CopyCalls,
     StagingCalls,
     SteeringCalls,
+    ReleaseCalls,
     shows="lookup versions files list remove tag untag watch peers place unplace placements agents "
-    "rollout wait_for_rollout retry_rollout skip_host undo_rollout keep copies status close",
+    "rollout wait_for_rollout retry_rollout skip_host undo_rollout releases keep copies status "
+    "close",
 ):
     """A client of a tracker cluster. It fails over to any live tracker.
 

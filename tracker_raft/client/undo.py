@@ -6,6 +6,7 @@ from tracker_raft.client.results import Rollout, Undone
 from tracker_raft.errors import BadRequest, Conflict, Unsupported
 from tracker_raft.protocol.commands import split_reference
 from tracker_raft.protocol.placed_repos import is_repo, repo_url
+from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
@@ -24,6 +25,36 @@ def check_movable(reference: str) -> None:
         )
 
 
+def is_good(found: Rollout) -> bool:
+    """Whether the reference names its last good version, or that version's files again."""
+    if found.release is not None and not found.release.back:
+        return found.release.state is ReleaseState.COMPLETE
+    return found.file is not None and found.last_good not in (0, found.undo)
+
+
+def has_completed(found: Rollout) -> bool:
+    """Whether the present release is complete. A host that fails later does not change that."""
+    if found.release is not None:
+        return found.release.state is ReleaseState.COMPLETE
+    return is_good(found)
+
+
+def check_meant(found: Rollout, version: int | None, *, unless_complete: bool) -> None:
+    """Raises :class:`Conflict` unless the present release is one that the caller wants undone."""
+    present = 0 if found.file is None else found.file.version
+    if version not in (None, present):
+        by = f" (released by {found.release.by})" if found.release and found.release.by else ""
+        now = f"v{present}{by}" if present else "no version"
+        raise Conflict(
+            f"{found.name} names {now}, not v{version}, so nothing was undone. Look at it with "
+            f"{quoted_command('rollout', found.name)}"
+        )
+    if unless_complete and has_completed(found):
+        raise Conflict(
+            f"the release of v{present} as {found.name} has completed, so nothing was undone"
+        )
+
+
 def no_way_back(found: Rollout, cluster_version: int) -> Conflict | Unsupported:
     """The error for a rollout without a version to go back to."""
     name, tag = split_reference(found.name)
@@ -38,29 +69,30 @@ def no_way_back(found: Rollout, cluster_version: int) -> Conflict | Unsupported:
             f"the cluster is at version {cluster_version}, and records the last good version only "
             f"once all trackers run release {SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later. {cure}"
         )
-    if found.last_good:
+    if is_good(found):
         return Conflict(
-            f"{found.name} is at its last good version, v{found.last_good}, and no earlier good "
-            f"version is known. {cure}"
+            f"{found.name} is at its last good version, and no earlier good version is known. An "
+            f"undo never leads to a version that failed or was undone. {cure}"
         )
     return Conflict(
-        f"{found.name} has no last good version: none of its published versions has completed a "
-        f"rollout. {cure}"
+        f"{found.name} has no good version to go back to: none that is still published has "
+        f"completed a rollout without failing or being undone later. {cure}"
     )
 
 
 def described(done: Undone) -> str:
-    """Says which of the two ways back was taken, because a caller may have expected the other."""
+    """Says what was undone, and which of the two ways back was taken, because a caller may have
+    expected the other."""
     goal = f"v{done.restored}"
     if done.file.version != done.restored:
         goal += f", whose files are now published as v{done.file.version}"
+    former = f"was at v{done.before}"
+    if done.release is not None and done.release.by:
+        former += f" (released by {done.release.by})"
     if done.was_good:
         return (
-            f"{done.name} was at v{done.before}, which is already the last good version. It goes "
-            f"ONE RELEASE FURTHER BACK, to {goal}"
+            f"{done.name} {former}, which is already the last good version. It goes ONE RELEASE "
+            f"FURTHER BACK, to {goal}"
         )
-    former = f"was at v{done.before}, whose rollout did not complete"
-    return (
-        f"{done.name} {former if done.before else 'named no version'}. It goes back to the last "
-        f"good version, {goal}"
-    )
+    former = f"{former}, whose rollout did not complete" if done.before else "named no version"
+    return f"{done.name} {former}. It goes back to the last good version, {goal}"

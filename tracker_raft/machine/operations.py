@@ -22,6 +22,7 @@ from tracker_raft.protocol.commands import (
     too_early,
 )
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, Body, Entry, operation_name
+from tracker_raft.protocol.files import UNDO_FIELDS
 from tracker_raft.protocol.meta import META_FIELDS
 from tracker_raft.protocol.releases import RELEASE_FIELDS
 from tracker_raft.protocol.wide_tags import check_logged_tags
@@ -89,7 +90,8 @@ def parse(body: Body, version: int) -> Operation:
     if version < META_SINCE:  # as the releases that may apply the same entry
         body = {key: value for key, value in body.items() if key not in META_FIELDS}
     if version < RELEASES_SINCE:
-        body = {key: value for key, value in body.items() if key not in RELEASE_FIELDS}
+        later = *RELEASE_FIELDS, *UNDO_FIELDS
+        body = {key: value for key, value in body.items() if key not in later}
     operation = _LOGGED[op].from_wire(body)
     check_logged_tags(operation, version)
     check_labels_allowed(operation, version)

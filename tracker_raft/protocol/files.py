@@ -64,6 +64,10 @@ class Publish(Operation):
     """The metadata as text (:mod:`tracker_raft.protocol.meta`). It needs cluster version 7."""
     clear_meta: bool = False
     """If this is set, an empty ``meta`` differs from the metadata of the newest version."""
+    expected_newest: int = 0
+    """``conflict`` unless this is the newest version; 0: any. It needs cluster version 7."""
+    gives_up: int = 0
+    """As in ``tag``, for the release of the bare name."""
 
     def __post_init__(self) -> None:
         check_name(self.name)
@@ -82,6 +86,8 @@ class Publish(Operation):
             check_signature("signature", self.signature)
         check_meta_text(self.meta)
         check_bool("clear_meta", self.clear_meta)
+        check_int("expected_newest", self.expected_newest, 0, INTEGER_MAX)
+        check_int("gives_up", self.gives_up, 0, INTEGER_MAX)
 
     def check_request(self) -> None:
         check_new_name(self.name)
@@ -90,6 +96,9 @@ class Publish(Operation):
         if ok["created"]:
             yield 0, self.name, f"v{ok['file']['version']}"
 
+
+UNDO_FIELDS: Final = ("expected_newest", "gives_up")
+"""The conditions of ``publish`` and ``tag`` that releases before cluster version 7 ignore."""
 
 PublishRow = tuple[str, bytes, int, int, int, str, str, bool]
 """The fields of a :class:`Publish` in order, up to ``replace``."""

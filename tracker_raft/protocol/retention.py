@@ -10,6 +10,7 @@ from typing import Final
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
+    INTEGER_MAX,
     VERSION_MAX,
     check_int,
     check_name,
@@ -47,10 +48,14 @@ class Tag(Operation):
     pointer: bytes = b""
     """The signed statement that the tag refers to ``version``. ``outdated`` if it is not newer than
     the present one. Empty: it is not signed."""
+    gives_up: int = 0
+    """``conflict`` unless the present release of ``name@tag`` has this number, and has not
+    completed; 0: not checked. It needs cluster version 7."""
 
     def __post_init__(self) -> None:
         check_name(self.name)
         check_tag(self.tag)
+        check_int("gives_up", self.gives_up, 0, INTEGER_MAX)
         check_int("version", self.version, 1, VERSION_MAX)
         if self.expected is not None:
             check_int("expected", self.expected, 0, VERSION_MAX)

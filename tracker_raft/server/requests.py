@@ -37,6 +37,7 @@ from tracker_raft.protocol.agents import check_labels_allowed
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, Operation, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, pack_operation, pack_publish
 from tracker_raft.protocol.envelope import level_of, numbered, request_of
+from tracker_raft.protocol.files import UNDO_FIELDS
 from tracker_raft.protocol.meta import META_FIELDS, meta_unsupported
 from tracker_raft.protocol.signatures import (
     SIGNED_FIELDS,
@@ -71,11 +72,15 @@ from tracker_raft.versions import (
     META_SINCE,
     NEWEST,
     PLACED_AHEAD_SINCE,
+    RELEASES_SINCE,
     SIGNED_SINCE,
     SOFTWARE_SINCE,
 )
 
 log = logging.getLogger(__name__)
+
+_BEYOND_ROW = (*META_FIELDS, *UNDO_FIELDS)
+"""The fields of a publish that its short form in the log lacks."""
 
 DEADLINE_DEFAULT_S = 10.0
 DEADLINE_DEFAULT_MS = round(DEADLINE_DEFAULT_S * 1000)
@@ -103,6 +108,12 @@ def _check_fields_allowed(operation: Operation, version: int) -> None:
     check_tags_allowed(operation, version)
     if version < META_SINCE and any(getattr(operation, key, None) for key in META_FIELDS):
         raise meta_unsupported()
+    if version < RELEASES_SINCE and any(getattr(operation, key, None) for key in UNDO_FIELDS):
+        raise Unsupported(
+            f"the cluster is at version {version}, the conditions of an undo need "
+            f"{RELEASES_SINCE}; it rises when all trackers run release "
+            f"{SOFTWARE_SINCE[RELEASES_SINCE]} or later. Nothing was done"
+        )
     if isinstance(operation, commands.AddPlacement) and operation.is_paced:
         require_turns(version)
     if version < PLACED_AHEAD_SINCE and getattr(operation, "ahead", False):
@@ -245,7 +256,7 @@ class Requests:
         if (
             version < ROWS_SINCE
             or (version < SIGNED_SINCE and request.message.get("signature"))
-            or not request.message.keys().isdisjoint(META_FIELDS)
+            or not request.message.keys().isdisjoint(_BEYOND_ROW)
         ):
             self._write(request)
             return

@@ -4,7 +4,7 @@ kind: Job
 metadata:
   name: publish
 spec:
-  backoffLimit: 0 # a failed rollout needs a person
+  backoffLimit: 0 # a retry would release a broken version again
   template:
     spec:
       restartPolicy: Never
@@ -25,7 +25,7 @@ spec:
             - |
               mkdir /data/weights && echo one > /data/weights/model.bin
               p2p-cluster place team/a@stable --at-once 1
-              p2p-cluster push /data/weights --name team/a --tag stable --wait
+              p2p-cluster push /data/weights --name team/a --tag stable --wait --undo-on-failure
           env:
             - {name: P2P_IDENTITY, value: /identity}
           securityContext:

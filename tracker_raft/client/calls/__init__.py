@@ -6,7 +6,8 @@
 * Hosts: :mod:`.placements` says what they should have, and :mod:`.copies` what they hold.
   :mod:`.invitations` reaches a peer behind a router.
 * Rollouts: :mod:`.turns` asks for the permission to switch, :mod:`.waiting` waits until the hosts
-  run a version, and :mod:`.steering` skips a host or goes back.
+  run a version, and :mod:`.steering` skips a host or goes back. :mod:`.releases` reads their
+  history.
 * Rights: :mod:`.access` and :mod:`.users` admit and revoke keys and people. :mod:`.namespaces` and
   :mod:`.publishers` say who may write which names.
 * The cluster: :mod:`.membership` changes its members, and :mod:`.leadership` its leader.

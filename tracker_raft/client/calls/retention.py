@@ -112,7 +112,9 @@ class RetentionCalls(Shown, shows=""):
             raise BadArgument(f"{name!r} and version={version} both name a version; omit one")
         if isinstance(which, str):
             which = self.lookup(name, deadline_s=deadline_s).version
-        operation = commands.Tag(bare, tag, which or version or 0, expected)
+        return self._tag(commands.Tag(bare, tag, which or version or 0, expected), deadline_s)
+
+    def _tag(self, operation: commands.Tag, deadline_s: Duration | None) -> Tagged:
         with explaining_older_trackers(operation):
             reply = self._write(operation, deadline_s)
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
 from tracker_raft.client.calls.copies import VersionCopies
@@ -10,10 +11,11 @@ from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import PeerPage, Published, Rollout, Tagged, Undone
 from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.undo import check_movable, no_way_back
+from tracker_raft.client.undo import check_meant, check_movable, is_good, no_way_back
 from tracker_raft.errors import Conflict, P2PError, UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.fields import VERSION_MAX, check_int
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.output.hints import quoted_command
@@ -37,7 +39,7 @@ class SteeringCalls(Shown, shows=""):
     rollout: Callable[..., Rollout]
     signer_refusal: Callable[..., str | None]
     status: Callable[..., dict[str, Any]]
-    tag: Callable[..., Tagged]
+    _tag: Callable[..., Tagged]
     tag_warning: Callable[..., str]
 
     def skip_host(self, name: Reference, host: str, *, deadline_s: Duration | None = None) -> int:
@@ -77,7 +79,14 @@ class SteeringCalls(Shown, shows=""):
             ) from None
         return read_reply(operation, reply, lambda body: count_of(body, "skipped"))
 
-    def undo_rollout(self, name: Reference, *, deadline_s: Duration | None = None) -> Undone:
+    def undo_rollout(
+        self,
+        name: Reference,
+        *,
+        version: int | None = None,
+        unless_complete: bool = False,
+        deadline_s: Duration | None = None,
+    ) -> Undone:
         """Point a placed reference at its last good version again.
 
         If the reference names that version already, it goes to the good version before it. A tag is
@@ -86,6 +95,9 @@ class SteeringCalls(Shown, shows=""):
 
         Args:
             name: ``NAME@TAG`` or ``NAME``, exactly as it was placed.
+            version: The version to give up. The call does nothing unless the reference still names
+                it, so two such calls go back only once. None gives up whatever it names.
+            unless_complete: Do nothing if the release of that version has completed.
             deadline_s: The time for each request. None uses the default of the client.
 
         Returns:
@@ -93,7 +105,8 @@ class SteeringCalls(Shown, shows=""):
 
         Raises:
             NotFound: The reference is not placed.
-            Conflict: No good version is known, or somebody has moved the reference meanwhile.
+            Conflict: No good version is known, the reference names another version by now, or
+                ``unless_complete`` applies. Nothing was undone.
             Unsupported: The cluster is below version 6.
             BadRequest: An argument is invalid, such as ``NAME@vN``.
             Unavailable: No tracker answered, or the cluster has no leader.
@@ -104,26 +117,30 @@ class SteeringCalls(Shown, shows=""):
         """
         name = reference_of(name)
         check_movable(name)
+        if version is not None:
+            check_int("version", version, 1, VERSION_MAX)
         found = self.rollout(name, deadline_s=deadline_s)
+        check_meant(found, version, unless_complete=unless_complete)
         if not found.undo:
             status = self.status(deadline_s=deadline_s)
             raise no_way_back(found, status.get("cluster_version", OLDEST))
         bare, tag = split_reference(name)
         before = 0 if found.file is None else found.file.version
+        gives_up = found.release.number if unless_complete and found.release else 0
         if isinstance(tag, str):
             warning = self.tag_warning(bare, tag, found.undo, deadline_s=deadline_s)
-            try:
-                file = self.tag(bare, tag, found.undo, expected=before, deadline_s=deadline_s).file
-            except Conflict as error:
-                raise _moved_meanwhile(name) from error
+            back = commands.Tag(bare, tag, found.undo, before, gives_up=gives_up)
+            with _unless_changed(name):
+                file = self._tag(back, deadline_s).file
         else:
-            file, warning = self._publish_again(name, found.undo, before, deadline_s)
-        return Undone(name, file, before, found.undo, found.undo != found.last_good, warning)
+            file, warning = self._publish_again(found, before, gives_up, deadline_s)
+        return Undone(name, file, before, found.undo, is_good(found), warning, found.release)
 
     def _publish_again(
-        self, name: str, version: int, newest: int, deadline_s: Duration | None
+        self, found: Rollout, newest: int, gives_up: int, deadline_s: Duration | None
     ) -> tuple[FileRecord, str]:
         """Returns the new version, and a warning or an empty text."""
+        name, version = found.name, found.undo
         kept = self.copies(f"{name}@v{version}", deadline_s=deadline_s)
         good = kept.file
         if not kept.holders and not self.peers(good.content, deadline_s=deadline_s).total:
@@ -141,8 +158,11 @@ class SteeringCalls(Shown, shows=""):
             replace=True,
             meta=meta_text(good.meta),
             clear_meta=bool(present.meta),  # the newest version may differ in nothing else
+            expected_newest=newest if found.release else 0,  # an older cluster cannot check it
+            gives_up=gives_up,
         )
-        file = self._publish(again, deadline_s).file
+        with _unless_changed(name):
+            file = self._publish(again, deadline_s).file
         try:  # the copies of the good version end when retention drops it
             self.keep(file.versioned, kept.wanted or COPIES, or_fewer=True, deadline_s=deadline_s)
         except P2PError as error:
@@ -151,8 +171,16 @@ class SteeringCalls(Shown, shows=""):
         return file, ". ".join(warnings)
 
 
+@contextmanager
+def _unless_changed(name: str) -> Iterator[None]:
+    try:
+        yield
+    except Conflict as error:
+        raise _moved_meanwhile(name) from error
+
+
 def _moved_meanwhile(name: str) -> Conflict:
     return Conflict(
-        f"somebody has just moved {name} to another version, so nothing was undone. Look at it "
-        f"with {quoted_command('rollout', name)}"
+        f"{name} has just moved to another version, or its release has just completed, so nothing "
+        f"was undone. Look at it with {quoted_command('rollout', name)}"
     )

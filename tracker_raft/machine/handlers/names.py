@@ -1,6 +1,6 @@
 """Names, their versions and tags, and the retention policy. Pure."""
 
-from tracker_raft.errors import NotFound
+from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.tables import Tables
@@ -11,6 +11,13 @@ from tracker_raft.versions import META_SINCE
 
 @handler
 def publish(op: ops.Publish, tables: Tables, call: Call) -> Reply:
+    newest = tables.registry.by_name(op.name).version if op.expected_newest else 0
+    if newest != op.expected_newest:
+        raise Conflict(
+            f"{op.name!r} is version {newest}, expected {op.expected_newest}; nothing was changed"
+        )
+    if op.gives_up:
+        tables.placements.rollouts.current.require_unfinished(op.name, op.gives_up)
     published = tables.registry.publish(op, op.signature, call.actor)
     tables.origins.forget(op.name)
     return published
@@ -35,6 +42,8 @@ def remove(op: ops.Remove, tables: Tables, call: Call) -> Reply:
 
 @handler
 def tag(op: ops.Tag, tables: Tables, call: Call) -> Reply:
+    if op.gives_up:
+        tables.placements.rollouts.current.require_unfinished(f"{op.name}@{op.tag}", op.gives_up)
     return tables.registry.tag(op)
 
 

@@ -3,89 +3,16 @@
 from __future__ import annotations
 
 import json
-from contextlib import nullcontext
-from types import SimpleNamespace
 
 import pytest
-from click.testing import CliRunner
-from machine_driver import Driver, content, publish
+from machine_driver import content
+from played_fleet import run, start
 
-from peer.cli import group, names
+from peer.cli import names
 from peer.cli.dropped_versions import announcing_dropped
-from tracker_raft import Conflict, TrackerClient, TurnStep, errors
-from tracker_raft.cli import placements, rollout, tags
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.copies import ready_mark
+from tracker_raft import Conflict
 
-
-class Fleet(TrackerClient):
-    """A client of hosts a and b. ``before_write`` runs once, before the next write."""
-
-    def __init__(self, version=6):
-        super().__init__(["127.0.0.1:1"], identity="none")
-        self.driver, self.version, self.before_write = Driver(), version, None
-        self.driver.raw(0, 0, 0, {"op": "raise_version", "version": version})
-        for peer in "ab":
-            self.report_agent(peer, host=peer, run=1)
-
-    def call(self, operation, *, level=None, deadline_s=None):
-        if isinstance(operation, commands.Status):
-            body = {"cluster_version": self.version}
-        elif type(operation) in commands.READS:
-            body = self.driver.query(operation)
-        elif early := commands.too_early(operation.op, self.version):
-            raise early
-        else:
-            interlude, self.before_write = self.before_write, None
-            if interlude:
-                interlude()
-            reply = self.driver.run(operation.to_wire())
-            if "error" in reply:
-                raise errors.from_wire(reply)
-            body = reply["ok"]
-        return SimpleNamespace(body=body, endpoint="here", index=0, position=0)
-
-    def release(self, letter):
-        version = self.driver.ok(publish("m", letter, replace=True))["file"]["version"]
-        self.tag("m", "stable", version)
-
-    def switch(self, peer, name, failure=""):
-        file = self.lookup(name)
-        about = peer, 1, name, file.version, file.content
-        assert self.report_turn(*about, TurnStep.ASK).granted
-        if failure:
-            self.report_turn(*about, TurnStep.FAILED, failure)
-            return
-        self.report_turn(*about, TurnStep.DONE, runs=file.version)
-        self.driver.ok(commands.Join(peer, "127.0.0.1:1", file.content, complete=True).to_wire())
-        revision = self.held_copies(peer).revision
-        self.report_copies(peer, revision, [file.content], [], 10**9, ready_mark(name, file))
-
-    def roll_out(self, letter, name="m@stable"):
-        self.release(letter)
-        self.place(name, at_once=1)
-        for peer in "ab":
-            self.switch(peer, name)
-
-
-@pytest.fixture
-def start(monkeypatch):
-    """Makes a fleet, to which all commands then talk."""
-    fleets = []
-
-    def start(version=6):
-        fleets.append(Fleet(version))
-        for module in names, placements, rollout, tags:
-            monkeypatch.setattr(module, "TrackerClient", lambda **_: nullcontext(fleets[-1]))
-        return fleets[-1]
-
-    yield start
-    for one in fleets:
-        one.close()
-
-
-def run(*arguments, typed=None):
-    return CliRunner().invoke(group.main, [*arguments, "--trackers", "127.0.0.1:1"], input=typed)
+__all__ = ["start"]
 
 
 def test_undo_ends_a_halt_and_says_where_it_goes(start):

@@ -50,6 +50,7 @@ from tracker_raft.protocol.agents import FetchState
 from tracker_raft.protocol.copies import READY_MARK_BYTES
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.protocol.rollouts import ReportRunning, SkipHost
 from tracker_raft.protocol.turns import ReportTurn, TurnStep
 from tracker_raft.support.output.units import first_few
@@ -209,6 +210,18 @@ class RolloutTable(Servers):
         self.settle()
         if (rollout := self.all[name]).is_halted:
             raise halted_keeps_limit(name, rollout.rows[rollout.verdicts[0][1]].host)
+
+    def require_unfinished(self, name: str, number: int) -> None:
+        """Before an undo. Raises :class:`Conflict` unless the present release of the reference has
+        this number, and is not complete."""
+        self.settle()
+        history = self.all[name].history if name in self.all else ()
+        if not history or history[-1].number != number:
+            raise Conflict(
+                f"release {number} of {name} is not the present one; nothing was changed"
+            )
+        if history[-1].state == ReleaseState.COMPLETE:
+            raise Conflict(f"release {number} of {name} has completed; nothing was changed")
 
     def adopt(self, rows: Iterable[HostRow], goods: Iterable[GoodRow]) -> None:
         """Begin with what cluster version 5 has left, once all placements are known."""

@@ -1,0 +1,59 @@
+"""Decides which releases a push may undo, and says why it leaves the others. Pure.
+
+Rules
+-----
+* A release is the push's *own* if its commit made the reference name the version. So a push that
+  changed nothing owns nothing, and of two jobs with the same files only the first owns the release.
+* If the reply to a commit was lost, the next reply shows no change. Then the state before the first
+  commit decides.
+* A release has *failed* if it has halted, or, without a limit, if a switch to it has failed. A
+  time-out, a failed fetch and a missing host say nothing about the version.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from tracker_raft.client import Release, Rollout, RolloutHost
+from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.turns import SwitchState
+
+
+def is_changed_by_commit(
+    reference: str, tags_before: Mapping[str, int], version: int, is_created: bool
+) -> bool:
+    """Whether the reply to a commit says that it has moved ``reference`` to ``version``."""
+    tag = split_reference(reference)[1]
+    return tags_before.get(tag, 0) != version if isinstance(tag, str) else is_created
+
+
+def names(found: Rollout, record: FileRecord) -> bool:
+    """Whether the reference names this version."""
+    file = found.file
+    return file is not None and (file.version, file.content) == (record.version, record.content)
+
+
+def has_failed(found: Rollout) -> bool:
+    if found.halted or found.at_once:
+        return bool(found.halted)
+    return bool(_broken(found))
+
+
+def is_released_again(before: Rollout, releases: Sequence[Release], version: int) -> bool:
+    """Whether ``version`` has had two releases since ``before``. The second is another job's."""
+    known = 0 if before.release is None else before.release.number
+    return sum(one.number > known and one.version == version for one in releases) > 1
+
+
+def cause(found: Rollout) -> str:
+    """Say where and why a release has failed, unescaped."""
+    assert found.file is not None
+    first = found.halted or _broken(found)[0]
+    why = f" ({first.message})" if first.message else ""
+    end = ", so the rollout has halted" if found.halted else ""
+    return f"{found.name}: the switch to v{found.file.version} failed on {first.host}{why}{end}"
+
+
+def _broken(found: Rollout) -> list[RolloutHost]:
+    failed = SwitchState.RETURNING, SwitchState.FAILED
+    return [one for one in found.awaited if one.switch in failed and not one.retries]

@@ -1,0 +1,160 @@
+"""The third step of a push with ``undo_on_failure``: it takes its failed release back.
+
+:mod:`.ownership` decides what is the push's own. Once one of its releases has failed, the push also
+undoes those of its other references that have not completed, because nobody would watch them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from functools import partial
+from typing import Any
+
+from peer.pushing import ownership
+from peer.transfer.download.downloader import Cancelled
+from tracker_raft.client import Rollout, TrackerClient, Undone
+from tracker_raft.client.undo import described, has_completed
+from tracker_raft.errors import Conflict, NotFound, OutcomeUnknown, P2PError, Unsupported
+from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.versions import OLDEST, ROLLOUTS_SINCE, SOFTWARE_SINCE
+
+
+def check_cluster(client: TrackerClient) -> None:
+    """Raise :class:`Unsupported` if the cluster records no version to go back to."""
+    version = client.status().get("cluster_version", OLDEST)
+    if version < ROLLOUTS_SINCE:
+        raise Unsupported(
+            f"the cluster is at version {version}, and --undo-on-failure needs {ROLLOUTS_SINCE}; "
+            f"nothing was published. Upgrade all trackers to release "
+            f"{SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later, or push without that option"
+        )
+
+
+class Undoing:
+    """The undo of one push. ``patiently`` repeats a call while the trackers are absent."""
+
+    def __init__(
+        self, client: TrackerClient, patiently: Callable[[Callable[[], Any]], Any]
+    ) -> None:
+        self._client, self._patiently = client, patiently
+        self._before: dict[str, Rollout] = {}
+        self.own: list[str] = []
+        """The references whose release the push began."""
+        self.undone: list[Undone] = []
+        self.said: list[str] = []
+        """A sentence on each reference: what was done, or why nothing."""
+
+    def look_before(self, references: Collection[str]) -> None:
+        """Read what the placed references name, just before the commit."""
+        self._before = {}
+        for one in references:
+            try:
+                self._before[one] = self._patiently(partial(self._client.rollout, one))
+            except NotFound:  # it was unplaced a moment ago
+                continue
+
+    def committed(self, moved: Sequence[str], changed: Collection[str], record: FileRecord) -> None:
+        """``changed``: those of ``moved`` that the commit may have changed."""
+        before = self._before
+        self.own = [
+            one
+            for one in moved
+            if one in changed and one in before and not ownership.names(before[one], record)
+        ]
+
+    def failed(self, rollouts: Iterable[Rollout], record: FileRecord) -> list[Rollout]:
+        """Return those that show a failed release of this push."""
+        own = (one for one in rollouts if one.name in self.own and ownership.names(one, record))
+        return [*filter(ownership.has_failed, own)]
+
+    def why_not(self, found: Rollout | None, record: FileRecord) -> str:
+        """Say why the failure of the wait for ``found`` undoes nothing."""
+        if found is None or (ownership.names(found, record) and not ownership.has_failed(found)):
+            return "Nothing was undone: the release has neither halted nor failed on a server"
+        return f"Nothing was undone: {self._obstacle(found, record)}"
+
+    def undo_all(self, moved: Sequence[str], record: FileRecord) -> None:
+        """Undo what may be undone. An error becomes a sentence, and the others go on."""
+        for reference in moved:
+            try:
+                self._undo(reference, record)
+            except OutcomeUnknown as error:
+                self.said.append(
+                    f"The trackers did not confirm the undo of {reference} ({error}). To be sure, "
+                    f"run {_by_hand(reference, record)}"
+                )
+            except (Conflict, NotFound) as error:
+                self.said.append(f"{reference} was not undone: {error}")
+            except Cancelled:
+                raise
+            except P2PError as error:
+                self.said.append(
+                    f"{reference} was not undone ({error}). Run {_by_hand(reference, record)}"
+                )
+
+    def _undo(self, reference: str, record: FileRecord) -> None:
+        client, version = self._client, record.version
+        found: Rollout = self._patiently(lambda: client.rollout(reference))
+        if obstacle := self._obstacle(found, record):
+            raise Conflict(obstacle)
+        releases = self._patiently(lambda: client.releases(reference)).get(reference, ())
+        if ownership.is_released_again(self._before[reference], releases, version):
+            raise Conflict(f"another job has released v{version} again")
+        doubts: list[OutcomeUnknown] = []
+
+        def attempt() -> Undone:
+            if doubts and (done := _gone_back(found, client.rollout(reference))):
+                return done
+            try:
+                return client.undo_rollout(reference, version=version, unless_complete=True)
+            except OutcomeUnknown as error:
+                doubts.append(error)
+                raise
+            except Conflict:  # the lost attempt may have arrived only now
+                if doubts and (done := _gone_back(found, client.rollout(reference))):
+                    return done
+                raise
+
+        try:
+            done: Undone = self._patiently(attempt)
+        except P2PError as error:
+            if doubts and not isinstance(error, Conflict | Cancelled):
+                raise doubts[0] from error
+            raise
+        self.undone.append(done)
+        self.said += filter(None, [described(done), done.warning and f"Warning: {done.warning}"])
+
+    def _obstacle(self, found: Rollout, record: FileRecord) -> str:
+        """Why the push may not undo the present release; empty: it may."""
+        name, version = found.name, record.version
+        if not ownership.names(found, record):
+            now = "no version" if found.file is None else f"v{found.file.version}"
+            return f"{name} names {now} now"
+        if isinstance(split_reference(name)[1], int):
+            return f"{name} always names this version"
+        if has_completed(found):
+            return f"the release of v{version} as {name} has completed"
+        if name not in self.own:
+            return (
+                f"{name} named v{version} before this push, so the release is not its own. To "
+                f"undo it, run {_by_hand(name, record)}"
+            )
+        if not found.undo:
+            return f"{name} has no earlier good version to go back to"
+        return ""
+
+
+def _gone_back(before: Rollout, now: Rollout) -> Undone | None:
+    """Return the undo that lies between the two states, if there is one."""
+    if before.file is None or now.file is None or now.file.version == before.file.version:
+        return None
+    if now.file.version != before.undo and not (now.release and now.release.back):
+        return None
+    return Undone(
+        now.name, now.file, before.file.version, before.undo, False, release=before.release
+    )
+
+
+def _by_hand(reference: str, record: FileRecord) -> str:
+    return quoted_command("rollout", reference, "--undo", "--version", str(record.version))

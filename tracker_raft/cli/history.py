@@ -1,0 +1,53 @@
+"""Prints the releases of placed references, for ``rollout --history``."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from tracker_raft.cli.common import emit_json
+from tracker_raft.client import Release, TrackerClient
+from tracker_raft.client.history import why_failed
+from tracker_raft.errors import Unsupported
+from tracker_raft.support.output.printing import echo, print_table
+from tracker_raft.versions import OLDEST, RELEASES_SINCE, SOFTWARE_SINCE
+
+HEADS = "reference", "release", "version", "time", "by", "state", "notes"
+
+
+def print_history(client: TrackerClient, name: str, as_json: bool) -> None:
+    """Print the releases, oldest first. Raises :class:`NotFound` if ``name`` is not placed."""
+    histories = client.releases(name)
+    if not histories:
+        _check_recorded(client, name)
+    rows = [(reference, one) for reference, known in histories.items() for one in reversed(known)]
+    if as_json:
+        emit_json([release_json(*row) for row in rows])
+    elif not rows:
+        echo(f"{name} has had no release yet", err=True)
+    else:
+        cells = [_cells(*row) for row in rows]
+        is_only = [*histories] == [name]
+        used = [at for at in range(is_only, len(HEADS)) if any(row[at] for row in cells)]
+        print_table([HEADS[at] for at in used], [[row[at] for at in used] for row in cells])
+
+
+def release_json(reference: str, release: Release) -> dict[str, Any]:
+    return {"name": reference, **release.to_dict()}
+
+
+def _check_recorded(client: TrackerClient, name: str) -> None:
+    version = client.status().get("cluster_version", OLDEST)
+    if version < RELEASES_SINCE:
+        raise Unsupported(
+            f"the cluster is at version {version}, and records releases only from version "
+            f"{RELEASES_SINCE} on. Upgrade all trackers to release "
+            f"{SOFTWARE_SINCE[RELEASES_SINCE]} or later"
+        )
+    client.rollout(name)
+
+
+def _cells(reference: str, one: Release) -> tuple[str, ...]:
+    time = "" if one.released_at is None else f"{one.released_at:%Y-%m-%dT%H:%M:%SZ}"
+    notes = "; ".join(filter(None, ["rollback" * one.back, why_failed(one)]))
+    state = one.state.replace("_", " ")
+    return reference, str(one.number), f"v{one.version}", time, one.by, state, notes
