@@ -52,6 +52,8 @@ GOOD: Final[dict[str, Any]] = {
     "clear_meta": False,
     "expected_newest": 0,
     "gives_up": 0,
+    "lagging": False,
+    "no_command": False,
     "complete": True,
     "content": bytes(32),
     "contents": bytes(64),
